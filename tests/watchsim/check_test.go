@@ -16,6 +16,7 @@ type watch struct {
 	name, key, end                      string
 	noPut, noDelete                     bool
 	previous, fragment, notify, refused bool
+	kept                                bool // its client never cancels it
 
 	// next is the first revision that is not covered yet; 0: from now on, which the created response turns into a revision.
 	next int64

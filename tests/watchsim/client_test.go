@@ -200,7 +200,7 @@ func (s *session) cancelOne() {
 	}
 	at := c.rng.IntN(len(c.wants))
 	w := c.wants[at]
-	if s.byID[w.id] != w || w.cancelling {
+	if s.byID[w.id] != w || w.cancelling || w.kept {
 		return
 	}
 	w.cancelling = true

@@ -153,6 +153,9 @@ func (s *sim) run() {
 	s.running.Go(func() { s.compact(writing) })
 	for i := range clientCount {
 		c := &client{sim: s, name: fmt.Sprint("c", i), rng: rand.New(rand.NewPCG(s.seed, uint64(100+i))), slow: i%4 == 3}
+		if i == 0 { // whatever the others ask for, the large revisions reach somebody in fragments
+			c.wants = []*watch{{name: c.name + "/all", key: "k", end: "l", fragment: true, kept: true}}
+		}
 		s.clients = append(s.clients, c)
 		s.running.Go(func() { c.run(ctx) })
 	}

@@ -19,6 +19,12 @@ const clusterID = 0xc1
 // keysMax is how many keys there are.
 const keysMax = 12
 
+// Some revisions put all keys, and are too large for one fragment. The first comes before any fault.
+const (
+	largeFirst, largeEvery = 30, 400
+	largeValueBytes        = 200 << 10
+)
+
 // change is one event as the model knows it.
 type change struct {
 	key      string
@@ -84,21 +90,22 @@ func (w *world) write() {
 			return
 		}
 		revision := int64(len(w.history))
-		size, count := 20, 1
+		least, spread, count := 0, 20, 1
 		if w.rng.IntN(4) == 0 {
 			count = 1 + w.rng.IntN(6)
 		}
 		switch n := w.rng.IntN(400); {
-		case n == 0: // two fragments, mostly
-			size, count = 400<<10, keysMax
-		case n < 3:
-			size = 700 << 10
+		case revision%largeEvery == largeFirst:
+			least, count = largeValueBytes, keysMax
+		case n < 2:
+			spread = 700 << 10
 		case n < 20:
-			size = 60 << 10
+			spread = 60 << 10
 		}
 		var changes []change
 		for _, i := range w.rng.Perm(keysMax)[:count] {
-			changes = append(changes, w.set(fmt.Sprintf("k%02d", i), revision, size))
+			deletes := least == 0 && w.rng.IntN(5) == 0
+			changes = append(changes, w.set(fmt.Sprintf("k%02d", i), revision, least+w.rng.IntN(spread), deletes))
 		}
 		w.history = append(w.history, changes)
 		for _, n := range w.nodes {
@@ -109,8 +116,8 @@ func (w *world) write() {
 	})
 }
 
-// set puts or deletes one key; the caller holds the lock.
-func (w *world) set(key string, revision int64, size int) change {
+// set puts one key, or deletes it if that is asked and it is there; the caller holds the lock.
+func (w *world) set(key string, revision int64, size int, deletes bool) change {
 	c := change{key: key}
 	before := w.now[key]
 	kv := &mvccpb.KeyValue{Key: []byte(key), ModRevision: revision}
@@ -118,11 +125,11 @@ func (w *world) set(key string, revision int64, size int) change {
 		c.prev, c.prevMod = encode(before), before.ModRevision
 		w.over[keyAt{key, before.ModRevision}] = revision
 	}
-	if before != nil && w.rng.IntN(5) == 0 {
+	if before != nil && deletes {
 		c.deleted = true
 		delete(w.now, key)
 	} else {
-		kv.Value = []byte(fmt.Sprint(revision, strings.Repeat("v", w.rng.IntN(size))))
+		kv.Value = []byte(fmt.Sprint(revision, strings.Repeat("v", size)))
 		kv.CreateRevision, kv.Version = revision, 1
 		if before != nil {
 			kv.CreateRevision, kv.Version = before.CreateRevision, before.Version+1
