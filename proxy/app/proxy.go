@@ -78,8 +78,9 @@ type Proxy struct {
 	ready    chan struct{}
 }
 
-// clientWorkers is how many calls at a time find a goroutine that has run before.
-const clientWorkers = 1024
+// clientWorkers is how many calls at a time find a goroutine that has run before. More are worse: gRPC takes them in turn, so their stacks
+// have left the processor's caches by then, and each collection shrinks the stacks of those that are idle, which their next calls grow again.
+const clientWorkers = 192
 
 // New makes a proxy and binds its client listeners; nothing runs yet. The error is of kind failure.Config.
 func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error) {
