@@ -321,8 +321,12 @@ func (l *link) deliver(d *watchv1.Delivery) {
 	if len(regs) > 1 {
 		events.ForMany()
 	}
+	now := time.Now()
 	for _, reg := range regs {
-		reg.owner.with(false, func(c *watch.Core) { c.Deliver(reg.watch, reg.id, d.GetFrom(), d.GetTo(), events) })
+		reg.owner.with(false, func(c *watch.Core) {
+			c.At(now)
+			c.Deliver(reg.watch, reg.id, d.GetFrom(), d.GetTo(), events)
+		})
 	}
 }
 

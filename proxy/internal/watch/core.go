@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -16,7 +17,8 @@ type Limits struct {
 	ResponseBytes int
 	// FragmentBytes bounds one response of a watch that asked for fragments.
 	FragmentBytes int
-	// BufferBytes bounds the events that wait for the client; one delivery may exceed it.
+	// BufferBytes bounds the events that wait for the client; one delivery may exceed it. A client that has stopped reading gets
+	// less: see Core.At.
 	BufferBytes int
 }
 
@@ -89,6 +91,9 @@ type Core struct {
 	answers int
 	// bytes of events that wait in queues.
 	bytes int
+	// waitingSince is when At first found events waiting after the client last took some; zero if it has not. stopped: that is long ago.
+	waitingSince time.Time
+	stopped      bool
 	// suspended are in the order in which they were.
 	suspended roster
 	// owed was suspended for longest when there was room again: its next events are taken however many others wait. Nil if there is none.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
@@ -124,6 +125,7 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		c.Fenced(n, Fence{Header: wire.Header{ClusterID: 1, Revision: a.int("rev")}, CompactRevision: a.int("compact")})
 	case "deliver":
+		c.At(time.UnixMilli(a.int("ms")))
 		c.Deliver(w, reg, a.int("from"), a.int("to"), events(t, d.Input))
 	case "joined":
 		c.Joined(w, reg, a.int("to"), tr.feed(a))

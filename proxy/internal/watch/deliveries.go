@@ -1,8 +1,40 @@
 package watch
 
 import (
+	"time"
+
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
+
+// A client has stopped reading when events have waited for stoppedAfter and it took none. It has one part in stoppedShare of the buffer then.
+const (
+	stoppedAfter = time.Second
+	stoppedShare = 16
+)
+
+// At tells the time of the deliveries that follow. The buffer is for bursts: to fill it for a client that has stopped reading would cost memory,
+// and all others the time to match, send and encode what can be fetched when it reads again.
+func (c *Core) At(now time.Time) {
+	switch {
+	case c.bytes == 0:
+		c.reading()
+	case c.waitingSince.IsZero():
+		c.waitingSince = now
+	default:
+		c.stopped = now.Sub(c.waitingSince) >= stoppedAfter
+	}
+}
+
+// reading takes in that the client has not stopped.
+func (c *Core) reading() { c.waitingSince, c.stopped = time.Time{}, false }
+
+// buffer is how many bytes of events may wait now.
+func (c *Core) buffer() int {
+	if c.stopped {
+		return c.limits.BufferBytes / stoppedShare
+	}
+	return c.limits.BufferBytes
+}
 
 // Deliver takes in one interval (from, to] of a registration with its events; those at or below what is covered already
 // are dropped. An interval that starts beyond the covered position leaves a hole: the watch registers anew. This and all else
@@ -23,7 +55,7 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 	first := events.After(position)
 	if first < events.Len() {
 		size := events.Size(first, events.Len())
-		if c.bytes > 0 && c.owed != w && c.bytes+size > c.limits.BufferBytes {
+		if c.bytes > 0 && c.owed != w && c.bytes+size > c.buffer() {
 			c.suspend(w)
 			return
 		}
@@ -125,7 +157,7 @@ const resumeMax = 1000
 // resume puts suspended watches back when half of the buffer is free again. The first of them has its turn for certain: beside busy ones there may
 // never be room for a large delivery. Others follow when it has had that.
 func (c *Core) resume() {
-	if c.suspended.size() == 0 || c.owed != nil || c.bytes > c.limits.BufferBytes/2 {
+	if c.suspended.size() == 0 || c.owed != nil || c.bytes > c.buffer()/2 {
 		return
 	}
 	c.owed = c.suspended.next()
