@@ -63,6 +63,9 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	layout := sys.layout(s, r, data, ports)
 	var profiles map[string]string
 	if s.profileTo != "" {
+		if err := os.MkdirAll(s.profileTo, 0o750); err != nil {
+			return nil, errors.Join(err, os.RemoveAll(data))
+		}
 		profiles = profileLayout(layout)
 	}
 	if err := pinLayout(s, layout); err != nil {
