@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math"
 	"sync/atomic"
+	"unsafe"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -136,7 +137,8 @@ func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	return scratch, decodeInto(scratch, rec.data)
 }
 
-// forgetBytes is how much of the file Visit reads before it gives the memory back.
+// forgetBytes is how much of the file Visit reads before it gives the memory back, up to the furthest that it has read. What lies beyond stays:
+// bbolt has just mapped all pages in its search for the free ones, and to map them again would take a tenth of a start.
 const forgetBytes = 32 << 20
 
 // Visit is Scan over everything for a fn that keeps nothing of kv: what a
@@ -144,12 +146,13 @@ const forgetBytes = 32 << 20
 // a change is not as it was stored: it ends it, and is returned with the file
 // and page and as ErrCorrupt.
 func (r *Reader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error {
-	scratch, left := &mvccpb.KeyValue{}, forgetBytes
+	scratch, left, furthest := &mvccpb.KeyValue{}, forgetBytes, uintptr(0)
 	defer r.v.base.file.forgetPages()
 	return r.scan(mvcc.Revision{}, lastRevision(), func(rec *record, key []byte) error {
+		furthest = max(furthest, uintptr(unsafe.Pointer(unsafe.SliceData(rec.data)))) //nolint:gosec // a number, never a pointer again
 		if left -= len(rec.data); left < 0 {
-			r.v.base.file.forgetPages()
-			left = forgetBytes
+			r.v.base.file.forgetBefore(furthest)
+			left, furthest = forgetBytes, 0
 		}
 		kv, err := rec.decoded(scratch)
 		if err == nil {
