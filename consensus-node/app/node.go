@@ -40,7 +40,7 @@ type Dependencies struct {
 	Tracers trace.TracerProvider
 	// Metrics takes the node's metrics.
 	Metrics prometheus.Registerer
-	// Buffers lends the memory of long answers to ranges, to a proxy in the same process that gives it back; nil makes it anew.
+	// Buffers lends the memory of long answers, which a proxy in the same process gives back, or the server that sends them; nil makes it anew.
 	Buffers *buffers.Pool
 	// Bus carries the change feed; nil: followers use direct streams.
 	Bus bus.Bus

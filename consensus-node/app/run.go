@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -77,7 +78,7 @@ func run(ctx context.Context, cfg *Config, logger *slog.Logger, stdout io.Writer
 		return lifecycle.StartError(ctx, err)
 	}
 	registry := telemetry.NewRegistry(Program)
-	deps := Dependencies{Logger: logger, Tracers: tracing.TracerProvider(), Metrics: registry}
+	deps := Dependencies{Logger: logger, Tracers: tracing.TracerProvider(), Metrics: registry, Buffers: &buffers.Pool{}}
 	if cfg.NATSURL != "" {
 		nats, err := bus.NewNATS(bus.NATSConfig{URL: cfg.NATSURL, Name: cfg.Name, Logger: logger, Metrics: registry})
 		if err != nil {
@@ -92,7 +93,7 @@ func run(ctx context.Context, cfg *Config, logger *slog.Logger, stdout io.Writer
 	}
 	defer func() { err = errors.Join(err, n.Close()) }() //nolint:contextcheck // as above
 
-	peers := grpcserver.New(grpcserver.Config{Logger: logger, RecvBytesMax: PeerBytesMax, Internal: true}, listeners.peer...)
+	peers := grpcserver.New(grpcserver.Config{Logger: logger, RecvBytesMax: PeerBytesMax, Internal: true, Payloads: deps.Buffers}, listeners.peer...)
 	n.Register(peers)
 	admin := grpcserver.New(grpcserver.Config{Logger: logger, HTTP: n.httpHandler(telemetry.MetricsHandler(registry))}, listeners.admin...)
 	n.RegisterAdmin(admin)

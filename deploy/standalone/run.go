@@ -132,7 +132,7 @@ func assemble(ctx context.Context, s *settings, logger *slog.Logger, l listeners
 		return nil, err
 	}
 	a.closers = append(a.closers, a.changes.close)
-	peers := grpcserver.New(grpcserver.Config{Logger: logger, RecvBytesMax: consensus.PeerBytesMax, Internal: true}, l.peer...)
+	peers := grpcserver.New(grpcserver.Config{Logger: logger, RecvBytesMax: consensus.PeerBytesMax, Internal: true, Payloads: a.buffers}, l.peer...)
 	for _, build := range []func(context.Context, grpc.ServiceRegistrar) error{a.buildNode, a.buildHub, a.buildLease} {
 		if err := build(ctx, peers); err != nil {
 			return nil, err
@@ -287,7 +287,7 @@ func (a *assembly) dial(address string) (connection, error) {
 	if slices.Contains(a.own(), address) {
 		return shared{a.inProcess, a.node}, nil
 	}
-	return grpcclient.Dial(grpcclient.Config{}, address)
+	return grpcclient.Dial(grpcclient.Config{Payloads: a.buffers}, address)
 }
 
 // own are the addresses under which others know this process.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/health"
@@ -60,7 +61,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) (err
 	if err != nil {
 		return err
 	}
-	deps := Dependencies{Logger: logger, Metrics: registry, MetricsHandler: handler, Files: files}
+	deps := Dependencies{Logger: logger, Metrics: registry, MetricsHandler: handler, Files: files, Buffers: &buffers.Pool{}}
 	if tracing.Enabled() {
 		deps.Tracers = tracing.TracerProvider()
 	}

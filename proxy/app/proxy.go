@@ -55,8 +55,8 @@ type Dependencies struct {
 	// Dial connects to a consensus node, watch-hub or lease-service at host:port, without waiting for it; nil dials over
 	// the network. Standalone answers for its own addresses with direct bindings, whose Close may do nothing.
 	Dial func(address string) (Conn, error)
-	// Buffers gets the memory of answers to ranges once they are sent. Not nil only where a node in the same process makes them and nobody else
-	// reads them.
+	// Buffers gets the memory of answers to ranges once they are sent. It is the pool that the connections of Dial take it from; nil leaves it
+	// to the garbage collector.
 	Buffers *buffers.Pool
 	// Run changes at each start of the process; 0 takes the time.
 	Run uint64
@@ -118,7 +118,9 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 // wire joins the parts.
 func (p *Proxy) wire(deps Dependencies) *edge.Metrics {
 	if deps.Dial == nil {
-		deps.Dial = dial
+		deps.Dial = func(address string) (Conn, error) {
+			return grpcclient.Dial(grpcclient.Config{Payloads: deps.Buffers}, address)
+		}
 	}
 	var tracer trace.Tracer
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
@@ -161,8 +163,6 @@ func (p *Proxy) wire(deps Dependencies) *edge.Metrics {
 	})
 	return metrics
 }
-
-func dial(address string) (Conn, error) { return grpcclient.Dial(grpcclient.Config{}, address) }
 
 // fence asks the consensus tier where a linearizable observer stands.
 func (p *Proxy) fence(ctx context.Context) (watch.Fence, error) {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 
+	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/codec"
 )
 
@@ -27,6 +28,8 @@ type Config struct {
 	RecvBytesMax int
 	// RoundRobin spreads calls over all endpoints; otherwise they go to the first that answers.
 	RoundRobin bool
+	// Payloads lends the memory of what a codec.Carrier brings; nil makes it anew.
+	Payloads *buffers.Pool
 	// Options are further options, interceptors for example.
 	Options []grpc.DialOption
 }
@@ -98,7 +101,7 @@ func options(c Config) []grpc.DialOption {
 			},
 			MinConnectTimeout: connectTimeout,
 		}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(recv), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.ForceCodecV2(codec.New())),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(recv), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.ForceCodecV2(codec.New(c.Payloads))),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
 		grpc.WithIdleTimeout(0),
 		grpc.WithNoProxy(), // members reach each other directly, and HTTPS_PROXY is for the world outside

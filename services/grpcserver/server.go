@@ -15,6 +15,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/codec"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
@@ -36,6 +37,8 @@ type Config struct {
 	KeepaliveTimeout time.Duration
 	// Internal is for connections between services: their clients may ping without an open stream, and messages go through package codec.
 	Internal bool
+	// Payloads gets the memory of what a codec.Carrier has taken along, if Internal; nil leaves it to the garbage collector.
+	Payloads *buffers.Pool
 	// GraceMax is how long Stop lets calls finish before it closes connections; 0 is 1 s. Watch streams never finish.
 	GraceMax time.Duration
 	// ConnectionAgeMax is when a client is asked to connect again, spread by a tenth; 0 is never. Its calls and streams go on over the
@@ -146,7 +149,7 @@ func options(c Config) []grpc.ServerOption {
 		grpc.ChainStreamInterceptor(c.Stream...),
 	}
 	if c.Internal {
-		opts = append(opts, grpc.ForceServerCodecV2(codec.New()))
+		opts = append(opts, grpc.ForceServerCodecV2(codec.New(c.Payloads)))
 	}
 	if c.Workers > 0 {
 		opts = append(opts, grpc.NumStreamWorkers(c.Workers))

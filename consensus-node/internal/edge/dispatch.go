@@ -169,9 +169,14 @@ func servedByLearner(method consensusv1.Method) bool {
 		method == consensusv1.Method_METHOD_DEFRAGMENT
 }
 
+// marshal encodes a response in memory of its own, which whoever sends it may give back.
+func (s *Server) marshal(response proto.Message) ([]byte, error) {
+	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(s.cfg.Buffers.Take(proto.Size(response)), response)
+}
+
 // answer encodes a response.
 func (s *Server) answer(call *consensusv1.Call, response proto.Message, revision int64) *consensusv1.Answer {
-	data, err := proto.Marshal(response)
+	data, err := s.marshal(response)
 	if err != nil {
 		return &consensusv1.Answer{Id: call.GetId(), Code: uint32(codes.Internal), Message: "response cannot be encoded"}
 	}

@@ -76,7 +76,7 @@ func TestLongReadsEndWithTheirClients(t *testing.T) {
 		"range":       {s.rangeRead(request), 3},
 		"copying":     {s.rangeRead(request), keys},
 		"sorting":     {s.rangeRead(sorted), 3},
-		"transaction": {s.txnRead(txn).encoded(), 3},
+		"transaction": {s.txnRead(txn).encoded(s), 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, leave := context.WithCancel(t.Context())

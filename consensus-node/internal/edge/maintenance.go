@@ -19,19 +19,19 @@ import (
 func (s *Server) parseMaintenance(call *consensusv1.Call) (work, error) {
 	switch call.GetMethod() {
 	case consensusv1.Method_METHOD_FENCE:
-		return work{read: s.fenceRead().encoded(), linear: true}, nil
+		return work{read: s.fenceRead().encoded(s), linear: true}, nil
 	case consensusv1.Method_METHOD_MEMBER_LIST:
 		request, err := decode[pb.MemberListRequest](call)
 		if err != nil {
 			return work{}, err
 		}
 		if request.GetLinearizable() {
-			return work{read: s.membersRead().encoded(), linear: true}, nil
+			return work{read: s.membersRead().encoded(s), linear: true}, nil
 		}
-		return work{read: s.caughtUp(s.membersRead()).encoded(), long: true}, nil
+		return work{read: s.caughtUp(s.membersRead()).encoded(s), long: true}, nil
 	case consensusv1.Method_METHOD_STATUS:
 		_, err := decode[pb.StatusRequest](call)
-		return work{read: s.caughtUp(s.statusRead()).encoded(), long: true}, err
+		return work{read: s.caughtUp(s.statusRead()).encoded(s), long: true}, err
 	case consensusv1.Method_METHOD_ALARM:
 		return s.parseAlarm(call)
 	case consensusv1.Method_METHOD_MOVE_LEADER:
@@ -39,7 +39,7 @@ func (s *Server) parseMaintenance(call *consensusv1.Call) (work, error) {
 		if err != nil {
 			return work{}, err
 		}
-		return work{read: s.moveLeader(request).encoded(), long: true}, nil
+		return work{read: s.moveLeader(request).encoded(s), long: true}, nil
 	default:
 		return work{}, fmt.Errorf("%s is no maintenance call", call.GetMethod())
 	}
@@ -118,7 +118,7 @@ func (s *Server) parseAlarm(call *consensusv1.Call) (work, error) {
 		return work{}, rpctypes.ErrGRPCRequestTooLarge
 	}
 	if request.GetAction() == pb.AlarmRequest_GET { // etcd asks its log; nothing needs an entry for it
-		return work{read: s.alarmsRead(request).encoded(), linear: true}, nil
+		return work{read: s.alarmsRead(request).encoded(s), linear: true}, nil
 	}
 	return work{write: &journalv1.Command{Command: &journalv1.Command_Alarm{Alarm: call.GetRequest()}}}, alarmShape(request)
 }

@@ -25,13 +25,13 @@ type readFunc func(ctx context.Context, view *node.View) ([]byte, int64, error)
 // messageFunc is one whose response is not encoded yet.
 type messageFunc func(ctx context.Context, view *node.View) (proto.Message, int64, error)
 
-func (f messageFunc) encoded() readFunc {
+func (f messageFunc) encoded(s *Server) readFunc {
 	return func(ctx context.Context, view *node.View) ([]byte, int64, error) {
 		response, revision, err := f(ctx, view)
 		if err != nil {
 			return nil, revision, err
 		}
-		data, err := proto.Marshal(response)
+		data, err := s.marshal(response)
 		return data, revision, err
 	}
 }
@@ -99,7 +99,7 @@ func (s *Server) parseCheck(call *consensusv1.Call) work {
 			}
 		}
 		return &consensusv1.Answer{}, 0, nil
-	}).encoded()}
+	}).encoded(s)}
 }
 
 // decode reads a call's request.
@@ -148,7 +148,7 @@ func (s *Server) parseTxn(call *consensusv1.Call) (work, error) {
 		return work{}, err
 	}
 	if mvcc.IsTxnReadOnly(request) {
-		return work{read: s.txnRead(request).encoded(), linear: !mvcc.IsTxnSerializable(request), long: true}, nil
+		return work{read: s.txnRead(request).encoded(s), linear: !mvcc.IsTxnSerializable(request), long: true}, nil
 	}
 	exclusive := opsOf(request) > opsPackedMax
 	return s.writing(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
@@ -241,10 +241,10 @@ func (s *Server) parseLease(call *consensusv1.Call) (work, error) {
 		if err != nil {
 			return work{}, err
 		}
-		return work{read: s.timeToLiveRead(request).encoded(), linear: true, long: request.GetKeys()}, nil
+		return work{read: s.timeToLiveRead(request).encoded(s), linear: true, long: request.GetKeys()}, nil
 	case consensusv1.Method_METHOD_LEASE_LEASES:
 		_, err := decode[pb.LeaseLeasesRequest](call)
-		return work{read: s.leasesRead().encoded(), linear: true, long: true}, err
+		return work{read: s.leasesRead().encoded(s), linear: true, long: true}, err
 	default:
 		return work{}, fmt.Errorf("%s is no lease call", call.GetMethod())
 	}

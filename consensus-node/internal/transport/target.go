@@ -80,6 +80,6 @@ func (c *Config) dialOptions(to target) ([]grpc.DialOption, error) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 2 * time.Second}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.WithDisableServiceConfig(),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New())),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New(nil))),
 	}, c.DialOptions...), nil
 }

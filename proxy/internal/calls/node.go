@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -131,10 +130,6 @@ func (b *binding) Recv() ([]*consensusv1.Answer, uint64, error) {
 	}
 	if !b.greeted && len(message.GetAnswers()) > 0 {
 		return nil, 0, errors.New("calls: answers came before the node's greeting")
-	}
-	for _, answer := range message.GetAnswers() {
-		// The message is one piece of memory, and who sends an answer to a client gives all its room away.
-		answer.Response = slices.Clip(answer.Response)
 	}
 	return message.GetAnswers(), message.GetTaken(), nil
 }

@@ -24,13 +24,13 @@ type answering struct {
 func (a answering) Send(*consensusv1.CallBatch) error { return nil }
 
 func (a answering) Recv() (*consensusv1.AnswerBatch, error) {
-	data, err := codec.New().Marshal(a.batch)
+	data, err := codec.New(nil).Marshal(a.batch)
 	if err != nil {
 		return nil, err
 	}
 	defer data.Free()
 	out := &consensusv1.AnswerBatch{}
-	return out, codec.New().Unmarshal(data, out)
+	return out, codec.New(nil).Unmarshal(data, out)
 }
 
 // The memory of an answer that was sent is used again, and its neighbours in the batch may still wait to be sent.
