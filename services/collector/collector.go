@@ -1,7 +1,7 @@
 // Package collector paces the garbage collector of a process.
 //
 // Go collects when the heap has grown by as much as survived the last collection, so a process with little in use collects as often as it
-// allocates that little: a busy node spent a tenth of its time so. Pace gives garbage more room while collections cost much of the time that
+// allocates that little. Pace gives garbage more room while collections cost much of the time that
 // the process works, and takes it back when they do not. What came together that way while a process was busy goes back to the system when it
 // is quiet.
 package collector
@@ -83,7 +83,7 @@ func (p *pacer) adjust(live uint64) {
 // quarter; where they take less than half of it, or little of a long time, smaller by a fifth. That is judged each time that the process has
 // worked for judgedS seconds, so a burst of a second does not leave a heap that is made for hours of the like.
 const (
-	shareOfTime = 20
+	shareOfTime = 10
 	judgedS     = 0.1
 	long        = 5 * time.Second
 )

@@ -28,7 +28,7 @@ func TestRoomFollowsWhatCollectionsCost(t *testing.T) {
 		require.True(t, b.after(passed, live, gcS, otherS))
 		return int(b.room)
 	}
-	dear := func() int { return after(time.Second, 0.020, 0.180) }
+	dear := func() int { return after(time.Second, 0.040, 0.160) }
 	cheap := func() int { return after(time.Second, 0.002, 0.198) }
 	require.Equal(t, 10*mib, dear())
 	require.Equal(t, 12*mib+mib/2, dear())
@@ -37,7 +37,7 @@ func TestRoomFollowsWhatCollectionsCost(t *testing.T) {
 	}
 	require.Equal(t, 100*mib, dear())
 	require.Equal(t, 80*mib, cheap())
-	require.Equal(t, 80*mib, after(time.Second, 0.008, 0.192), "in between it stays")
+	require.Equal(t, 80*mib, after(time.Second, 0.016, 0.184), "in between it stays")
 	require.False(t, b.after(time.Second, live, 0.010, 0.040), "too little to judge by")
 	require.Equal(t, 64*mib, after(long, 0.010, 0.010), "a few collections in a long time may cost what they like")
 	require.Equal(t, 80*mib, after(long, 1, 4), "if it is not much")
