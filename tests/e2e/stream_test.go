@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -30,6 +31,7 @@ func streamCases() []testCase {
 		{name: "range stream errors", run: rangeStreamErrors},
 		{name: "range stream of one revision", run: rangeStreamPinned},
 		{name: "range stream overtaken by compaction", run: rangeStreamCompacted},
+		{name: "long answers side by side", run: longAnswers},
 		{name: "snapshot", run: snapshotStream},
 		{name: "etcdctl snapshot save", run: etcdctlSnapshot},
 	}
@@ -259,4 +261,42 @@ func etcdctlSnapshot(t *testing.T, s *system) {
 		require.Equal(t, fmt.Sprint(revision), fields[1])
 		require.Equal(t, clusterVersion, fields[4])
 	}
+}
+
+// The memory of long answers is used again all along their way: no client may find in its own what was meant for another.
+func longAnswers(t *testing.T, s *system) {
+	const clients, rounds = 8, 20
+	kv := s.kv(t)
+	group, ctx := errgroup.WithContext(bounded(t))
+	for i := range clients {
+		k, value := []byte(key(t, fmt.Sprint(i))), bytes.Repeat([]byte{byte('a' + i)}, 2000+i%2*40_000)
+		group.Go(func() error {
+			_, err := kv.Put(ctx, &pb.PutRequest{Key: k, Value: value})
+			for n := 0; n < rounds && err == nil; n++ {
+				err = readEachWay(ctx, kv, &pb.RangeRequest{Key: k}, value)
+			}
+			return err
+		})
+	}
+	require.NoError(t, group.Wait())
+}
+
+// readEachWay reads one key by Range, Txn and RangeStream, and compares its value.
+func readEachWay(ctx context.Context, kv pb.KVClient, request *pb.RangeRequest, want []byte) error {
+	ranged, rangeErr := kv.Range(ctx, request)
+	txn, txnErr := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: request}}}})
+	stream, err := kv.RangeStream(ctx, request)
+	if err := errors.Join(rangeErr, txnErr, err); err != nil {
+		return err
+	}
+	streamed, err := rest(stream)
+	if err != nil {
+		return err
+	}
+	for _, got := range append(streamed, ranged, txn.GetResponses()[0].GetResponseRange()) {
+		if len(got.GetKvs()) != 1 || !bytes.Equal(got.GetKvs()[0].GetValue(), want) {
+			return fmt.Errorf("%s was read as %.200v", request.GetKey(), got)
+		}
+	}
+	return nil
 }
