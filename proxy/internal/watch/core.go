@@ -94,6 +94,8 @@ type Core struct {
 	// waitingSince is when At first found events waiting after the client last took some; zero if it has not. stopped: that is long ago.
 	waitingSince time.Time
 	stopped      bool
+	// lastBytes are those of the events in the last two responses: one is taken while the one before is still on its way.
+	lastBytes [2]int
 	// suspended are in the order in which they were.
 	suspended roster
 	// owed was suspended for longest when there was room again: its next events are taken however many others wait. Nil if there is none.

@@ -6,10 +6,12 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// A client has stopped reading when events have waited for stoppedAfter and it took none. It has one part in stoppedShare of the buffer then.
+// A client has stopped reading when events have waited for stoppedAfter and it took none, and when what it took last would have reached it at
+// slowestBytesPerS. It has one part in stoppedShare of the buffer then.
 const (
-	stoppedAfter = time.Second
-	stoppedShare = 16
+	slowestBytesPerS = 256 << 10
+	stoppedAfter     = time.Second
+	stoppedShare     = 16
 )
 
 // At tells the time of the deliveries that follow. The buffer is for bursts: to fill it for a client that has stopped reading would cost memory,
@@ -21,7 +23,8 @@ func (c *Core) At(now time.Time) {
 	case c.waitingSince.IsZero():
 		c.waitingSince = now
 	default:
-		c.stopped = now.Sub(c.waitingSince) >= stoppedAfter
+		underWay := time.Duration(max(c.lastBytes[0], c.lastBytes[1])) * time.Second / slowestBytesPerS
+		c.stopped = now.Sub(c.waitingSince) >= max(stoppedAfter, underWay)
 	}
 }
 

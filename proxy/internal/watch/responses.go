@@ -218,6 +218,7 @@ func (c *Core) sent(w *Watch, revision int64, bytes int) {
 	w.told = max(w.told, revision)
 	w.idle = false
 	c.bytes -= bytes
+	c.lastBytes = [2]int{bytes, c.lastBytes[0]}
 	c.reading()
 	c.resume()
 }
