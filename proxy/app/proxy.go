@@ -55,7 +55,7 @@ type Dependencies struct {
 	// Dial connects to a consensus node, watch-hub or lease-service at host:port, without waiting for it; nil dials over
 	// the network. Standalone answers for its own addresses with direct bindings, whose Close may do nothing.
 	Dial func(address string) (Conn, error)
-	// Buffers gets the memory of answers to ranges once they are sent. It is the pool that the connections of Dial take it from; nil leaves it
+	// Buffers gets the memory of long answers once they are sent. It is the pool that the connections of Dial take it from; nil leaves it
 	// to the garbage collector.
 	Buffers *buffers.Pool
 	// Run changes at each start of the process; 0 takes the time.

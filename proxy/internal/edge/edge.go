@@ -32,7 +32,7 @@ type Config struct {
 	Topology *topology.Follower
 	Monitor  *topology.Monitor
 	Metrics  *Metrics
-	// Buffers gets the memory of answers to ranges once they are sent; nil leaves it to the garbage collector.
+	// Buffers gets the memory of long answers once they are sent; nil leaves it to the garbage collector.
 	Buffers *buffers.Pool
 	// Tracer makes the server spans; nil turns tracing off.
 	Tracer trace.Tracer
@@ -145,10 +145,7 @@ func (e *Edge) call(ctx context.Context, x *exchange, do func(context.Context, *
 	if conn != nil {
 		conn.saw(answer.GetRevision())
 	}
-	x.frame = wire.Frame{Data: answer.GetResponse()}
-	if call.Method == consensusv1.Method_METHOD_RANGE { // made for this call alone
-		x.frame.Buffers = e.config.Buffers
-	}
+	x.frame = wire.Frame{Data: answer.GetResponse(), Buffers: e.config.Buffers} // each is made for its call alone
 	return nil
 }
 

@@ -53,7 +53,7 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	out := make(mem.BufferSlice, 0, 1+len(frame.Shared))
 	switch {
 	case frame.Buffers != nil && buffers.Lent(len(frame.Data)):
-		out = append(out, mem.NewBuffer(&frame.Data, frame.Buffers))
+		out = append(out, mem.NewBuffer(new(frame.Data), frame.Buffers)) // the pool must not keep the frame
 	case len(frame.Data) > 0:
 		out = append(out, mem.SliceBuffer(frame.Data))
 	}
