@@ -5,11 +5,12 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/unmarshal"
 )
 
 func (s *step) put(data []byte, env mvcc.Env) (answer, error) {
 	req := &s.m.putRequest
-	if err := DecodePut(data, req); err != nil {
+	if err := unmarshal.Put(data, req); err != nil {
 		return refused(ErrRequest), nil //nolint:nilerr // the outcome is the error
 	}
 	resp, eff, err := s.m.kv.Put(req, env)
@@ -35,17 +36,22 @@ func (s *step) deleteRange(data []byte, env mvcc.Env) (answer, error) {
 }
 
 func (s *step) txn(data []byte, env mvcc.Env) (answer, error) {
-	return decode(data, &pb.TxnRequest{}, func(req *pb.TxnRequest) (answer, error) {
-		if len(s.m.alarms) > 0 && s.m.alarms.Has(pb.AlarmType_NOSPACE) && puts(req) {
-			return refused(rpctypes.ErrGRPCNoSpace), nil
-		}
-		resp, eff, err := s.m.kv.Txn(req, env)
-		if err != nil {
-			return decided(err)
-		}
-		s.store(eff)
-		return s.answered(resp, resp.Header), nil
-	})
+	req, err := s.m.txns.Next(data)
+	if err != nil {
+		return refused(ErrRequest), nil //nolint:nilerr // the outcome is the error
+	}
+	if len(s.m.alarms) > 0 && s.m.alarms.Has(pb.AlarmType_NOSPACE) && puts(req) {
+		return refused(rpctypes.ErrGRPCNoSpace), nil
+	}
+	resp, eff, err := s.m.kv.Txn(req, env)
+	if err != nil {
+		return decided(err)
+	}
+	s.store(eff)
+	if resp == nil { // nobody waits for it
+		return answer{revision: s.m.kv.Revision()}, nil
+	}
+	return s.answered(resp, resp.Header), nil
 }
 
 // puts says whether any branch of a transaction, taken or not, holds a put.

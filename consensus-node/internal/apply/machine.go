@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/unmarshal"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -45,7 +46,9 @@ type Machine struct {
 	finished    int64 // the compaction up to which everything is dropped
 	view        *View // of the present state, nil if none was asked for since
 
-	putRequest pb.PutRequest // the one that is carried out
+	// These hold the request that is carried out.
+	putRequest pb.PutRequest
+	txns       unmarshal.Txns
 }
 
 // New returns the state before the first entry of a new cluster.

@@ -151,7 +151,8 @@ func (a *arrival) start(call *consensusv1.Call) read {
 			}
 			unsure = !linear && s.lags.unsure(s)
 		}
-		return read{arrival: a, call: call, run: work.read, linear: linear || unsure, unsure: unsure, long: work.long}
+		long := work.long || work.many.in(s.cfg.Node.Keys())
+		return read{arrival: a, call: call, run: work.read, linear: linear || unsure, unsure: unsure, long: long, many: work.many}
 	}
 	return read{}
 }

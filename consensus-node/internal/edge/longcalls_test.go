@@ -73,10 +73,11 @@ func TestLongReadsEndWithTheirClients(t *testing.T) {
 		read  readFunc
 		after int
 	}{
-		"range":       {s.rangeRead(request), 3},
-		"copying":     {s.rangeRead(request), keys},
-		"sorting":     {s.rangeRead(sorted), 3},
-		"transaction": {s.txnRead(txn).encoded(s), 3},
+		"range":          {s.rangeRead(request), 3},
+		"copying":        {s.rangeRead(request), keys},
+		"sorting":        {s.rangeRead(sorted), 3},
+		"transaction":    {s.txnRead(txn), 3},
+		"copying in one": {s.txnRead(txn), keys},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, leave := context.WithCancel(t.Context())
@@ -119,6 +120,29 @@ func TestLongReadsEndWithTheirTime(t *testing.T) {
 	require.ErrorIs(t, other.ctx.Err(), context.Canceled)
 	require.Equal(t, 2, answers)
 	require.Empty(t, long.cancels)
+}
+
+// Keys may become many while a read waits for its view. Then it holds up nobody, and can be given up.
+func TestAReadBecomesLong(t *testing.T) {
+	n, _ := newNode(t, store.Options{}, func(s node.Store) node.Store { return s })
+	s := New(Config{Raft: &raftnode.Node{}, Node: n})
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	answers := make(chan *consensusv1.Answer, 2)
+	a := s.arrive(ctx, &s.long, func(_ *consensusv1.Call, answer *consensusv1.Answer) { answers <- answer })
+	s.readLocal([]read{
+		{
+			arrival: a, call: &consensusv1.Call{Id: 1}, many: func(*mvcc.View) bool { return true },
+			run: func(ctx context.Context, _ *node.View) ([]byte, int64, error) {
+				<-ctx.Done()
+				return nil, 0, ctx.Err()
+			},
+		},
+		{arrival: a, call: &consensusv1.Call{Id: 2}, run: func(context.Context, *node.View) ([]byte, int64, error) { return nil, 0, nil }},
+	})
+	require.EqualValues(t, 2, (<-answers).GetId())
+	s.Cancel(1)
+	require.Equal(t, codes.Canceled, codes.Code((<-answers).GetCode()))
 }
 
 // taking is a log that takes every entry.

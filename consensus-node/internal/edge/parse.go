@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/unmarshal"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -49,6 +49,8 @@ type work struct {
 	task func(ctx context.Context) (proto.Message, error)
 	// long reads may touch many keys and get a goroutine of their own.
 	long bool
+	// many, if set, tells whether the read is long as the keys are now.
+	many manyFunc
 
 	// change is a change of the member list, which has a path of its own.
 	change *memberChange
@@ -123,22 +125,20 @@ func unreadable(call *consensusv1.Call, err error) error {
 }
 
 func (s *Server) parseRange(call *consensusv1.Call) (work, error) {
-	request, err := apply.DecodeRange(call.GetRequest())
+	request, err := unmarshal.Range(call.GetRequest())
 	if err != nil {
 		return work{}, unreadable(call, err)
 	}
 	if err := mvcc.CheckRange(request); err != nil {
 		return work{}, err
 	}
-	// Whatever its limit, a range visits all its keys: they are counted, and sorted before the limit cuts.
-	long := len(request.GetRangeEnd()) > 0
-	return work{read: s.rangeRead(request), linear: !request.GetSerializable(), long: long}, nil
+	return work{read: s.rangeRead(request), linear: !request.GetSerializable(), many: rangeMany(request)}, nil
 }
 
 func (s *Server) parseTxn(call *consensusv1.Call) (work, error) {
-	request, err := decode[pb.TxnRequest](call)
+	request, err := new(unmarshal.Txns).Next(call.GetRequest())
 	if err != nil {
-		return work{}, err
+		return work{}, unreadable(call, err)
 	}
 	cost := quota.Txn(request)
 	if err := s.checkSpace(cost); err != nil {
@@ -148,7 +148,7 @@ func (s *Server) parseTxn(call *consensusv1.Call) (work, error) {
 		return work{}, err
 	}
 	if mvcc.IsTxnReadOnly(request) {
-		return work{read: s.txnRead(request).encoded(s), linear: !mvcc.IsTxnSerializable(request), long: true}, nil
+		return work{read: s.txnRead(request), linear: !mvcc.IsTxnSerializable(request), many: txnMany(request)}, nil
 	}
 	exclusive := opsOf(request) > opsPackedMax
 	return s.writing(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
@@ -180,7 +180,7 @@ func (s *Server) parseWrite(call *consensusv1.Call) (work, error) {
 	switch call.GetMethod() {
 	case consensusv1.Method_METHOD_PUT:
 		request := &pb.PutRequest{}
-		if err := apply.DecodePut(call.GetRequest(), request); err != nil {
+		if err := unmarshal.Put(call.GetRequest(), request); err != nil {
 			return work{}, unreadable(call, err)
 		}
 		cost := quota.Put(request)

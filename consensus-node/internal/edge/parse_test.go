@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -13,14 +14,29 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// The reads of a round wait for each other, so none of them may visit more than a key or two: a limit bounds what a range returns and not
+// The reads of a round wait for each other, so none of them may visit more than some keys: a limit bounds what a range returns and not
 // what it visits, since it counts all keys.
 func TestReadsOfManyKeysAreLong(t *testing.T) {
+	n, database := newNode(t, store.Options{}, func(s node.Store) node.Store { return s })
+	s := &Server{cfg: Config{Node: n, Store: database, Space: &Space{Store: database, QuotaBytes: -1}, Limits: Limits{TxnOpsMax: 128}}}
+	state := mvcc.New()
+	for prefix, keys := range map[string]int{"a": manyKeys, "few": manyKeys - 1, "gone": manyKeys} {
+		for i := range keys {
+			_, _, err := state.Put(&pb.PutRequest{Key: fmt.Append(nil, prefix, i)}, mvcc.Env{})
+			require.NoError(t, err)
+		}
+	}
+	_, _, err := state.DeleteRange(&pb.DeleteRangeRequest{Key: []byte("g"), RangeEnd: []byte("h")}, mvcc.Env{})
+	require.NoError(t, err)
+	reads := func(key, end string) []*pb.RequestOp {
+		return []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte(key), RangeEnd: []byte(end)}}}}
+	}
 	for _, tc := range []struct {
 		name    string
 		method  consensusv1.Method
@@ -30,15 +46,21 @@ func TestReadsOfManyKeysAreLong(t *testing.T) {
 		{"a key", consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")}, false},
 		{"a range", consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}, true},
 		{"the first of a range", consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b"), Limit: 1}, true},
+		{"a range of few", consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("f"), RangeEnd: []byte("g")}, false},
+		{"deleted keys", consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("g"), RangeEnd: []byte{0}}, true},
+		{"few in a transaction", consensusv1.Method_METHOD_TXN, &pb.TxnRequest{Success: reads("f", "g")}, false},
+		{"few and another", consensusv1.Method_METHOD_TXN, &pb.TxnRequest{Success: reads("f", "g"), Failure: reads("x", "")}, true},
+		{"many empty ranges", consensusv1.Method_METHOD_TXN, &pb.TxnRequest{Success: slices.Repeat(reads("x", "y"), manyKeys)}, true},
+		{"a comparison", consensusv1.Method_METHOD_TXN, &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("a"), RangeEnd: []byte("b")}}}, true},
 		{"a lease", consensusv1.Method_METHOD_LEASE_TIME_TO_LIVE, &pb.LeaseTimeToLiveRequest{ID: 1}, false},
 		{"a lease with its keys", consensusv1.Method_METHOD_LEASE_TIME_TO_LIVE, &pb.LeaseTimeToLiveRequest{ID: 1, Keys: true}, true},
 		{"all leases", consensusv1.Method_METHOD_LEASE_LEASES, &pb.LeaseLeasesRequest{}, true},
 	} {
 		request, err := proto.Marshal(tc.request)
 		require.NoError(t, err)
-		work, err := (&Server{}).parse(&consensusv1.Call{Method: tc.method, Request: request})
+		work, err := s.parse(&consensusv1.Call{Method: tc.method, Request: request})
 		require.NoError(t, err)
-		assert.Equal(t, tc.long, work.long, tc.name)
+		assert.Equal(t, tc.long, work.long || work.many.in(state.View()), tc.name)
 	}
 }
 

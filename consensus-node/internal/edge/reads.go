@@ -12,7 +12,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -25,6 +24,7 @@ type read struct {
 	linear bool
 	unsure bool // it is linear only as long as this member may lag, see lag
 	long   bool
+	many   manyFunc
 }
 
 // readRound gathers linearizable reads: those that come until the reads before them are answered share the next read index. The busier the
@@ -185,6 +185,11 @@ func (s *Server) patience(call *consensusv1.Call) time.Duration {
 
 // run answers a read from a view.
 func (s *Server) run(r read, view *node.View) {
+	if !r.long && r.many.in(view.KV) { // they have become many since it came
+		r.long = true
+		go s.readOwn(r.arrival.long.begin(r.call.GetId(), r))
+		return
+	}
 	span := s.startSpan(r.call, "holdfast.consensus/read")
 	response, revision, err := r.run(r.ctx, view)
 	if span != nil {
@@ -201,35 +206,6 @@ func (s *Server) run(r read, view *node.View) {
 		return
 	}
 	r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), Response: response, Revision: revision})
-}
-
-func (s *Server) rangeRead(request *pb.RangeRequest) readFunc {
-	return func(ctx context.Context, view *node.View) ([]byte, int64, error) {
-		began, revision := time.Now(), view.KV.Revision()
-		encoder := s.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds nothing else
-		values := mvcc.Encoded(view.Values)
-		if len(request.GetRangeEnd()) > 0 {
-			values, encoder.Ended = awaited{ctx, values}, ctx.Err
-		}
-		data, err := encoder.Range(view.KV, s.cfg.Buffers, request, values, s.header(revision, s.term()))
-		encoder.Ended = nil
-		s.encoders.Put(encoder)
-		s.cfg.Observer.Ranged(err != nil, time.Since(began))
-		return data, revision, err
-	}
-}
-
-func (s *Server) txnRead(request *pb.TxnRequest) messageFunc {
-	return func(ctx context.Context, view *node.View) (proto.Message, int64, error) {
-		response, ops, err := view.KV.Txn(request, awaited{ctx, view.Values})
-		s.cfg.Observer.Ops(ops)
-		if err != nil {
-			return nil, 0, err
-		}
-		revision := view.KV.Revision()
-		response.Header = s.header(revision, s.term())
-		return response, revision, nil
-	}
 }
 
 func (s *Server) timeToLiveRead(request *pb.LeaseTimeToLiveRequest) messageFunc {

@@ -71,11 +71,15 @@ func CheckTxn(req *pb.TxnRequest, maxOps int) error {
 	if (rangesOf(req)+lists-1)/lists > maxOps {
 		return rpctypes.ErrGRPCTooManyOps
 	}
-	if _, err := checkOverlap(req.GetSuccess()); err != nil {
-		return err
+	for _, ops := range [][]*pb.RequestOp{req.GetSuccess(), req.GetFailure()} {
+		if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // most branches
+			continue
+		}
+		if _, err := checkOverlap(ops); err != nil {
+			return err
+		}
 	}
-	_, err := checkOverlap(req.GetFailure())
-	return err
+	return nil
 }
 
 // rangesOf counts the comparisons and operations on ranges, with those of

@@ -22,7 +22,7 @@ func (s *snapshot) compareAll(cmps []*pb.Compare, vals Values) (holds bool, made
 // holds for a value: the API cannot tell an empty value from none.
 func (s *snapshot) compareKeys(c *pb.Compare, vals Values) (holds bool, err error) {
 	holds, found := true, false
-	span{c.Key, c.RangeEnd}.each(s.tree, func(_ entry, h *history) bool {
+	s.histories(span{c.Key, c.RangeEnd}, func(h *history) bool {
 		r, ok := h.at(s.rev)
 		if !ok {
 			return true

@@ -21,59 +21,121 @@ type Encoded interface {
 // Room gives empty slices with room for so many bytes.
 type Room interface{ Take(bytes int) []byte }
 
-// Encoder makes answers to ranges in their wire form. What it needs on the way
+// Encoder makes answers to reads in their wire form. What it needs on the way
 // it keeps for the next one, so one that is used again allocates nothing but
 // the answer. It serves one caller at a time; the zero value is ready.
 type Encoder struct {
 	// Ended, if set, gives an error once nobody waits for the answer any more. It
 	// is asked before each key-value is copied, which may wait for a disk, and
-	// ends the Range.
+	// ends the read.
 	Ended func() error
 
-	head   []byte
+	found  []found
 	revs   []Revision
-	stored [][]byte
+	stored [][]byte // the key-values of all that was found
+}
+
+// found is the answer to one range, but for its header.
+type found struct {
+	count    int64
+	more     bool
+	from, to int // its key-values in stored
+	size     int // of its wire form, in bytes
 }
 
 // Range gives the wire form of what View.Range answers, with this header. The
 // key-values are copied as they are stored, into what room gives.
 func (e *Encoder) Range(v *View, room Room, req *pb.RangeRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, error) {
 	defer e.forget()
-	count, more, err := e.find(v, req, vals)
+	f, err := e.read(v, req, vals)
 	if err != nil {
 		return nil, err
 	}
-	e.head = appendHead(e.head[:0], header, count, more)
+	head := appendHeader(make([]byte, 0, headMax), header)
+	return e.appendFound(append(room.Take(len(head)+f.size), head...), f)
+}
+
+// Txn is Range for a read-only transaction. The headers of its ranges hold the
+// revision alone, as in etcd. Errors are those of View.Range, and ErrTxnWrites.
+func (e *Encoder) Txn(v *View, room Room, req *pb.TxnRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, Ops, error) {
+	if !IsTxnReadOnly(req) {
+		return nil, Ops{}, ErrTxnWrites
+	}
+	b, err := v.choose(req, vals)
+	if err != nil {
+		return nil, Ops{}, err
+	}
+	if err := (&txnCheck{now: &v.snapshot}).branch(b); err != nil {
+		return nil, Ops{}, err
+	}
+	defer e.forget()
+	head := appendNumber(appendHeader(make([]byte, 0, headMax), header), txnSucceeded, protowire.EncodeBool(b.succeeded))
+	rangeHead := appendHeader(make([]byte, 0, headMax), &pb.ResponseHeader{Revision: v.rev})
+	size := len(head)
+	for _, op := range b.ops {
+		f, err := e.read(v, op.GetRequestRange(), vals)
+		if err != nil {
+			return nil, Ops{}, err
+		}
+		e.found = append(e.found, f)
+		size += fieldSize(fieldSize(len(rangeHead) + f.size))
+	}
+	answer := append(room.Take(size), head...)
+	for _, f := range e.found {
+		answer = beginField(answer, txnResponses, fieldSize(len(rangeHead)+f.size))
+		answer = beginField(answer, opRange, len(rangeHead)+f.size)
+		if answer, err = e.appendFound(append(answer, rangeHead...), f); err != nil {
+			return nil, Ops{}, err
+		}
+	}
+	return answer, Ops{Ranges: b.compared + len(b.ops)}.request(), nil
+}
+
+// read adds the key-values of a range to stored.
+func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, err error) {
+	f.from, e.revs = len(e.stored), e.revs[:0]
+	if f.count, f.more, err = e.find(v, req, vals); err != nil {
+		return found{}, err
+	}
 	for _, rev := range e.revs {
 		data, err := vals.Encoded(rev)
 		if err != nil {
-			return nil, loadError(rev, err)
+			return found{}, loadError(rev, err)
 		}
 		e.stored = append(e.stored, data)
 	}
-	size := len(e.head)
-	for _, data := range e.stored {
-		size += 1 + protowire.SizeBytes(len(data))
+	f.to, f.size = len(e.stored), numberSize(protowire.EncodeBool(f.more))+numberSize(uint64(f.count))
+	for _, data := range e.stored[f.from:] {
+		f.size += fieldSize(len(data))
 	}
-	answer := append(room.Take(size), e.head...)
-	for _, data := range e.stored {
+	return f, nil
+}
+
+func (e *Encoder) appendFound(b []byte, f found) ([]byte, error) {
+	b = appendNumber(b, responseMore, protowire.EncodeBool(f.more))
+	b = appendNumber(b, responseCount, uint64(f.count))
+	for _, data := range e.stored[f.from:f.to] {
 		if e.Ended != nil {
 			if err := e.Ended(); err != nil {
 				return nil, err
 			}
 		}
-		answer = protowire.AppendBytes(protowire.AppendTag(answer, responseKvs, protowire.BytesType), data)
+		b = append(beginField(b, responseKvs, len(data)), data...)
 	}
-	return answer, nil
+	return b, nil
 }
 
-// Field numbers of etcdserverpb.RangeResponse and ResponseHeader. Fields may
-// come in any order.
+// Field numbers of etcdserverpb.RangeResponse, TxnResponse, ResponseOp and
+// ResponseHeader. Fields may come in any order. Each tag is one byte.
 const (
 	responseHeader protowire.Number = 1
 	responseKvs    protowire.Number = 2
 	responseMore   protowire.Number = 3
 	responseCount  protowire.Number = 4
+
+	txnSucceeded protowire.Number = 2
+	txnResponses protowire.Number = 3
+	opRange      protowire.Number = 1
 
 	headerCluster  protowire.Number = 1
 	headerMember   protowire.Number = 2
@@ -81,19 +143,34 @@ const (
 	headerTerm     protowire.Number = 4
 )
 
-// appendHead appends all of an answer but its key-values. Four numbers take 44
-// bytes at most, so the header's length is one byte.
-func appendHead(b []byte, header *pb.ResponseHeader, count int64, more bool) []byte {
-	b = protowire.AppendTag(b, responseHeader, protowire.BytesType)
-	b = append(b, 0)
+// headMax is room for a header and a bool, in bytes.
+const headMax = 48
+
+// appendHeader appends the header of a response. Four numbers take 44 bytes at
+// most, so its length is one byte.
+func appendHeader(b []byte, header *pb.ResponseHeader) []byte {
+	b = beginField(b, responseHeader, 0)
 	start := len(b)
 	b = appendNumber(b, headerCluster, header.ClusterId)
 	b = appendNumber(b, headerMember, header.MemberId)
 	b = appendNumber(b, headerRevision, uint64(header.Revision))
 	b = appendNumber(b, headerTerm, header.RaftTerm)
 	b[start-1] = byte(len(b) - start)
-	b = appendNumber(b, responseMore, protowire.EncodeBool(more))
-	return appendNumber(b, responseCount, uint64(count))
+	return b
+}
+
+// beginField appends what goes before so many bytes; fieldSize counts both.
+func beginField(b []byte, field protowire.Number, bytes int) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(bytes))
+}
+
+func fieldSize(bytes int) int { return 1 + protowire.SizeBytes(bytes) }
+
+func numberSize(value uint64) int {
+	if value == 0 {
+		return 0
+	}
+	return 1 + protowire.SizeVarint(value)
 }
 
 func appendNumber(b []byte, field protowire.Number, value uint64) []byte {
@@ -109,8 +186,8 @@ const keptMax = 1 << 16
 // forget lets the values go, which end with the picture that they come from.
 func (e *Encoder) forget() {
 	clear(e.stored)
-	e.revs, e.stored = e.revs[:0], e.stored[:0]
-	if cap(e.stored) > keptMax {
+	e.found, e.stored = e.found[:0], e.stored[:0]
+	if max(cap(e.revs), cap(e.stored)) > keptMax {
 		e.revs, e.stored = nil, nil
 	}
 }
@@ -157,20 +234,11 @@ func (e *Encoder) findByKey(v *View, req *pb.RangeRequest) (count int64, more bo
 	if err != nil {
 		return 0, false, err
 	}
-	if len(req.RangeEnd) == 0 {
-		if h := v.lookup(req.Key); h != nil {
-			if r, ok := h.at(rev); ok {
-				e.revs = append(e.revs, r.rev)
-				count = 1
-			}
-		}
-		return count, false, nil
-	}
 	limit := req.Limit
 	if limit <= 0 {
 		limit = math.MaxInt64
 	}
-	span{req.Key, req.RangeEnd}.each(v.tree, func(_ entry, h *history) bool {
+	v.histories(span{req.Key, req.RangeEnd}, func(h *history) bool {
 		r, ok := h.at(rev)
 		if !ok {
 			return true

@@ -265,7 +265,8 @@ func TestSkipReads(t *testing.T) {
 		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, IgnoreLease: true, PrevKv: true}}},
 	}}, env)
 	require.NoError(t, err)
-	require.EqualValues(t, 3, resp.Header.Revision)
+	require.Nil(t, resp)
+	require.EqualValues(t, 3, eff.Revision)
 	require.EqualValues(t, 2, eff.Writes[0].KV.Version)
 	b.apply(eff)
 	_, eff, err = s.DeleteRange(&pb.DeleteRangeRequest{Key: key, PrevKv: true}, env)

@@ -47,7 +47,7 @@ func TestOps(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, tc.want, eff.Ops, name)
 	}
-	_, ops, err := s.View().Txn(&pb.TxnRequest{Compare: []*pb.Compare{exists}, Success: []*pb.RequestOp{read}}, b)
+	_, ops, err := readTxn(t, &Encoder{}, s.View(), &pb.TxnRequest{Compare: []*pb.Compare{exists}, Success: []*pb.RequestOp{read}}, b)
 	require.NoError(t, err)
 	require.Equal(t, Ops{Ranges: 2, Txns: 1}, ops)
 }

@@ -234,6 +234,19 @@ func (p *pair) encoded(r *pb.RangeRequest, want *pb.RangeResponse, wantErr error
 	require.True(p.t, proto.Equal(want, got), "%v: %v and %v", r, want, got)
 }
 
+// readTxn decodes what an Encoder answers to a transaction.
+func readTxn(t *testing.T, e *Encoder, v *View, r *pb.TxnRequest, vals Encoded) (*pb.TxnResponse, Ops, error) {
+	t.Helper()
+	data, ops, err := e.Txn(v, exactRoom{}, r, vals, &pb.ResponseHeader{Revision: v.Revision()})
+	if err != nil {
+		return nil, ops, err
+	}
+	require.Len(t, data, cap(data), "as long as it was said to become")
+	resp := &pb.TxnResponse{}
+	require.NoError(t, proto.Unmarshal(data, resp))
+	return resp, ops, nil
+}
+
 func (p *pair) put(r *pb.PutRequest) {
 	got, eff, err := p.s.Put(r, p.b.env())
 	p.m.begin()
@@ -256,7 +269,7 @@ func (p *pair) txn(r *pb.TxnRequest) {
 		want.Header.Revision = p.m.now()
 	}
 	if IsTxnReadOnly(r) {
-		got, _, err := p.s.View().Txn(r, p.b)
+		got, _, err := readTxn(p.t, &p.encoder, p.s.View(), r, p.b)
 		p.equal(r, want, wantErr, got, err)
 	}
 	got, eff, err := p.s.Txn(r, p.b.env())

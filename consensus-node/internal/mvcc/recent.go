@@ -113,3 +113,12 @@ func (s *snapshot) lookup(key []byte) *history {
 	}
 	return lookup(s.tree, key)
 }
+
+// histories calls fn for the history of each key of a span in key order until it returns false. That of a single key is the one that lookup gives.
+func (s *snapshot) histories(keys span, fn func(*history) bool) {
+	if !keys.single() {
+		keys.each(s.tree, func(_ entry, h *history) bool { return fn(h) })
+	} else if h := s.lookup(keys.key); h != nil {
+		fn(h)
+	}
+}

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// ErrTxnWrites is returned by View.Txn for a transaction that may write.
+// ErrTxnWrites is returned by Encoder.Txn for a transaction that may write.
 var ErrTxnWrites = errors.New("mvcc: a view cannot run a transaction with writes")
 
 // IsTxnReadOnly says whether a View runs the transaction: every operation of
@@ -36,33 +36,10 @@ func everyOp(req *pb.TxnRequest, holds func(*pb.RequestOp) bool) bool {
 	return true
 }
 
-// Txn runs a read-only transaction. Errors are those of Range, and
-// ErrTxnWrites. Nested response headers are empty, as in etcd.
-func (v *View) Txn(req *pb.TxnRequest, vals Values) (*pb.TxnResponse, Ops, error) {
-	if !IsTxnReadOnly(req) {
-		return nil, Ops{}, ErrTxnWrites
-	}
-	b, err := v.choose(req, vals)
-	if err != nil {
-		return nil, Ops{}, err
-	}
-	if err := (&txnCheck{now: &v.snapshot}).branch(b); err != nil {
-		return nil, Ops{}, err
-	}
-	// A writer without any write is the one way to run a branch.
-	w := &writer{s: &State{snapshot: v.snapshot}, env: Env{Values: vals}, main: v.rev + 1}
-	resp, err := w.branch(b)
-	if err != nil {
-		return nil, Ops{}, err
-	}
-	resp.Header.Revision = v.rev
-	w.ops.Ranges += b.compared
-	return resp, w.ops.request(), nil
-}
-
 // Txn runs a transaction. All comparisons, also those of nested transactions,
 // see the state before it; its operations see each other in order. All its
-// changes share one main revision; without changes the revision stays.
+// changes share one main revision; without changes the revision stays. With
+// SkipReads the response is nil.
 //
 // Errors, found on the chosen branches before anything is written:
 // ErrGRPCFutureRev and ErrGRPCCompacted of ranges, and those of Put.
@@ -79,7 +56,9 @@ func (s *State) Txn(req *pb.TxnRequest, env Env) (*pb.TxnResponse, Effects, erro
 	if err != nil {
 		return nil, Effects{}, err
 	}
-	resp.Header.Revision = w.snapshot().rev
+	if resp != nil {
+		resp.Header.Revision = w.snapshot().rev
+	}
 	eff := w.finish()
 	// As in etcd the comparisons are a transaction of their own.
 	eff.Ops.Add(Ops{Ranges: b.compared}.request())
@@ -172,54 +151,60 @@ func (t *txnCheck) put(req *pb.PutRequest) error {
 	return nil
 }
 
-// branch runs a branch that txnCheck has passed. The header stays empty: etcd
-// fills only the outermost one.
+// branch runs a branch that txnCheck has passed. The response is nil if nobody
+// reads it. Its header stays empty: etcd fills only the outermost one.
 func (w *writer) branch(b branch) (*pb.TxnResponse, error) {
-	resp := &pb.TxnResponse{
-		Header:    &pb.ResponseHeader{},
-		Succeeded: b.succeeded,
-		Responses: make([]*pb.ResponseOp, len(b.ops)),
+	var resp *pb.TxnResponse
+	if !w.env.SkipReads {
+		resp = &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: b.succeeded, Responses: make([]*pb.ResponseOp, len(b.ops))}
 	}
 	nested := b.nested
 	for i, op := range b.ops {
-		out := &pb.ResponseOp{}
-		resp.Responses[i] = out
+		var result any
+		var err error
 		switch r := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			rr, err := w.rangeOp(r.RequestRange)
-			if err != nil {
-				return nil, err
-			}
-			out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rr}
+			result, err = w.rangeOp(r.RequestRange)
 		case *pb.RequestOp_RequestPut:
-			pr, err := w.put(r.RequestPut)
-			if err != nil {
-				return nil, err
-			}
-			out.Response = &pb.ResponseOp_ResponsePut{ResponsePut: pr}
+			result, err = w.put(r.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:
-			dr, err := w.deleteRange(r.RequestDeleteRange)
-			if err != nil {
-				return nil, err
-			}
-			out.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: dr}
+			result, err = w.deleteRange(r.RequestDeleteRange)
 		case *pb.RequestOp_RequestTxn:
-			tr, err := w.branch(nested[0])
-			if err != nil {
-				return nil, err
-			}
+			result, err = w.branch(nested[0])
 			nested = nested[1:]
-			out.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: tr}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if resp != nil {
+			resp.Responses[i] = responseOp(result)
 		}
 	}
 	return resp, nil
 }
 
+// responseOp wraps the response to an operation.
+func responseOp(result any) *pb.ResponseOp {
+	op := &pb.ResponseOp{}
+	switch r := result.(type) {
+	case *pb.RangeResponse:
+		op.Response = &pb.ResponseOp_ResponseRange{ResponseRange: r}
+	case *pb.PutResponse:
+		op.Response = &pb.ResponseOp_ResponsePut{ResponsePut: r}
+	case *pb.DeleteRangeResponse:
+		op.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: r}
+	case *pb.TxnResponse:
+		op.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: r}
+	}
+	return op
+}
+
+// rangeOp reads nothing, and gives nil, if nobody reads the response.
 func (w *writer) rangeOp(req *pb.RangeRequest) (*pb.RangeResponse, error) {
 	w.ops.Ranges++
-	now := w.snapshot()
 	if w.env.SkipReads {
-		return &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: now.rev}}, nil
+		return nil, nil
 	}
+	now := w.snapshot()
 	return now.rangeKeys(req, w, true)
 }

@@ -30,6 +30,20 @@ func (v *View) CompactRevision() int64 { return v.compact }
 // Keys returns the number of keys that exist at Revision.
 func (v *View) Keys() int64 { return v.live }
 
+// Visits returns how many keys a read from key to end goes through, at any
+// revision: those that are deleted and not compacted yet too, and at least one.
+// It does not count beyond limit.
+func (v *View) Visits(key, end []byte, limit int) int {
+	n := 0
+	if keys := (span{key, end}); !keys.single() {
+		keys.each(v.tree, func(entry, *history) bool {
+			n++
+			return n < limit
+		})
+	}
+	return max(n, 1)
+}
+
 // snapshot is the part that reads need, common to a View and to a State in
 // the midst of a write.
 type snapshot struct {

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
 // Current gives the newest published view. The caller releases it.
@@ -25,6 +26,14 @@ func (n *Node) Current() (*View, error) {
 func (n *Node) Alarms() apply.Alarms {
 	if v := n.view.Load(); v != nil {
 		return v.View.Alarms // what a view says without its values never changes
+	}
+	return nil
+}
+
+// Keys gives the keys of the newest published view, whose values cannot be read; nil once the node has stopped. It costs one load.
+func (n *Node) Keys() *mvcc.View {
+	if v := n.view.Load(); v != nil {
+		return v.KV
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package apply
+package unmarshal
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,8 +19,8 @@ const (
 	rangeCountOnly    protowire.Number = 9
 )
 
-// DecodeRange is to a range what DecodePut is to a put.
-func DecodeRange(data []byte) (*pb.RangeRequest, error) {
+// Range decodes a range. The error is protobuf's.
+func Range(data []byte) (*pb.RangeRequest, error) {
 	req := &pb.RangeRequest{}
 	if decodeRange(data, req) {
 		return req, nil

@@ -1,4 +1,4 @@
-package apply
+package unmarshal
 
 import (
 	"testing"
@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// FuzzDecodePut: what it decodes, it decodes as protobuf does; what protobuf refuses, it does not decode.
-func FuzzDecodePut(f *testing.F) {
+// FuzzPut: what it decodes, it decodes as protobuf does; what protobuf refuses, it does not decode.
+func FuzzPut(f *testing.F) {
 	for _, req := range []*pb.PutRequest{
 		{},
 		{Key: []byte("k")},
@@ -35,8 +35,8 @@ func FuzzDecodePut(f *testing.F) {
 	})
 }
 
-// FuzzDecodeRange is the same for ranges.
-func FuzzDecodeRange(f *testing.F) {
+// FuzzRange is the same for ranges.
+func FuzzRange(f *testing.F) {
 	for _, req := range []*pb.RangeRequest{
 		{},
 		{Key: []byte("k"), Serializable: true},
@@ -60,7 +60,7 @@ func FuzzDecodeRange(f *testing.F) {
 	})
 }
 
-func TestDecodeRangeKnowsWhatClientsSend(t *testing.T) {
+func TestRangeKnowsWhatClientsSend(t *testing.T) {
 	t.Parallel()
 	want := &pb.RangeRequest{
 		Key: []byte("k"), RangeEnd: []byte("l"), Limit: 5, Revision: 6, SortOrder: pb.RangeRequest_ASCEND, SortTarget: pb.RangeRequest_MOD,
@@ -73,7 +73,7 @@ func TestDecodeRangeKnowsWhatClientsSend(t *testing.T) {
 	require.True(t, proto.Equal(want, got))
 }
 
-func TestDecodePutKnowsWhatClientsSend(t *testing.T) {
+func TestPutKnowsWhatClientsSend(t *testing.T) {
 	t.Parallel()
 	want := &pb.PutRequest{Key: []byte("k"), Value: []byte("v"), Lease: 5, PrevKv: true, IgnoreValue: true, IgnoreLease: true}
 	data, err := proto.Marshal(want)

@@ -1,0 +1,180 @@
+package unmarshal
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+// Fields of etcdserverpb.TxnRequest, RequestOp, DeleteRangeRequest and Compare.
+const (
+	txnCompare protowire.Number = 1
+	txnSuccess protowire.Number = 2
+	txnFailure protowire.Number = 3
+
+	opRange  protowire.Number = 1
+	opPut    protowire.Number = 2
+	opDelete protowire.Number = 3
+
+	deleteKey    protowire.Number = 1
+	deleteEnd    protowire.Number = 2
+	deletePrevKv protowire.Number = 3
+
+	compareResult  protowire.Number = 1
+	compareTarget  protowire.Number = 2
+	compareKey     protowire.Number = 3
+	compareVersion protowire.Number = 4
+	compareCreate  protowire.Number = 5
+	compareMod     protowire.Number = 6
+	compareValue   protowire.Number = 7
+	compareLease   protowire.Number = 8
+	compareEnd     protowire.Number = 64
+)
+
+// partsMax bounds the comparisons and operations that Txns keeps memory for: as many as etcd allows by default.
+const partsMax = 3 * 128
+
+// Txns decodes one transaction after the other, each into the memory of the one before. It serves one caller at a time; the zero value is ready.
+type Txns struct {
+	request  pb.TxnRequest
+	compares parts[pb.Compare]
+	ranges   parts[op[pb.RequestOp_RequestRange, pb.RangeRequest]]
+	puts     parts[op[pb.RequestOp_RequestPut, pb.PutRequest]]
+	deletes  parts[op[pb.RequestOp_RequestDeleteRange, pb.DeleteRangeRequest]]
+}
+
+// op is all that one operation is made of.
+type op[Kind, Request any] struct {
+	op      pb.RequestOp
+	kind    Kind
+	request Request
+}
+
+// parts gives out zero values, several from one allocation.
+type parts[T any] []T
+
+func (p *parts[T]) next() *T {
+	if len(*p) == cap(*p) { // those that were given out stay where they are
+		*p = make([]T, 0, max(1, 2*cap(*p)))
+	}
+	*p = (*p)[:len(*p)+1]
+	return &(*p)[len(*p)-1]
+}
+
+// emptied gives a list without elements that holds on to nothing.
+func emptied[List ~[]T, T any](list List) List {
+	clear(list)
+	return list[:0]
+}
+
+// Next decodes a transaction, which is valid until the next call; its keys and values stay so. The error is protobuf's.
+func (t *Txns) Next(data []byte) (*pb.TxnRequest, error) {
+	if t.decode(data) {
+		return &t.request, nil
+	}
+	req := &pb.TxnRequest{}
+	return req, proto.Unmarshal(data, req)
+}
+
+// decode is Next for transactions with no other nested in them.
+func (t *Txns) decode(data []byte) (ok bool) {
+	req := &t.request
+	req.Compare, req.Success, req.Failure = emptied(req.Compare), emptied(req.Success), emptied(req.Failure)
+	t.compares, t.ranges, t.puts, t.deletes = emptied(t.compares), emptied(t.ranges), emptied(t.puts), emptied(t.deletes)
+	return scan(data, func(field protowire.Number, value []byte) bool {
+		if len(req.Compare)+len(req.Success)+len(req.Failure) == partsMax {
+			return false
+		}
+		switch field {
+		case txnCompare:
+			c := t.compares.next()
+			req.Compare = append(req.Compare, c)
+			return decodeCompare(value, c)
+		case txnSuccess:
+			return t.decodeOp(value, &req.Success)
+		case txnFailure:
+			return t.decodeOp(value, &req.Failure)
+		default:
+			return false
+		}
+	}, func(protowire.Number, uint64) bool { return false })
+}
+
+// decodeOp adds an operation to a branch. It must have exactly one field: protobuf merges several.
+func (t *Txns) decodeOp(data []byte, branch *[]*pb.RequestOp) (ok bool) {
+	field, kind, tag := protowire.ConsumeTag(data)
+	if tag < 0 || kind != protowire.BytesType {
+		return false
+	}
+	request, n := protowire.ConsumeBytes(data[tag:])
+	if n != len(data)-tag {
+		return false
+	}
+	switch field {
+	case opRange:
+		o := t.ranges.next()
+		o.op.Request, o.kind.RequestRange, *branch = &o.kind, &o.request, append(*branch, &o.op)
+		return decodeRange(request, &o.request)
+	case opPut:
+		o := t.puts.next()
+		o.op.Request, o.kind.RequestPut, *branch = &o.kind, &o.request, append(*branch, &o.op)
+		return decodePut(request, &o.request)
+	case opDelete:
+		o := t.deletes.next()
+		o.op.Request, o.kind.RequestDeleteRange, *branch = &o.kind, &o.request, append(*branch, &o.op)
+		return decodeDelete(request, &o.request)
+	default:
+		return false
+	}
+}
+
+func decodeDelete(data []byte, req *pb.DeleteRangeRequest) (ok bool) {
+	return scan(data, func(field protowire.Number, value []byte) bool {
+		switch field {
+		case deleteKey:
+			req.Key = value
+		case deleteEnd:
+			req.RangeEnd = value
+		default:
+			return false
+		}
+		return true
+	}, func(field protowire.Number, value uint64) bool {
+		req.PrevKv = value != 0
+		return field == deletePrevKv
+	})
+}
+
+func decodeCompare(data []byte, c *pb.Compare) (ok bool) {
+	return scan(data, func(field protowire.Number, value []byte) bool {
+		switch field {
+		case compareKey:
+			c.Key = value
+		case compareEnd:
+			c.RangeEnd = value
+		case compareValue:
+			c.TargetUnion = &pb.Compare_Value{Value: value}
+		default:
+			return false
+		}
+		return true
+	}, func(field protowire.Number, value uint64) bool {
+		switch field {
+		case compareResult:
+			c.Result = pb.Compare_CompareResult(int32(value))
+		case compareTarget:
+			c.Target = pb.Compare_CompareTarget(int32(value))
+		case compareVersion:
+			c.TargetUnion = &pb.Compare_Version{Version: int64(value)}
+		case compareCreate:
+			c.TargetUnion = &pb.Compare_CreateRevision{CreateRevision: int64(value)}
+		case compareMod:
+			c.TargetUnion = &pb.Compare_ModRevision{ModRevision: int64(value)}
+		case compareLease:
+			c.TargetUnion = &pb.Compare_Lease{Lease: int64(value)}
+		default:
+			return false
+		}
+		return true
+	})
+}
