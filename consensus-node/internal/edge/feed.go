@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
 // feedBytesMax bounds the revisions in one message of a direct stream; a larger single revision goes by history.
@@ -139,9 +140,9 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 		return nil, 0, false, err
 	}
 	defer view.Release()
-	m := message{bytesMax: h.bytesMax, until: time.Now().Add(historyStep)}
+	m, until := message{bytesMax: h.bytesMax}, time.Now().Add(historyStep)
 	if h.past != nil {
-		reached, ok, err = h.past.Next(view.KV, view.Values, m.add)
+		reached, ok, err = m.fill(h.past, view, until)
 	}
 	if !ok && err == nil {
 		if h.past, err = view.KV.Past(h.wanted, position+1, min(h.upTo, view.KV.Revision())); h.past == nil {
@@ -151,7 +152,7 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 			}
 			return nil, 0, false, err
 		}
-		reached, ok, err = h.past.Next(view.KV, view.Values, m.add)
+		reached, ok, err = m.fill(h.past, view, until)
 	}
 	if ok && h.past.Told() {
 		h.past = nil
@@ -172,31 +173,62 @@ func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
 		last = min(last, base)
 	}
 	m, options := message{bytesMax: h.bytesMax}, mvcc.HistoryOptions{Match: h.wanted, ScanMax: historyStepMax}
-	reached, err := view.KV.History(view.Values, position+1, last, options, m.add)
+	reached, err := view.KV.History(view.Values, position+1, last, options, func(rev int64, events []mvcc.Event) bool {
+		return m.add(feedRevision(rev, events))
+	})
 	if errors.Is(err, rpctypes.ErrGRPCCompacted) {
 		err = status.Error(codes.OutOfRange, rpctypes.ErrorDesc(rpctypes.ErrGRPCCompacted))
 	}
 	return m.revisions, reached, err
 }
 
-// message gathers revisions up to a bound in bytes, and in time if there is one, and at least one.
+// message gathers revisions up to a bound in bytes, and at least one.
 type message struct {
 	revisions       []*feedv1.Revision
 	bytes, bytesMax int
-	until           time.Time
 }
 
 // add takes a revision, or says that there is no room for it.
-func (m *message) add(rev int64, events []mvcc.Event) bool {
-	revision := feedRevision(rev, events)
+func (m *message) add(revision *feedv1.Revision) bool {
 	size := revision.SizeVT()
-	late := !m.until.IsZero() && time.Now().After(m.until)
-	if m.bytes > 0 && (late || m.bytes+size > m.bytesMax) {
+	if m.bytes > 0 && m.bytes+size > m.bytesMax {
 		return false
 	}
 	m.bytes += size
 	m.revisions = append(m.revisions, revision)
 	return true
+}
+
+// fill adds what comes next in a past, and begins no second revision after the given time. reached and ok are those of Past.Next.
+func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reached int64, ok bool, err error) {
+	reached, ok = past.Next(view.KV, func(changes []mvcc.Change) bool {
+		if m.bytes > 0 && time.Now().After(until) {
+			return false
+		}
+		var revision *feedv1.Revision
+		revision, err = storedRevision(changes, view.Values)
+		return err == nil && m.add(revision)
+	})
+	return reached, ok, err
+}
+
+// storedRevision makes the feed's form of the changes of one revision. Key-values are copied as they are stored.
+func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revision, error) {
+	revision := &feedv1.Revision{Revision: changes[0].Rev.Main, Events: make([]*feedv1.Event, len(changes))}
+	for i, c := range changes {
+		event := &feedv1.Event{Key: buffers.Bytes(c.Key), Deleted: c.Deleted, PreviousModRevision: c.Prev.Main}
+		revision.Events[i] = event
+		if c.Deleted {
+			event.Kv = store.Encode(&mvccpb.KeyValue{Key: event.GetKey(), ModRevision: c.Rev.Main})
+			continue
+		}
+		stored, err := values.Encoded(c.Rev)
+		if err != nil {
+			return nil, err
+		}
+		event.Kv = bytes.Clone(stored)
+	}
+	return revision, nil
 }
 
 // feedRevision makes the feed's form of a revision read from the store.

@@ -61,3 +61,37 @@ func TestPreviousValuesOutliveTheirCompaction(t *testing.T) {
 	require.Nil(t, at("deleted", 2))
 	require.Equal(t, "3", string(at("kept", 2).GetValue()))
 }
+
+// A message of the past has at least one revision, and nothing is read for it that it has no time for.
+func TestThePastIsReadOnce(t *testing.T) {
+	state := mvcc.New()
+	for range 3 {
+		_, _, err := state.Put(&pb.PutRequest{Key: []byte("k")}, mvcc.Env{})
+		require.NoError(t, err)
+	}
+	_, _, err := state.DeleteRange(&pb.DeleteRangeRequest{Key: []byte("k")}, mvcc.Env{})
+	require.NoError(t, err)
+	var keys mvcc.Ranges
+	keys.Add([]byte("k"), nil)
+	past, err := state.View().Past(&keys, 1, 5)
+	require.NoError(t, err)
+	values := &leaving{left: 3, leave: func() {}}
+	view := &node.View{View: &apply.View{KV: state.View()}, Values: values}
+	fill := func(until time.Time, want int64) message {
+		m := message{bytesMax: feedBytesMax}
+		reached, ok, err := m.fill(past, view, until)
+		require.NoError(t, err)
+		require.True(t, ok)
+		require.Equal(t, want, reached)
+		return m
+	}
+	require.Len(t, fill(time.Time{}, 2).revisions, 1)
+	rest := fill(time.Now().Add(time.Hour), 5).revisions
+	require.Len(t, rest, 3)
+	require.Zero(t, values.left)
+	require.Equal(t, "any", string(rest[1].GetEvents()[0].GetKv()))
+	deletion := rest[2].GetEvents()[0]
+	require.True(t, deletion.GetDeleted())
+	require.EqualValues(t, 4, deletion.GetPreviousModRevision())
+	require.Equal(t, store.Encode(&mvccpb.KeyValue{Key: []byte("k"), ModRevision: 5}), deletion.GetKv())
+}

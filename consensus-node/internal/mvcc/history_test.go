@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
@@ -33,8 +34,18 @@ func pastOnce(t *testing.T, v *View, vals Values, keys *Ranges, from int64, fn f
 	p, err := v.Past(keys, from, v.Revision())
 	require.NoError(t, err)
 	require.NotNil(t, p)
-	reached, ok, err := p.Next(v, vals, fn)
-	require.NoError(t, err)
+	reached, ok := p.Next(v, func(changes []Change) bool {
+		events := make([]Event, len(changes))
+		for i, c := range changes {
+			events[i] = Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: []byte(c.Key), ModRevision: c.Rev.Main}, Prev: c.Prev}
+			if !c.Deleted {
+				events[i].Type = mvccpb.Event_PUT
+				events[i].Kv, err = vals.Value(c.Rev)
+				require.NoError(t, err)
+			}
+		}
+		return fn(changes[0].Rev.Main, events)
+	})
 	require.True(t, ok)
 	return reached
 }
@@ -89,7 +100,7 @@ func TestHistoryStops(t *testing.T) {
 	require.EqualValues(t, 3, reached)
 }
 
-// TestPastGoesOn from the revision that the reader did not take, and reads nothing but what it gives.
+// TestPastGoesOn from the revision that the reader did not take.
 func TestPastGoesOn(t *testing.T) {
 	s, b := New(), newBucket()
 	for i := range 100 {
@@ -101,17 +112,14 @@ func TestPastGoesOn(t *testing.T) {
 	p, err := s.View().Past(keys, 1, 101)
 	require.NoError(t, err)
 	put(t, s, b, "k3", "later")
-	b.reads = 0
 	var got []int64
 	next := func(most int) (reached int64, ok bool) {
-		reached, ok, err := p.Next(s.View(), b, func(rev int64, _ []Event) bool {
+		return p.Next(s.View(), func(changes []Change) bool {
 			if most--; most >= 0 {
-				got = append(got, rev)
+				got = append(got, changes[0].Rev.Main)
 			}
 			return most >= 0
 		})
-		require.NoError(t, err)
-		return reached, ok
 	}
 	reached, ok := next(2)
 	require.True(t, ok)
@@ -120,19 +128,16 @@ func TestPastGoesOn(t *testing.T) {
 	reached, _ = next(1)
 	require.Equal(t, []int64{5, 9, 15}, got)
 	require.EqualValues(t, 18, reached)
-	require.LessOrEqual(t, b.reads, 7)
 
 	require.NoError(t, s.Compact(15))
 	_, ok = next(100)
 	require.False(t, ok, "some of what it knows may be gone")
 	p, err = s.View().Past(keys, 19, 101)
 	require.NoError(t, err)
-	b.reads = 0
 	reached, ok = next(100)
 	require.True(t, ok)
 	require.Len(t, got, 20)
 	require.EqualValues(t, 101, reached)
-	require.Equal(t, 17, b.reads)
 	_, err = s.View().Past(keys, 14, 101)
 	require.ErrorIs(t, err, rpctypes.ErrGRPCCompacted)
 }
@@ -186,14 +191,13 @@ func TestPastOfAKeyWithManyChanges(t *testing.T) {
 		p, err := v.Past(all, from, v.Revision())
 		require.NoError(t, err)
 		require.LessOrEqual(t, cap(p.changes), changesMax+changesMax/2)
-		reached, ok, err := p.Next(v, b, func(rev int64, events []Event) bool {
-			for _, e := range events {
-				got = append(got, fmt.Sprint(string(e.Kv.Key), rev))
+		reached, ok := p.Next(v, func(changes []Change) bool {
+			for _, c := range changes {
+				got = append(got, fmt.Sprint(c.Key, c.Rev.Main))
 			}
 			return true
 		})
 		require.True(t, ok)
-		require.NoError(t, err)
 		from = reached + 1
 	}
 	require.Equal(t, want, got)

@@ -1,25 +1,24 @@
 package mvcc
 
-import (
-	"slices"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
-)
+import "slices"
 
 // Past is what happened to few keys, as the index knows it: History for them,
 // without reading anything else. Make one with View.Past; one goroutine at a
 // time may use it.
 type Past struct {
-	changes []known // those that were not told yet, in order
+	changes []Change // those that were not told yet, in order
 	upTo    int64
 	compact int64 // that of the view it was made of
 }
 
-// known is a change that the index knows of.
-type known struct {
-	rev       Revision
-	key       string
-	tombstone bool
+// Change is what the index knows of an event. The key-value of a put is stored
+// under Rev.
+type Change struct {
+	Rev     Revision
+	Key     string
+	Deleted bool
+	// Prev is as in an Event of History.
+	Prev Revision
 }
 
 const (
@@ -52,7 +51,9 @@ func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 		return nil, nil // it says so
 	}
 	p.cut()
-	p.changes = slices.Clone(p.changes) // it may take long until they are told
+	if cap(p.changes) > changesMax+changesMax/2 { // it may take long until they are told
+		p.changes = slices.Clone(p.changes)
+	}
 	return p, nil
 }
 
@@ -60,15 +61,28 @@ func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 func (p *Past) take(v *View, key string, h *history, from int64) {
 	begin := len(p.changes)
 	h.between(from, p.upTo, func(r record) bool {
-		if n := len(p.changes); n-begin >= changesMax && p.changes[n-1].rev.Main != r.rev.Main {
-			p.upTo = p.changes[n-1].rev.Main
+		if n := len(p.changes); n-begin >= changesMax && p.changes[n-1].Rev.Main != r.rev.Main {
+			p.upTo = p.changes[n-1].Rev.Main
 			return false
 		}
 		if r.rev.Main > v.compact || v.left(h, r) {
-			p.changes = append(p.changes, known{r.rev, key, r.tombstone()})
+			if n := len(p.changes); n == cap(p.changes) { // by quarters it would leave four times its size as garbage
+				p.changes = append(make([]Change, 0, max(1, 2*n)), p.changes...)
+			}
+			p.changes = append(p.changes, Change{Rev: r.rev, Key: key, Deleted: r.tombstone(), Prev: v.previous(h, r)})
 		}
 		return true
 	})
+}
+
+// previous is Change.Prev for a record of a history.
+func (v *View) previous(h *history, r record) Revision {
+	if r.rev.Main > v.compact && r.create != r.rev.Main {
+		if p, ok := h.at(r.rev.Main - 1); ok {
+			return p.rev
+		}
+	}
+	return Revision{}
 }
 
 // left says whether a record at or below the compact revision is what compaction left of its key.
@@ -79,51 +93,38 @@ func (v *View) left(h *history, r record) bool {
 
 // cut sorts the changes, and leaves the first changesMax up to where the Past goes, and those of the same revision as the last of them.
 func (p *Past) cut() {
-	slices.SortFunc(p.changes, func(a, b known) int { return a.rev.Compare(b.rev) })
+	slices.SortFunc(p.changes, func(a, b Change) int { return a.Rev.Compare(b.Rev) })
 	if len(p.changes) > changesMax {
-		p.upTo = min(p.upTo, p.changes[changesMax-1].rev.Main)
+		p.upTo = min(p.upTo, p.changes[changesMax-1].Rev.Main)
 	}
 	p.changes = p.changes[:p.behind(p.upTo)]
 }
 
 // behind is the place of the first change above a main revision.
 func (p *Past) behind(main int64) int {
-	n, _ := slices.BinarySearchFunc(p.changes, Revision{Main: main + 1}, func(c known, r Revision) int { return c.rev.Compare(r) })
+	n, _ := slices.BinarySearchFunc(p.changes, Revision{Main: main + 1}, func(c Change, r Revision) int { return c.Rev.Compare(r) })
 	return n
 }
 
 // Told says whether there is no more.
 func (p *Past) Told() bool { return len(p.changes) == 0 }
 
-// Next calls fn as History does, and goes on from there the next time. reached
-// is up to which revision fn has everything. View and vals may be newer than those it was made of, but it is
-// false, and has told nothing, if there was a compaction since: make a new one.
-func (p *Past) Next(v *View, vals Values, fn func(rev int64, events []Event) bool) (reached int64, ok bool, err error) {
+// Next calls fn with the changes of one revision after the other, until it
+// returns false: the next call begins with that revision then. reached is up to
+// which revision fn has taken everything. The view may be newer than the one it
+// was made of, but ok is false, and nothing was told, if there was a compaction
+// since: make a new one.
+func (p *Past) Next(v *View, fn func(changes []Change) bool) (reached int64, ok bool) {
 	if v.compact != p.compact {
-		return 0, false, nil
+		return 0, false
 	}
-	r := replay{v: v, fn: fn}
-	for _, c := range p.changes {
-		if r.ended(c.rev) {
-			break
+	for len(p.changes) > 0 {
+		main := p.changes[0].Rev.Main
+		n := p.behind(main)
+		if !fn(p.changes[:n]) {
+			return main - 1, true
 		}
-		if err := r.load(vals, c); err != nil {
-			return 0, false, err
-		}
+		p.changes = p.changes[n:]
 	}
-	reached, _ = r.finish(p.upTo, nil)
-	p.changes = p.changes[p.behind(reached):]
-	return reached, true, nil
-}
-
-// load adds the event of a change that the index knows of.
-func (r *replay) load(vals Values, c known) (err error) {
-	kv := &mvccpb.KeyValue{Key: []byte(c.key)}
-	if !c.tombstone {
-		if kv, err = load(vals, c.rev); err != nil {
-			return err
-		}
-	}
-	r.event(c.rev, c.tombstone, kv)
-	return nil
+	return p.upTo, true
 }
