@@ -45,6 +45,24 @@ func fillMany(revisions, over int) func(ctx context.Context, t *target) error {
 	}
 }
 
+// fillOneByOne writes a million values of 256 bytes over the small set of keys, each with a main revision of its own.
+func fillOneByOne(ctx context.Context, t *target) error {
+	const clients = 1000
+	group, ctx := errgroup.WithContext(ctx)
+	for client := range clients {
+		group.Go(func() error {
+			put := patient(putAnyKey)(t.conn(client), rand.New(rand.NewPCG(2, uint64(client))))
+			for range million / clients {
+				if err := put(ctx); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
 // rangeMany reads all keys of the small set at once.
 func rangeMany(conn *grpc.ClientConn, _ *rand.Rand) call {
 	kv, all := pb.NewKVClient(conn), []byte{0}
@@ -121,15 +139,19 @@ func millionRows() []row {
 	puts := closedLoop(patient(putAnyKey))
 	for _, r := range []struct {
 		name, about string
+		prepare     func(context.Context, *target) error
 		steps       steps
 	}{
-		{"put-compact-million", "while a million revisions are compacted", besideQuiet(compactAll)},
-		{"put-defragment-million", "while each node is defragmented once", besideQuiet(defragmentAll)},
-		{"put-snapshot-million", "while each endpoint streams a snapshot once", besideQuiet(saveAll)},
-		{"put-watch-past-million", "while 100 watches, each of a key of its own, read a million revisions from the first on", besideQuietOften(watchThePast)},
+		{"put-compact-million", "while a million revisions are compacted", fillMany(million, keys), besideQuiet(compactAll)},
+		{"put-defragment-million", "while each node is defragmented once", fillMany(million, keys), besideQuiet(defragmentAll)},
+		{"put-snapshot-million", "while each endpoint streams a snapshot once", fillMany(million, keys), besideQuiet(saveAll)},
+		{
+			"put-watch-past-million", "while 100 watches, each of a key of its own, read a million revisions from the first on",
+			fillOneByOne, besideQuietOften(watchThePast),
+		},
 	} {
 		rows = append(rows, row{
-			name: r.name, clients: 20, connections: 20, prepare: fillMany(million, keys), load: puts, steps: r.steps,
+			name: r.name, clients: 20, connections: 20, prepare: r.prepare, load: puts, steps: r.steps,
 			about: "puts of 256 bytes, 20 clients, " + r.about + "; quiet_p99_ms is what it was before, and x_quiet how many times that it has become",
 		})
 	}

@@ -34,6 +34,8 @@ type result struct {
 	// QuietP99Ms is the p99 of the same load before an operator's work, and XQuiet how many times that the p99 became.
 	QuietP99Ms float64 `json:"quiet_p99_ms,omitempty"`
 	XQuiet     float64 `json:"x_quiet,omitempty"`
+	// WorkS is how long the work took, in seconds; the mean where it was done several times.
+	WorkS float64 `json:"work_s,omitempty"`
 	// BytesEach is by how much the peaks of all processes grew for each thing that the load made and left.
 	BytesEach float64 `json:"bytes_each,omitempty"`
 	// LoadedMB is what all processes held when the data was loaded, StartMs the time from the start of a node that was killed to its
@@ -66,6 +68,7 @@ func (r *result) upkeepFigures(st *stage) {
 	if st.quietP99 > 0 {
 		r.QuietP99Ms = milliseconds(st.quietP99)
 		r.XQuiet = r.P99Ms / r.QuietP99Ms
+		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
 	r.BytesEach = st.bytesEach
 	if st.restarted.start > 0 {
@@ -92,7 +95,7 @@ func (r result) String() string {
 		line += fmt.Sprintf("  gap %.0f ms (median %.0f ms)", r.GapMs, r.GapMedianMs)
 	}
 	if r.QuietP99Ms > 0 {
-		line += fmt.Sprintf("  quiet p99 %.2f ms (x %.2f), the work took %.2f s", r.QuietP99Ms, r.XQuiet, r.Seconds)
+		line += fmt.Sprintf("  quiet p99 %.2f ms (x %.2f), the work took %.2f s", r.QuietP99Ms, r.XQuiet, r.WorkS)
 	}
 	if r.BytesEach > 0 {
 		line += fmt.Sprintf("  %.0f bytes each", r.BytesEach)

@@ -66,21 +66,13 @@ func columns(results []result) []column {
 		{"gap_median_ms", "%.0f", func(r result) float64 { return r.GapMedianMs }, true},
 		{"quiet_p99_ms", "%.2f", func(r result) float64 { return r.QuietP99Ms }, true},
 		{"x_quiet", "%.2f", func(r result) float64 { return r.XQuiet }, true},
-		{"work_s", "%.2f", workSeconds, true},
+		{"work_s", "%.2f", func(r result) float64 { return r.WorkS }, true},
 		{"bytes_each", "%.0f", func(r result) float64 { return r.BytesEach }, true},
 		{"loaded_mb", "%.0f", func(r result) float64 { return r.LoadedMB }, true},
 		{"start_ms", "%.0f", func(r result) float64 { return r.StartMs }, true},
 		{"started_mb", "%.0f", func(r result) float64 { return r.StartedMB }, true},
 	}
 	return slices.DeleteFunc(all, func(c column) bool { return !c.filled(results) })
-}
-
-// workSeconds is how long an operator's work took, in rows that have one.
-func workSeconds(r result) float64 {
-	if r.QuietP99Ms == 0 {
-		return 0
-	}
-	return r.Seconds
 }
 
 // filled says whether any of the results has the figure.
