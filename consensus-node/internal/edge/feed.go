@@ -2,6 +2,7 @@ package edge
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -72,36 +73,37 @@ type history struct {
 	past     *mvcc.Past   // what it knows; nil: ask
 	upTo     int64
 	bytesMax int
-	head     int64 // of the store, after the last message
+	head     int64 // of the store, after the last reading
 }
 
 func (h *history) run(ctx context.Context, position int64) error {
+	out := gathered{send: h.send, bytesMax: min(h.bytesMax, gatheredBytes), from: position, to: position}
 	for position < h.upTo {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		var revisions []*feedv1.Revision
 		var next int64
-		read := func() (told int64, err error) {
+		read := func() (told int64, _ []*feedv1.Revision, err error) {
 			revisions, next, err = h.next(position)
-			return next - position, err
+			return next - position, revisions, err
 		}
 		var err error
 		if h.wanted == nil { // what a hub misses of the live changes is not kept waiting
-			_, err = read()
+			_, _, err = read()
 		} else {
 			err = h.server.pastReads.do(ctx, h, read)
 		}
 		if err != nil {
-			return err
+			return cmp.Or(out.flush(), err)
 		}
 		// Without a view in the hand, and when it is others' turn: the follower may be slow to take the message.
-		if err := h.send(position, next, revisions); err != nil {
+		if err := out.add(revisions, next); err != nil {
 			return err
 		}
 		position = next
 	}
-	return nil
+	return out.flush()
 }
 
 // next gives one message of the revisions behind a position, and up to where it goes.

@@ -104,7 +104,7 @@ func New(cfg Config) *Server {
 		cfg: cfg, ids: newIDSource(cfg.MemberID), failures: failure.Edge{Logger: cfg.Logger},
 		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{} }}, changing: make(chan struct{}, 1),
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax), hashing: make(chan struct{}, 1),
-		pastReads: newPastReads(func() int64 { return cfg.Ring.State().Head }),
+		pastReads: newPastReads(func() int64 { return cfg.Ring.State().Head }, runtime.GOMAXPROCS(0)),
 	}
 }
 
