@@ -151,7 +151,7 @@ func (a *arrival) start(call *consensusv1.Call) read {
 			}
 			unsure = !linear && s.lags.unsure(s)
 		}
-		long := work.long || work.many.in(s.cfg.Node.Keys())
+		long := work.long || work.many.in(s.cfg.Node.Keys(), call)
 		return read{arrival: a, call: call, run: work.read, linear: linear || unsure, unsure: unsure, long: long, many: work.many}
 	}
 	return read{}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
 // manyKeys is from how many keys on a read is long. Fewer take about as much time as to give it a goroutine and a context.
@@ -17,8 +18,11 @@ const manyKeys = 16
 // the limit cuts.
 type manyFunc func(keys *mvcc.View) bool
 
-// in is false for a read without a manyFunc, and where the node has stopped.
-func (f manyFunc) in(keys *mvcc.View) bool { return f != nil && keys != nil && f(keys) }
+// in is also true where the keys are not yet at the revision that the call waits for. It is false for a read without a manyFunc, and where the node
+// has stopped.
+func (f manyFunc) in(keys *mvcc.View, call *consensusv1.Call) bool {
+	return f != nil && keys != nil && (call.GetMinRevision() > keys.Revision() || f(keys))
+}
 
 func rangeMany(request *pb.RangeRequest) manyFunc {
 	if len(request.GetRangeEnd()) == 0 {

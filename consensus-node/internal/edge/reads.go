@@ -185,7 +185,7 @@ func (s *Server) patience(call *consensusv1.Call) time.Duration {
 
 // run answers a read from a view.
 func (s *Server) run(r read, view *node.View) {
-	if !r.long && r.many.in(view.KV) { // they have become many since it came
+	if !r.long && r.many.in(view.KV, r.call) { // they have become many since it came
 		r.long = true
 		go s.readOwn(r.arrival.long.begin(r.call.GetId(), r))
 		return
