@@ -41,6 +41,15 @@ func encodedKey(encoded []byte, size int) []byte {
 	return encoded[start : start+size : start+size]
 }
 
+// encodedValue is the same for the value of kv, which is followed by the lease alone.
+func encodedValue(encoded []byte, kv *mvccpb.KeyValue) []byte {
+	if len(kv.Value) == 0 {
+		return nil
+	}
+	end := len(encoded) - intSize(kv.Lease)
+	return encoded[end-len(kv.Value) : end : end]
+}
+
 func appendKeyValue(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendBytes(dst, fieldKey, kv.Key)
 	dst = appendInt(dst, fieldCreate, kv.CreateRevision)
@@ -115,8 +124,8 @@ func (e *encoder) deleted(key string, rev int64) (event, stored []byte) {
 }
 
 // publish turns what one request changed into rows for the store and a
-// revision for the feed; both hold the same bytes. Writes and events are in
-// step, one of each per change.
+// revision for the feed; both hold the same bytes, and so do the key-values of
+// the writes from then on. Writes and events are in step, one of each per change.
 func publish(eff mvcc.Effects) (encoded [][]byte, rev *feedv1.Revision) {
 	size := 0
 	for i, w := range eff.Writes {
@@ -140,7 +149,8 @@ func publish(eff mvcc.Effects) (encoded [][]byte, rev *feedv1.Revision) {
 			out.Key, out.Deleted = encodedKey(encoded[i], len(w.Key)), true
 		} else {
 			encoded[i] = enc.encode(w.KV)
-			out.Key, out.Kv = encodedKey(encoded[i], len(w.KV.Key)), encoded[i]
+			w.KV.Key, w.KV.Value = encodedKey(encoded[i], len(w.KV.Key)), encodedValue(encoded[i], w.KV)
+			out.Key, out.Kv = w.KV.Key, encoded[i]
 		}
 		out.PreviousModRevision = ev.Prev.Main
 		if ev.PrevKv != nil {

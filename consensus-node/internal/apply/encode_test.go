@@ -92,3 +92,19 @@ func marshal(t *testing.T, m proto.Message) []byte {
 	require.NoError(t, err)
 	return b
 }
+
+// Nor does what waits for the database, which is weighed by its own bytes: a transaction may compare a large value and put a small one.
+func TestWritesHoldNoRequest(t *testing.T) {
+	for _, lease := range []int64{0, 1, -1} {
+		m, db := apply.New(), newDatabase()
+		step(t, m, db, grantCommand(t, 1), grantCommand(t, -1))
+		txn, err := proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{
+			RequestPut: &pb.PutRequest{Key: []byte("key"), Value: []byte("value"), Lease: lease},
+		}}}})
+		require.NoError(t, err)
+		kv := step(t, m, db, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: txn}}).Batch.Writes[0].KV
+		clear(txn)
+		require.Equal(t, "key", string(kv.Key))
+		require.Equal(t, "value", string(kv.Value))
+	}
+}

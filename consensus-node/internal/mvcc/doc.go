@@ -37,7 +37,7 @@
 // read transaction opened together with the View, or a check that no drop has
 // been executed since, gives that. Key-values that Values returns are shared
 // with responses and events and must not be changed by anybody; the same goes
-// for requests once they are given to a State.
+// for the keys and values of requests once they are given to a State.
 //
 // # Memory
 //

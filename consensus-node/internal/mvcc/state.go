@@ -59,7 +59,8 @@ type Env struct {
 	Leases Leases // nil: there are none
 	// SkipReads leaves out of the response what only a client wants to see:
 	// the results of ranges and previous key-values. For nodes on which nobody
-	// waits for the answer. What is written is the same.
+	// waits for the answer. What is written is the same. Put and Txn give no
+	// response at all.
 	SkipReads bool
 }
 

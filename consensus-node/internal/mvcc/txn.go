@@ -11,7 +11,7 @@ import (
 // ErrTxnWrites is returned by Encoder.Txn for a transaction that may write.
 var ErrTxnWrites = errors.New("mvcc: a view cannot run a transaction with writes")
 
-// IsTxnReadOnly says whether a View runs the transaction: every operation of
+// IsTxnReadOnly says whether Encoder.Txn runs it: every operation of
 // both branches is a range. As in etcd one with a nested transaction, whatever
 // that does, is a write: it is bound by what bounds writes.
 func IsTxnReadOnly(req *pb.TxnRequest) bool {
