@@ -38,7 +38,7 @@ func (s *Server) dispatch(ctx context.Context, calls []*consensusv1.Call, long *
 			r = long.begin(call.GetId(), r)
 		}
 		switch {
-		case r.run == nil:
+		case r.call == nil:
 		case r.linear:
 			linear = append(linear, r)
 		default:
@@ -65,7 +65,7 @@ func (a *arrival) startLarge(call *consensusv1.Call) {
 	r := a.start(call)
 	<-s.checking
 	switch {
-	case r.run == nil:
+	case r.call == nil:
 	case r.linear:
 		s.readLinear(r)
 	default:
@@ -85,7 +85,7 @@ func (s *Server) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *co
 		r = s.long.begin(id, r)
 	}
 	switch {
-	case r.run == nil:
+	case r.call == nil:
 	case r.linear:
 		s.readLinear(r)
 	case r.long:
@@ -151,8 +151,8 @@ func (a *arrival) start(call *consensusv1.Call) read {
 			}
 			unsure = !linear && s.lags.unsure(s)
 		}
-		long := work.long || work.many.in(s.cfg.Node.Keys(), call)
-		return read{arrival: a, call: call, run: work.read, linear: linear || unsure, unsure: unsure, long: long, many: work.many}
+		long := work.long || work.keys.many(s.cfg.Node.Keys(), call)
+		return read{arrival: a, call: call, keys: work.keys, run: work.read, linear: linear || unsure, unsure: unsure, long: long}
 	}
 	return read{}
 }

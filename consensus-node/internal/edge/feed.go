@@ -106,7 +106,7 @@ func (h *history) run(ctx context.Context, position int64) error {
 	return out.flush()
 }
 
-// next gives one message of the revisions behind a position, and up to where it goes.
+// next gives one reading of the revisions behind a position, and up to where it goes.
 func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 	if h.few {
 		if revisions, reached, ok, err := h.fromIndex(position); ok || err != nil {
@@ -162,7 +162,7 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 	return m.revisions, reached, ok, err
 }
 
-// fromStore reads one message of revisions from the MVCC history, up to where the ring begins. What lies below the compact revision is gone;
+// fromStore reads some revisions from the MVCC history, up to where the ring begins. What lies below the compact revision is gone;
 // the change at the compact revision itself is kept, a deletion too.
 func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
 	view, err := h.server.cfg.Node.Current()

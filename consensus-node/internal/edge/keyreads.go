@@ -2,83 +2,121 @@ package edge
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// manyKeys is from how many keys on a read is long. Fewer take about as much time as to give it a goroutine and a context.
-const manyKeys = 16
+// From so many keys on a read is long: fewer take about as much time as to give it a goroutine and a context. So it is if it wants a further
+// value when it has so many bytes.
+const (
+	manyKeys  = 16
+	manyBytes = 64 << 10
+)
 
-// manyFunc tells whether a read visits many of these keys. Whatever its limit, a range visits all of its own: they are counted, and sorted before
-// the limit cuts.
-type manyFunc func(keys *mvcc.View) bool
+// errLong ends a read that was taken for short. It is made again as a long one.
+var errLong = errors.New("the read is a long one")
 
-// in is also true where the keys are not yet at the revision that the call waits for. It is false for a read without a manyFunc, and where the node
-// has stopped.
-func (f manyFunc) in(keys *mvcc.View, call *consensusv1.Call) bool {
-	return f != nil && keys != nil && (call.GetMinRevision() > keys.Revision() || f(keys))
+// keyRead is a range or a read-only transaction, whichever is set. The zero value stands for reads of other things.
+type keyRead struct {
+	one *pb.RangeRequest
+	txn *pb.TxnRequest
 }
 
-func rangeMany(request *pb.RangeRequest) manyFunc {
-	if len(request.GetRangeEnd()) == 0 {
-		return nil
+// several tells whether it may be of more than one key.
+func (k keyRead) several() bool { return k.txn != nil || len(k.one.GetRangeEnd()) > 0 }
+
+// many tells whether it visits many of these keys, or may once they are at the revision that the call waits for. Whatever its limit, a range visits
+// all of its own: they are counted, and sorted before the limit cuts. keys is nil where the node has stopped.
+func (k keyRead) many(keys *mvcc.View, call *consensusv1.Call) bool {
+	if !k.several() || keys == nil {
+		return false
 	}
-	return func(keys *mvcc.View) bool {
-		return keys.Visits(request.GetKey(), request.GetRangeEnd(), manyKeys) >= manyKeys
+	left := manyKeys
+	count := func(key, end []byte) {
+		if left > 0 {
+			left -= keys.Visits(key, end, left)
+		}
 	}
+	if k.one != nil {
+		count(k.one.GetKey(), k.one.GetRangeEnd())
+	}
+	for _, c := range k.txn.GetCompare() {
+		count(c.GetKey(), c.GetRangeEnd())
+	}
+	for _, branch := range [][]*pb.RequestOp{k.txn.GetSuccess(), k.txn.GetFailure()} {
+		for _, op := range branch {
+			count(op.GetRequestRange().GetKey(), op.GetRequestRange().GetRangeEnd())
+		}
+	}
+	return left <= 0 || call.GetMinRevision() > keys.Revision()
 }
 
-// txnMany counts the comparisons and both branches of a read-only transaction.
-func txnMany(request *pb.TxnRequest) manyFunc {
-	return func(keys *mvcc.View) bool {
-		left := manyKeys
-		count := func(key, end []byte) {
-			if left > 0 {
-				left -= keys.Visits(key, end, left)
-			}
-		}
-		for _, c := range request.GetCompare() {
-			count(c.GetKey(), c.GetRangeEnd())
-		}
-		for _, branch := range [][]*pb.RequestOp{request.GetSuccess(), request.GetFailure()} {
-			for _, op := range branch {
-				count(op.GetRequestRange().GetKey(), op.GetRequestRange().GetRangeEnd())
-			}
-		}
-		return left <= 0
+// readKeys is the readFunc of a keyRead. Unless it is long it may end with errLong.
+func (s *Server) readKeys(ctx context.Context, view *node.View, k keyRead, long bool) (data []byte, revision int64, err error) {
+	if !long && k.many(view.KV, nil) { // they have become so since it came
+		return nil, 0, errLong
 	}
-}
-
-func (s *Server) rangeRead(request *pb.RangeRequest) readFunc {
-	return func(ctx context.Context, view *node.View) ([]byte, int64, error) {
-		began, revision := time.Now(), view.KV.Revision()
-		encoder := s.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds nothing else
-		values := mvcc.Encoded(view.Values)
-		if len(request.GetRangeEnd()) > 0 {
-			values, encoder.Ended = awaited{ctx, values}, ctx.Err
-		}
-		data, err := encoder.Range(view.KV, s.cfg.Buffers, request, values, s.header(revision, s.term()))
-		encoder.Ended = nil
-		s.encoders.Put(encoder)
-		s.cfg.Observer.Ranged(err != nil, time.Since(began))
-		return data, revision, err
+	encoder := s.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds nothing else
+	defer s.encoders.Put(encoder)
+	values := mvcc.Encoded(view.Values)
+	if k.several() {
+		values = &keyValues{ctx: ctx, values: values, long: long}
 	}
-}
-
-func (s *Server) txnRead(request *pb.TxnRequest) readFunc {
-	return func(ctx context.Context, view *node.View) ([]byte, int64, error) {
-		revision := view.KV.Revision()
-		encoder := s.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds nothing else
+	if long {
 		encoder.Ended = ctx.Err
-		data, ops, err := encoder.Txn(view.KV, s.cfg.Buffers, request, awaited{ctx, view.Values}, s.header(revision, s.term()))
-		encoder.Ended = nil
-		s.encoders.Put(encoder)
+		defer func() { encoder.Ended = nil }()
+	}
+	revision = view.KV.Revision()
+	header := s.header(revision, s.term())
+	if k.txn != nil {
+		data, ops, err := encoder.Txn(view.KV, s.cfg.Buffers, k.txn, values, header)
 		s.cfg.Observer.Ops(ops)
 		return data, revision, err
 	}
+	began := time.Now()
+	if data, err = encoder.Range(view.KV, s.cfg.Buffers, k.one, values, header); !errors.Is(err, errLong) {
+		s.cfg.Observer.Ranged(err != nil, time.Since(began))
+	}
+	return data, revision, err
+}
+
+// keyValues are the values for a read of several keys. They fail when its context has ended, at which etcd looks before each value too, and when a
+// short read has had enough.
+type keyValues struct {
+	ctx    context.Context //nolint:containedctx // of the read
+	values mvcc.Encoded
+	long   bool
+	bytes  int
+}
+
+func (b *keyValues) ended() error {
+	if !b.long && b.bytes >= manyBytes {
+		return errLong
+	}
+	return b.ctx.Err()
+}
+
+func (b *keyValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
+	if err := b.ended(); err != nil {
+		return nil, err
+	}
+	kv, err := b.values.Value(rev)
+	b.bytes += len(kv.GetValue())
+	return kv, err
+}
+
+func (b *keyValues) Encoded(rev mvcc.Revision) ([]byte, error) {
+	if err := b.ended(); err != nil {
+		return nil, err
+	}
+	data, err := b.values.Encoded(rev)
+	b.bytes += len(data)
+	return data, err
 }

@@ -6,9 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -47,9 +44,13 @@ func (l *longCalls) await(parent context.Context, id uint64, timeout time.Durati
 	return ctx
 }
 
-// begin gives a read such a context, for the time that the caller waits.
+// begin gives a read such a context, for the time that the caller still waits.
 func (l *longCalls) begin(id uint64, r read) read {
-	r.arrival = l.alone(id, r.arrival, waits(r.call))
+	left := waits(r.call)
+	if left > 0 {
+		left = max(left-time.Since(r.began), time.Nanosecond)
+	}
+	r.arrival = l.alone(id, r.arrival, left)
 	return r
 }
 
@@ -95,24 +96,4 @@ func (s *Server) wait(run func()) bool {
 	default:
 		return false
 	}
-}
-
-// awaited are the values for a long read, which fail when its context has ended. etcd looks before each value too.
-type awaited struct {
-	ctx    context.Context //nolint:containedctx // of the read
-	values mvcc.Encoded
-}
-
-func (a awaited) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
-	if err := a.ctx.Err(); err != nil {
-		return nil, err
-	}
-	return a.values.Value(rev)
-}
-
-func (a awaited) Encoded(rev mvcc.Revision) ([]byte, error) {
-	if err := a.ctx.Err(); err != nil {
-		return nil, err
-	}
-	return a.values.Encoded(rev)
 }

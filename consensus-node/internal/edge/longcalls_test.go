@@ -70,25 +70,25 @@ func TestLongReadsEndWithTheirClients(t *testing.T) {
 	sorted := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), SortTarget: pb.RangeRequest_VALUE}
 	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: request}}}}
 	for name, tc := range map[string]struct {
-		read  readFunc
+		read  keyRead
 		after int
 	}{
-		"range":          {s.rangeRead(request), 3},
-		"copying":        {s.rangeRead(request), keys},
-		"sorting":        {s.rangeRead(sorted), 3},
-		"transaction":    {s.txnRead(txn), 3},
-		"copying in one": {s.txnRead(txn), keys},
+		"range":          {keyRead{one: request}, 3},
+		"copying":        {keyRead{one: request}, keys},
+		"sorting":        {keyRead{one: sorted}, 3},
+		"transaction":    {keyRead{txn: txn}, 3},
+		"copying in one": {keyRead{txn: txn}, keys},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, leave := context.WithCancel(t.Context())
 			defer leave()
 			values := &leaving{left: tc.after, leave: leave}
-			_, _, err := tc.read(ctx, &node.View{View: &apply.View{KV: state.View()}, Values: values})
+			_, _, err := s.readKeys(ctx, &node.View{View: &apply.View{KV: state.View()}, Values: values}, tc.read, true)
 			require.ErrorIs(t, err, context.Canceled)
 			require.Zero(t, values.left)
 		})
 	}
-	_, _, err := s.rangeRead(request)(t.Context(), &node.View{View: &apply.View{KV: state.View()}, Values: &leaving{}})
+	_, _, err := s.readKeys(t.Context(), &node.View{View: &apply.View{KV: state.View()}, Values: &leaving{}}, keyRead{one: request}, false)
 	require.NoError(t, err, "the next read is another's")
 }
 
@@ -122,7 +122,47 @@ func TestLongReadsEndWithTheirTime(t *testing.T) {
 	require.Empty(t, long.cancels)
 }
 
-// Keys may become many while a read waits for its view. Then it holds up nobody, and can be given up.
+// large is a database of large values.
+type large struct{ node.Reader }
+
+func (large) Encoded(mvcc.Revision) ([]byte, error) { return make([]byte, manyBytes), nil }
+
+func (large) Value(mvcc.Revision) (*mvccpb.KeyValue, error) {
+	return &mvccpb.KeyValue{Value: make([]byte, manyBytes)}, nil
+}
+
+// Keys may become many while a read waits for its view, and few may have large values.
+func TestShortReadsFindThatTheyAreLong(t *testing.T) {
+	state := mvcc.New()
+	for i := range byte(manyKeys) {
+		_, _, err := state.Put(&pb.PutRequest{Key: []byte{'a' + i}}, mvcc.Env{})
+		require.NoError(t, err)
+	}
+	s := New(Config{Raft: &raftnode.Node{}, Observer: unobserved{}})
+	upTo := func(end string) keyRead {
+		return keyRead{one: &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte(end)}}
+	}
+	compare := &pb.Compare{Key: []byte("a"), RangeEnd: []byte("c"), Target: pb.Compare_VALUE, Result: pb.Compare_NOT_EQUAL}
+	for name, tc := range map[string]struct {
+		read   keyRead
+		values node.Reader
+		want   error
+	}{
+		"few":                {upTo("c"), &leaving{}, nil},
+		"many":               {upTo("z"), &leaving{}, errLong},
+		"one large":          {upTo("b"), large{}, nil},
+		"two large":          {upTo("c"), large{}, errLong},
+		"two large compared": {keyRead{txn: &pb.TxnRequest{Compare: []*pb.Compare{compare}}}, large{}, errLong},
+	} {
+		view := &node.View{View: &apply.View{KV: state.View()}, Values: tc.values}
+		_, _, err := s.readKeys(t.Context(), view, tc.read, false)
+		require.ErrorIs(t, err, tc.want, name)
+		_, _, err = s.readKeys(t.Context(), view, tc.read, true)
+		require.NoError(t, err, name)
+	}
+}
+
+// Then it holds up nobody, and can be given up.
 func TestAReadBecomesLong(t *testing.T) {
 	n, _ := newNode(t, store.Options{}, func(s node.Store) node.Store { return s })
 	s := New(Config{Raft: &raftnode.Node{}, Node: n})
@@ -130,10 +170,14 @@ func TestAReadBecomesLong(t *testing.T) {
 	defer cancel()
 	answers := make(chan *consensusv1.Answer, 2)
 	a := s.arrive(ctx, &s.long, func(_ *consensusv1.Call, answer *consensusv1.Answer) { answers <- answer })
+	tries := 0
 	s.readLocal([]read{
 		{
-			arrival: a, call: &consensusv1.Call{Id: 1}, many: func(*mvcc.View) bool { return true },
+			arrival: a, call: &consensusv1.Call{Id: 1},
 			run: func(ctx context.Context, _ *node.View) ([]byte, int64, error) {
+				if tries++; tries == 1 {
+					return nil, 0, errLong
+				}
 				<-ctx.Done()
 				return nil, 0, ctx.Err()
 			},

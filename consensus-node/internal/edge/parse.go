@@ -43,14 +43,14 @@ type work struct {
 	// after runs once the outcome of the write is there, nil or why it failed, and gives the one to answer with; nil for most.
 	after func(ctx context.Context, outcome error) error
 
+	// A read has one of these.
+	keys   keyRead
 	read   readFunc
 	linear bool
 	// task is work on this member that may take any time. It gets no view.
 	task func(ctx context.Context) (proto.Message, error)
-	// long reads may touch many keys and get a goroutine of their own.
+	// long reads may touch many keys and get a goroutine of their own. Of a keyRead the keys tell that.
 	long bool
-	// many, if set, tells whether the read is long as the keys are now.
-	many manyFunc
 
 	// change is a change of the member list, which has a path of its own.
 	change *memberChange
@@ -132,7 +132,7 @@ func (s *Server) parseRange(call *consensusv1.Call) (work, error) {
 	if err := mvcc.CheckRange(request); err != nil {
 		return work{}, err
 	}
-	return work{read: s.rangeRead(request), linear: !request.GetSerializable(), many: rangeMany(request)}, nil
+	return work{keys: keyRead{one: request}, linear: !request.GetSerializable()}, nil
 }
 
 func (s *Server) parseTxn(call *consensusv1.Call) (work, error) {
@@ -148,7 +148,7 @@ func (s *Server) parseTxn(call *consensusv1.Call) (work, error) {
 		return work{}, err
 	}
 	if mvcc.IsTxnReadOnly(request) {
-		return work{read: s.txnRead(request), linear: !mvcc.IsTxnSerializable(request), many: txnMany(request)}, nil
+		return work{keys: keyRead{txn: request}, linear: !mvcc.IsTxnSerializable(request)}, nil
 	}
 	exclusive := opsOf(request) > opsPackedMax
 	return s.writing(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)

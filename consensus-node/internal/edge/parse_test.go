@@ -60,7 +60,7 @@ func TestReadsOfManyKeysAreLong(t *testing.T) {
 		require.NoError(t, err)
 		work, err := s.parse(&consensusv1.Call{Method: tc.method, Request: request})
 		require.NoError(t, err)
-		assert.Equal(t, tc.long, work.long || work.many.in(state.View(), nil), tc.name)
+		assert.Equal(t, tc.long, work.long || work.keys.many(state.View(), nil), tc.name)
 	}
 }
 

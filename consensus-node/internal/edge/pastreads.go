@@ -94,7 +94,7 @@ func restAfter(took time.Duration, found []*feedv1.Revision) time.Duration {
 	return min(rest, historyRestsMax*took, historyRestMax)
 }
 
-// Readings share a message up to so many bytes, and for so long after the last one.
+// Readings share a message up to so many bytes, and up to the first that ends so long after the last message.
 const (
 	gatheredBytes = 64 << 10
 	gatheredFor   = 100 * time.Millisecond

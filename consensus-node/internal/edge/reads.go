@@ -20,11 +20,19 @@ import (
 type read struct {
 	*arrival
 	call   *consensusv1.Call
-	run    readFunc
+	keys   keyRead
+	run    readFunc // of what reads no keys
 	linear bool
 	unsure bool // it is linear only as long as this member may lag, see lag
 	long   bool
-	many   manyFunc
+}
+
+// from gives what a readFunc does.
+func (r read) from(view *node.View) ([]byte, int64, error) {
+	if r.run != nil {
+		return r.run(r.ctx, view)
+	}
+	return r.server.readKeys(r.ctx, view, r.keys, r.long)
 }
 
 // readRound gathers linearizable reads: those that come until the reads before them are answered share the next read index. The busier the
@@ -185,16 +193,16 @@ func (s *Server) patience(call *consensusv1.Call) time.Duration {
 
 // run answers a read from a view.
 func (s *Server) run(r read, view *node.View) {
-	if !r.long && r.many.in(view.KV, r.call) { // they have become many since it came
-		r.long = true
-		go s.readOwn(r.arrival.long.begin(r.call.GetId(), r))
-		return
-	}
 	span := s.startSpan(r.call, "holdfast.consensus/read")
-	response, revision, err := r.run(r.ctx, view)
+	response, revision, err := r.from(view)
 	if span != nil {
 		span.SetAttributes(attribute.Int64("holdfast.revision", revision))
 		span.End()
+	}
+	if errors.Is(err, errLong) {
+		r.long = true
+		go s.readOwn(r.arrival.long.begin(r.call.GetId(), r))
+		return
 	}
 	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && !r.linear && s.cfg.Raft.Status().Leader != 0 {
 		r.linear = true
