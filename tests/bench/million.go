@@ -99,8 +99,8 @@ func streamMillion(conn *grpc.ClientConn, _ *rand.Rand) call {
 	}
 }
 
-// patient is an operation that is tried again while the system says that it has too many requests, as etcd does of all that come while it
-// defragments. The operation lasts until it is done.
+// patient is an operation that is tried again while the system says that it has too many requests, or that it has timed out, as etcd does of
+// all that come while it defragments. The operation lasts until it is done.
 func patient(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
 	const every = 5 * time.Millisecond
 	return func(conn *grpc.ClientConn, random *rand.Rand) call {
@@ -108,7 +108,7 @@ func patient(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.Clien
 		return func(ctx context.Context) error {
 			for {
 				err := once(ctx)
-				if !errors.Is(rpctypes.Error(err), rpctypes.ErrTooManyRequests) {
+				if said := rpctypes.Error(err); !errors.Is(said, rpctypes.ErrTooManyRequests) && !errors.Is(said, rpctypes.ErrTimeout) {
 					return err
 				}
 				if err := pause(ctx, every); err != nil {
