@@ -132,6 +132,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		return got, err
 	}
 	defer func() { err = errors.Join(err, target.close()) }()
+	target.pauses = name == etcd
 	if r.prepare != nil {
 		if err := r.prepare(ctx, target); err != nil {
 			return got, fmt.Errorf("prepare: %w", err)

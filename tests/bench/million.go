@@ -51,7 +51,7 @@ func fillOneByOne(ctx context.Context, t *target) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for client := range clients {
 		group.Go(func() error {
-			put := patient(putAnyKey)(t.conn(client), rand.New(rand.NewPCG(2, uint64(client))))
+			put := t.patient(putAnyKey)(t.conn(client), rand.New(rand.NewPCG(2, uint64(client))))
 			for range million / clients {
 				if err := put(ctx); err != nil {
 					return err
@@ -99,16 +99,16 @@ func streamMillion(conn *grpc.ClientConn, _ *rand.Rand) call {
 	}
 }
 
-// patient is an operation that is tried again while the system says that it has too many requests, or that it has timed out, as etcd does of
-// all that come while it defragments. The operation lasts until it is done.
-func patient(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
+// patient is an operation that is tried again while the system says that it has too many requests, as etcd does of all that come while it
+// defragments, and after a time-out of one that pauses. The operation lasts until it is done.
+func (t *target) patient(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
 	const every = 5 * time.Millisecond
 	return func(conn *grpc.ClientConn, random *rand.Rand) call {
 		once := operation(conn, random)
 		return func(ctx context.Context) error {
 			for {
 				err := once(ctx)
-				if said := rpctypes.Error(err); !errors.Is(said, rpctypes.ErrTooManyRequests) && !errors.Is(said, rpctypes.ErrTimeout) {
+				if said := rpctypes.Error(err); !errors.Is(said, rpctypes.ErrTooManyRequests) && (!t.pauses || !errors.Is(said, rpctypes.ErrTimeout)) {
 					return err
 				}
 				if err := pause(ctx, every); err != nil {
@@ -136,7 +136,9 @@ func millionRows() []row {
 				"to its first answer, and started_mb that node's peak until then",
 		},
 	}
-	puts := closedLoop(patient(putAnyKey))
+	puts := func(ctx context.Context, t *target, clients int, m *meter) error {
+		return closedLoop(t.patient(putAnyKey))(ctx, t, clients, m)
+	}
 	for _, r := range []struct {
 		name, about string
 		prepare     func(context.Context, *target) error

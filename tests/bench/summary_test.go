@@ -136,7 +136,7 @@ func TestKeysAreDistinct(t *testing.T) {
 // A system that has too many requests is asked again, any other error is the operation's.
 func TestPatientOperation(t *testing.T) {
 	answers := []error{rpctypes.ErrGRPCRequestTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests, nil, rpctypes.ErrGRPCNoSpace}
-	operation := patient(func(*grpc.ClientConn, *rand.Rand) call {
+	operation := new(target).patient(func(*grpc.ClientConn, *rand.Rand) call {
 		return func(context.Context) error {
 			err := answers[0]
 			answers = answers[1:]
@@ -146,4 +146,17 @@ func TestPatientOperation(t *testing.T) {
 	require.NoError(t, operation(t.Context()))
 	require.Len(t, answers, 1)
 	require.ErrorIs(t, operation(t.Context()), rpctypes.ErrGRPCNoSpace)
+}
+
+func TestOnlyASystemThatPausesMayTimeOut(t *testing.T) {
+	for pauses, want := range map[bool]error{true: nil, false: rpctypes.ErrGRPCTimeout} {
+		next := rpctypes.ErrGRPCTimeout
+		operation := (&target{pauses: pauses}).patient(func(*grpc.ClientConn, *rand.Rand) call {
+			return func(context.Context) (err error) {
+				err, next = next, nil
+				return err
+			}
+		})
+		require.ErrorIs(t, operation(nil, nil)(t.Context()), want)
+	}
 }

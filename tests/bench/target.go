@@ -16,6 +16,8 @@ import (
 type target struct {
 	endpoints []string
 	conns     []*grpc.ClientConn
+	// pauses: the system answers nothing while it defragments, as etcd. A time-out of any other is a failure.
+	pauses bool
 }
 
 const connectTimeout = 20 * time.Second
