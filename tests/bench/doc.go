@@ -3,6 +3,8 @@
 // For each row it starts the systems one after the other, each with fresh data, pinned to one processor while the load runs
 // on another, and goes round as often as -runs says (etcd, standalone, split, etcd, standalone, ...), so that a machine that
 // grows slower grows slower for all. Only one system runs at a time. Five runs are the default: the table gives medians.
+// A row that asks what something costs a load beside it has a base, the row of that load alone: where both are chosen they take turns on each
+// system, and the table has their ratios too.
 //
 //	go run ./bench                              all rows
 //	go run ./bench -row='put-.*' -runs=7        the rows whose whole name matches

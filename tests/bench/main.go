@@ -172,24 +172,24 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 	defer func() { err = errors.Join(err, file.Close()) }()
 	var results []result
 	defer func() { writeTable(stdout, results) }()
+	var possible []row
 	for _, r := range chosen {
 		if r.tmpfs && !isTmpfs(s.tmpfs) {
 			_, _ = fmt.Fprintf(stdout, "%-24s left out: %s is no tmpfs (-tmpfs=FOLDER names one)\n", r.name, s.tmpfs)
 			continue
 		}
-		for n := 1; n <= s.runs; n++ {
-			for _, name := range r.systems(s.systems) {
-				got, err := measure(ctx, s, r, name, n, stderr)
-				if err != nil {
-					return fmt.Errorf("%s, %s, run %d: %w", r.name, name, n, err)
-				}
-				if err := got.writeLine(file); err != nil {
-					return err
-				}
-				_, _ = fmt.Fprintln(stdout, got)
-				results = append(results, got)
-			}
+		possible = append(possible, r)
+	}
+	for _, t := range turns(possible, s.systems, s.runs) {
+		got, err := measure(ctx, s, t.row, t.system, t.run, stderr)
+		if err != nil {
+			return fmt.Errorf("%s, %s, run %d: %w", t.row.name, t.system, t.run, err)
 		}
+		if err := got.writeLine(file); err != nil {
+			return err
+		}
+		_, _ = fmt.Fprintln(stdout, got)
+		results = append(results, got)
 	}
 	return nil
 }

@@ -157,7 +157,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	got.GapMs, got.GapMedianMs = gapFigures(st.gaps)
 	got.upkeepFigures(st)
 	got.Row, got.System, got.Run, got.Time = r.name, name, n, time.Now().UTC().Truncate(time.Second)
-	got.Connections = connections
+	got.Base, got.Connections = r.base, connections
 	if name == split {
 		got.NodesUsPerOp = st.nodesTime() * 1e6 / (got.OpsPerS * got.Seconds)
 	}

@@ -10,6 +10,7 @@ import (
 // result is one measurement and one line of the results file.
 type result struct {
 	Row     string  `json:"row"`
+	Base    string  `json:"base,omitempty"` // the row that it is compared with on the same system
 	System  string  `json:"system"`
 	Run     int     `json:"run"` // from 1
 	OpsPerS float64 `json:"ops_per_s"`

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -10,6 +11,7 @@ import (
 // row is one comparison.
 type row struct {
 	name, about string
+	base        string // the row with the same load and nothing beside it; empty: none
 	nodes       int
 	clients     int
 	connections int
@@ -101,6 +103,43 @@ func rows() []row {
 // chooseRows are the rows whose name matches.
 func chooseRows(name *regexp.Regexp) []row {
 	return slices.DeleteFunc(rows(), func(r row) bool { return !name.MatchString(r.name) })
+}
+
+// turn is one measurement to be taken.
+type turn struct {
+	row    row
+	system string
+	run    int // from 1
+}
+
+// turns puts the measurements in their order. A machine's speed changes within minutes, so what is compared lies side by side: a row and its base
+// first, then the systems, then the runs.
+func turns(chosen []row, systems []string, runs int) []turn {
+	var all []turn
+	for _, family := range families(chosen) {
+		for run := 1; run <= runs; run++ {
+			for _, system := range family[0].systems(systems) {
+				for _, r := range family {
+					all = append(all, turn{r, system, run})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// families puts each row with its base and the others of that base; they have the same systems.
+func families(rows []row) [][]row {
+	var all [][]row
+	place := map[string]int{}
+	for _, r := range rows {
+		name := cmp.Or(r.base, r.name)
+		if _, ok := place[name]; !ok {
+			place[name], all = len(all), append(all, nil)
+		}
+		all[place[name]] = append(all[place[name]], r)
+	}
+	return all
 }
 
 // systems are those of the named that can have as many nodes as the row, in the order of systemNames.

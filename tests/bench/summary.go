@@ -23,7 +23,7 @@ func spreadOf(values []float64) spread {
 	return spread{median, sorted[0], sorted[len(sorted)-1]}
 }
 
-// ratios compares a system with etcd: the ratio of the medians, and the least and most of the ratios of runs that followed
+// ratios compares two series of runs: the ratio of the medians, and the least and most of the ratios of runs that followed
 // each other, which say how far the machine moved meanwhile. Runs without a partner are left out of those; without any pair all
 // are not a number.
 func ratios(ours, theirs map[int]float64) spread {
@@ -80,7 +80,7 @@ func (c column) filled(results []result) bool {
 	return !c.some || slices.ContainsFunc(results, func(r result) bool { return c.of(r) != 0 })
 }
 
-// writeTable prints for each row and system the medians with their spread, and below each system the ratios to etcd.
+// writeTable prints for each row and system the medians with their spread, and below each system the ratios to etcd and to the row's base.
 func writeTable(w io.Writer, results []result) {
 	if len(results) == 0 {
 		return
@@ -93,10 +93,15 @@ func writeTable(w io.Writer, results []result) {
 	}
 	_, _ = fmt.Fprintln(table, "\t")
 	for _, g := range grouped(results) {
-		g.write(table, columns, baseline(results, g.row))
+		g.write(table, columns)
+		if g.system != etcd {
+			g.writeRatios(table, columns, etcd, resultsOf(results, g.row, etcd))
+		}
+		base := g.results[0].Base
+		g.writeRatios(table, columns, base, resultsOf(results, base, g.system))
 	}
 	_ = table.Flush()
-	_, _ = fmt.Fprintln(w, "median [least..most] of the runs; x: the ratio of the medians to etcd's [least..most of the ratios run by run]")
+	_, _ = fmt.Fprintln(w, "median [least..most] of the runs; x: the ratio of the medians [least..most of the ratios run by run]")
 }
 
 // group is all that was measured of one row on one system.
@@ -119,9 +124,9 @@ func grouped(results []result) []group {
 	return out
 }
 
-// baseline is what etcd did on the row; empty if it was not measured.
-func baseline(results []result, row string) []result {
-	return slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Row != row || r.System != etcd })
+// resultsOf is what a system did on a row; empty if it was not measured.
+func resultsOf(results []result, row, system string) []result {
+	return slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Row != row || r.System != system })
 }
 
 func byRun(results []result, of func(result) float64) map[int]float64 {
@@ -153,7 +158,7 @@ func (g group) count(is func(result) bool) (n int) {
 	return n
 }
 
-func (g group) write(w io.Writer, columns []column, base []result) {
+func (g group) write(w io.Writer, columns []column) {
 	_, _ = fmt.Fprintf(w, "%s\t%s\t%d", g.row, g.system, len(g.results))
 	for _, c := range columns {
 		if !c.filled(g.results) {
@@ -168,10 +173,14 @@ func (g group) write(w io.Writer, columns []column, base []result) {
 		_, _ = fmt.Fprintf(w, "\t"+c.form+" ["+c.form+".."+c.form+"]", s.median, s.least, s.most)
 	}
 	_, _ = fmt.Fprintf(w, "\t%s\n", g.note())
-	if g.system == etcd || len(base) == 0 {
+}
+
+// writeRatios prints the line that compares the group with other results, if there are any.
+func (g group) writeRatios(w io.Writer, columns []column, name string, base []result) {
+	if len(base) == 0 {
 		return
 	}
-	_, _ = fmt.Fprint(w, "\t\t")
+	_, _ = fmt.Fprintf(w, "  to %s\t\t", name)
 	for _, c := range columns {
 		if !c.filled(g.results) || !c.filled(base) {
 			_, _ = fmt.Fprint(w, "\t")

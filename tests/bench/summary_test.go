@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"regexp"
@@ -77,7 +78,32 @@ func TestTable(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 	require.Regexp(t, `^put-1000 +etcd +2 +110\.0 \[100\.0\.\.120\.0\] +950 \[900\.\.1000\].* 1 of 2 runs were disturbed by other programs$`, lines[1])
 	require.Regexp(t, `^put-1000 +split +1 +40\.0 .* the load was the limit in 1 of 1 runs$`, lines[2])
-	require.Regexp(t, `^ +0\.36x \[0\.40\.\.0\.40\] +2\.63x \[2\.50\.\.2\.50\] +0\.50x .* +0\.25x .* +2\.00x`, lines[3])
+	require.Regexp(t, `^  to etcd +0\.36x \[0\.40\.\.0\.40\] +2\.63x \[2\.50\.\.2\.50\] +0\.50x .* +0\.25x .* +2\.00x`, lines[3])
+}
+
+func TestTableComparesARowWithItsBase(t *testing.T) {
+	var out bytes.Buffer
+	writeTable(&out, []result{
+		{Row: "alone", System: standalone, Run: 1, CPUUsPerOp: 10},
+		{Row: "alone", System: split, Run: 1, CPUUsPerOp: 40},
+		{Row: "beside", Base: "alone", System: split, Run: 1, CPUUsPerOp: 50},
+	})
+	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+	require.Len(t, lines, 6)
+	require.Regexp(t, `^  to alone +1\.25x `, lines[4])
+}
+
+func TestARowIsMeasuredNextToItsBase(t *testing.T) {
+	var got []string
+	chosen := []row{{name: "alone", nodes: 3}, {name: "other", nodes: 3, oursOnly: true}, {name: "beside", base: "alone", nodes: 3}}
+	for _, turn := range turns(chosen, []string{etcd, split}, 2) {
+		got = append(got, fmt.Sprintf("%s %s %d", turn.row.name, turn.system, turn.run))
+	}
+	require.Equal(t, []string{
+		"alone etcd 1", "beside etcd 1", "alone split 1", "beside split 1",
+		"alone etcd 2", "beside etcd 2", "alone split 2", "beside split 2",
+		"other split 1", "other split 2",
+	}, got)
 }
 
 func TestFigures(t *testing.T) {
@@ -109,6 +135,7 @@ func TestRows(t *testing.T) {
 	names := map[string]bool{}
 	for _, r := range rows() {
 		require.False(t, names[r.name], r.name)
+		require.True(t, r.base == "" || names[r.base], "the base of %s comes before it", r.name)
 		names[r.name] = true
 	}
 	chosen := chooseRows(regexp.MustCompile("^(?:put-1)$"))

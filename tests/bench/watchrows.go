@@ -15,7 +15,20 @@ import (
 // watchRows are about what watches cost, and what they cost others.
 func watchRows() []row {
 	puts := closedLoop(putAnyKey)
-	rows := []row{
+	const perSecond = 500
+	steady := steadyLoop(perSecond, putAnyKey)
+	watched := func(name, base, about string, l load, watches int, key func(int) []byte) row {
+		return row{
+			name: name, base: base, about: about, clients: 100, connections: 20, load: besideWatches(l, watches, key), starts: true, threeOnly: true,
+		}
+	}
+	slow := func(name, base, about string, l load, clients, watches int) row {
+		return row{
+			name: name, base: base, about: about, clients: clients, connections: 20, load: besideStopped(l, watches), starts: true, threeOnly: true,
+		}
+	}
+	const withStopped = "the same with 1000 watch streams on that key whose clients have stopped reading"
+	return []row{
 		{
 			name: "watch-1000", about: "deliveries of one key's events to 1000 streams, one put after the other", clients: 1000,
 			connections: 20, load: watchers, floor: true,
@@ -24,60 +37,35 @@ func watchRows() []row {
 			name: "watch-10000", about: "the same to 10,000 streams", clients: 10_000, connections: 20, load: watchers,
 			floor: true, threeOnly: true,
 		},
-	}
-	for _, watches := range []int{0, 1000, 10_000} {
-		rows = append(rows, row{
-			name: fmt.Sprintf("put-watched-%d", watches), clients: 100, connections: 20, load: besideWatches(puts, watches, keyAt), threeOnly: true,
-			starts: true,
-			about:  fmt.Sprintf("puts of 256 bytes, 100 clients, beside %d watch streams, one on each of as many of the keys", watches),
-		})
-	}
-	const perSecond = 500
-	steady := steadyLoop(perSecond, putAnyKey)
-	for _, watches := range []int{0, 10_000} {
-		rows = append(rows, row{
-			name: fmt.Sprintf("put-steady-%d", watches), clients: 100, connections: 20, load: besideWatches(steady, watches, keyAt), threeOnly: true,
-			starts: true,
-			about: fmt.Sprintf("the same with %d puts a second: what the nodes take for a put can be compared, where in a closed loop "+
-				"fewer puts share each round when they are slower; %d streams", perSecond, watches),
-		})
-	}
-	return append(rows,
-		row{
-			name: "put-watched-others-10000", starts: true, clients: 100, connections: 20, load: besideWatches(puts, 10_000, otherKeyAt), threeOnly: true,
-			about: "the same beside 10,000 watch streams on keys that nobody writes",
-		},
-		row{
-			name: "put-slow-0", starts: true, clients: 20, connections: 20, load: besideStopped(puts, 0), threeOnly: true,
-			about: "puts of 256 bytes, 20 clients, beside one key with 256 KiB, written 10 times a second, that nobody watches",
-		},
-		row{
-			name: "put-slow-1000", starts: true, clients: 20, connections: 20, load: besideStopped(puts, 1000), threeOnly: true,
-			about: "the same with 1000 watch streams on that key whose clients have stopped reading",
-		},
-		row{
-			name: "watch-slow-0", starts: true, clients: 100, connections: 20, load: besideStopped(watchers, 0), threeOnly: true,
-			about: "deliveries to 100 streams, beside the same key with 256 KiB that nobody watches",
-		},
-		row{
-			name: "watch-slow-1000", starts: true, clients: 100, connections: 20, load: besideStopped(watchers, 1000), threeOnly: true,
-			about: "the same with 1000 watch streams on that key whose clients have stopped reading",
-		},
-		row{
+		watched("put-watched-0", "", "puts of 256 bytes, 100 clients, that nobody watches", puts, 0, keyAt),
+		watched("put-watched-1000", "put-watched-0", "the same beside 1000 watch streams, one on each of as many of the keys", puts, 1000, keyAt),
+		watched("put-watched-10000", "put-watched-0", "the same beside 10,000, one on each key", puts, 10_000, keyAt),
+		watched("put-watched-others-1000", "put-watched-0", "the same beside 1000 on keys that nobody writes", puts, 1000, otherKeyAt),
+		watched("put-watched-others-10000", "put-watched-0", "the same beside 10,000 on keys that nobody writes", puts, 10_000, otherKeyAt),
+		watched("put-steady-0", "", fmt.Sprintf("%d puts a second that nobody watches: what the nodes take for a put can be compared, "+
+			"where in a closed loop fewer puts share each round when they are slower", perSecond), steady, 0, keyAt),
+		watched("put-steady-10000", "put-steady-0", "the same beside 10,000 watch streams, one on each key", steady, 10_000, keyAt),
+		watched("put-steady-others-10000", "put-steady-0", "the same beside 10,000 on keys that nobody writes", steady, 10_000, otherKeyAt),
+		slow("put-slow-0", "", "puts of 256 bytes, 20 clients, beside one key with 256 KiB, written 10 times a second, that nobody watches", puts, 20, 0),
+		slow("put-slow-1000", "put-slow-0", withStopped, puts, 20, 1000),
+		slow("watch-slow-0", "", "deliveries to 100 streams, beside the same key with 256 KiB that nobody watches", watchers, 100, 0),
+		slow("watch-slow-1000", "watch-slow-0", withStopped, watchers, 100, 1000),
+		{
 			name: "put-watch-past", clients: 20, connections: 20, prepare: history, load: beside(puts, eachSecond(watchThePast)), threeOnly: true,
 			about: "puts of 256 bytes, 20 clients, over 50,000 revisions, while 100 watches a second come and read them from the first on",
 		},
-		row{
+		{
 			name: "idle-streams", clients: idleStreams, connections: 20, prepare: warmedUp(1000, 1), load: idling(1), steps: untilDone(idleStreams),
 			threeOnly: true,
 			about:     "10,000 watch streams are opened, with one watch each: bytes_each is by how much the processes grew for each, when they are at rest again",
 		},
-		row{
+		{
 			name: "idle-watches", clients: manyWatched, connections: 20, prepare: warmedUp(manyWatched, 50), load: idling(idleWatches),
 			steps:     untilDone(manyWatched * idleWatches),
 			threeOnly: true,
 			about:     "1000 watches are created on each of 100 streams: bytes_each is for each watch",
-		})
+		},
+	}
 }
 
 // idleStreams are those of idle-streams. manyWatched are those of idle-watches, and idleWatches the watches of each: so many that what the processes
