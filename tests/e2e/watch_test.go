@@ -192,19 +192,33 @@ func watchProgress(t *testing.T, s *system) {
 }
 
 // A progress request is answered with a revision below which nothing follows.
+// One request is enough for every watch to hear of what was acknowledged before it, for one that was just created too.
 func watchAsksForProgress(t *testing.T, s *system) {
 	ctx, cancel := context.WithCancel(bounded(t))
 	defer cancel()
 	k := key(t, "k")
-	watch, _ := createdIn(ctx, t, s, k)
-	now := put(t, s, k, "1")
-	now = max(now, put(t, s, key(t, "other"), "1"))
-	seen, progress := int64(0), int64(0)
-	for progress < now {
-		// The answer may not come while the watch is behind: ask again.
+	busy, _ := createdIn(ctx, t, s, k)
+	var idle []clientv3.WatchChan
+	for round := range 20 {
+		changed, now := put(t, s, k, "1"), put(t, s, key(t, "other"), "1")
+		if round%2 == 1 {
+			watch, _ := createdIn(ctx, t, s, key(t, fmt.Sprint("idle", round)))
+			idle = append(idle, watch)
+		}
 		require.NoError(t, s.client.RequestProgress(ctx))
+		require.Equal(t, []int64{changed}, untilProgress(t, busy, now))
+		for _, watch := range idle {
+			require.Empty(t, untilProgress(t, watch, now))
+		}
+	}
+}
+
+// untilProgress reads up to a notice at a revision or beyond, and gives the revisions of the events before it.
+func untilProgress(t *testing.T, watch clientv3.WatchChan, revision int64) (events []int64) {
+	t.Helper()
+	for progress := int64(0); progress < revision; {
 		r, ok := <-watch
-		require.True(t, ok)
+		require.True(t, ok, "the last notice was at %d, and %d is due", progress, revision)
 		require.NoError(t, r.Err())
 		if r.IsProgressNotify() {
 			require.GreaterOrEqual(t, r.Header.Revision, progress)
@@ -212,10 +226,10 @@ func watchAsksForProgress(t *testing.T, s *system) {
 		}
 		for _, e := range r.Events {
 			require.Greater(t, e.Kv.ModRevision, progress)
-			seen = e.Kv.ModRevision
+			events = append(events, e.Kv.ModRevision)
 		}
 	}
-	require.Equal(t, now-1, seen)
+	return events
 }
 
 // createdIn is created with a context of the caller's, which decides what stream of the client it is on.

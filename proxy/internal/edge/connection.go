@@ -42,6 +42,14 @@ func (c *connection) raise(revision int64) int64 {
 	return c.seen()
 }
 
+// raiseOf is raise of a call's connection. Of a call that came another way nothing is remembered.
+func raiseOf(ctx context.Context) func(revision int64) int64 {
+	if conn := connectionOf(ctx); conn != nil {
+		return conn.raise
+	}
+	return func(revision int64) int64 { return revision }
+}
+
 // connectionOf finds the connection of a call; nil if it came another way.
 func connectionOf(ctx context.Context) *connection {
 	p, ok := peer.FromContext(ctx)

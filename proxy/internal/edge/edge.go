@@ -184,20 +184,12 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 
 // watch serves a Watch stream: what it tells, this connection has seen.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
-	saw := func(int64) {}
-	if conn := connectionOf(stream.Context()); conn != nil {
-		saw = conn.saw
-	}
-	return e.config.Watches.Serve(stream, lost, saw)
+	return e.config.Watches.Serve(stream, lost, raiseOf(stream.Context()))
 }
 
 // keepAlive serves a LeaseKeepAlive stream, whose headers are not behind what this connection had seen when it asked.
 func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
-	told := func(revision int64) int64 { return revision }
-	if conn := connectionOf(stream.Context()); conn != nil {
-		told = conn.raise
-	}
-	return e.config.Leases.KeepAlive(stream, lost, told, e.keepAliveTrace(stream.Context()))
+	return e.config.Leases.KeepAlive(stream, lost, raiseOf(stream.Context()), e.keepAliveTrace(stream.Context()))
 }
 
 // keepAliveTrace makes a server span of each keepalive of a stream: the stream itself may last for months. It is nil while tracing

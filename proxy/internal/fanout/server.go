@@ -78,7 +78,7 @@ func NewServer(config Config) *Server {
 type clientStream struct {
 	server *Server
 	grpc   grpc.ServerStream
-	saw    func(revision int64)
+	told   func(revision int64) int64
 	worker worker
 	inbox  chan *wire.Frame // capacity 1: what the client asked for
 	err    error            // why the worker ended the stream, once it has
@@ -88,6 +88,7 @@ type clientStream struct {
 	watches, suspended int
 	over               error // how the stream ends; nil while it goes on
 	fencing            bool  // a goroutine takes fences
+	progressing        bool  // one answers progress requests
 	closed             bool
 
 	ticker, poll *time.Timer // nil until needed; the worker's
@@ -96,10 +97,11 @@ type clientStream struct {
 }
 
 // Serve serves one stream until the client ends it, its context ends, or lost is closed, which ends it with etcd's
-// "no leader". lost may be nil. saw is told the header revision of each response before it goes out; it must be cheap.
-func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, saw func(revision int64)) error {
+// "no leader". lost may be nil. told gets the header revision of each response before it goes out, and gives the highest that the client's
+// connection has seen; it must be cheap.
+func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, told func(revision int64) int64) error {
 	cs := &clientStream{
-		server: s, grpc: stream, saw: saw, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
+		server: s, grpc: stream, told: told, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
 	}
 	cs.worker.init(s.crew, cs.work)
 	s.config.Observer.StreamOpened()
@@ -232,6 +234,10 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 func (cs *clientStream) settle(later bool) {
 	cs.server.config.Hubs.apply(cs, cs.core.Take(), later)
 	cs.count()
+	if cs.core.Asked() > 0 && !cs.progressing {
+		cs.progressing = true
+		go cs.progress(cs.grpc.Context())
+	}
 }
 
 // count tells how many watches there are, if that has changed; the caller holds cs.mu.
@@ -324,7 +330,7 @@ func (cs *clientStream) lookAgain() {
 const copiedMax = 1 << 10
 
 func (cs *clientStream) write(response *watch.Response) error {
-	cs.saw(response.Head.Header.Revision) // the client may read a key as soon as it has this
+	cs.told(response.Head.Header.Revision) // the client may read a key as soon as it has this
 	frame, bytes := frameOf(response)
 	if len(response.Parts) == 0 {
 		return cs.grpc.SendMsg(frame)

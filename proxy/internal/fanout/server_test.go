@@ -72,7 +72,7 @@ func serve(t *testing.T, unread int, leader *bool) (server *Server, c *client, e
 	})
 	c = &client{ctx: t.Context(), requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, unread)}
 	result := make(chan error, 1)
-	go func() { result <- server.Serve(c, nil, func(int64) {}) }()
+	go func() { result <- server.Serve(c, nil, func(revision int64) int64 { return revision }) }()
 	return server, c, result
 }
 
@@ -196,5 +196,27 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 			change(registered[uint64(response.WatchId)+1], response.WatchId)
 		}
 		require.Fail(t, "the new watch is not created")
+	})
+}
+
+// Progress is told without a leader too, as far as it is known.
+func TestProgressWithoutAFence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := true
+		server, c, ended := serve(t, 0, &leader)
+		c.requests <- createRequest(t, "a")
+		<-c.sent
+		synctest.Wait()
+		watched := slices.Collect(maps.Values(server.config.Hubs.waiting))[0]
+		watched.owner.with(false, func(core *watch.Core) { core.Joined(watched.Watch, watched.ID, 12, &watch.Position{}) })
+		leader = false
+		began := time.Now()
+		c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+		response := &pb.WatchResponse{}
+		require.NoError(t, proto.Unmarshal((<-c.sent).Data, response))
+		require.Equal(t, progressPatience, time.Since(began))
+		require.EqualValues(t, 12, response.Header.Revision)
+		time.Sleep(requestTimeout)
+		require.Empty(t, ended)
 	})
 }

@@ -119,7 +119,7 @@ func TestAHubThatSendsIsNotSilent(t *testing.T) {
 			fencer := NewFencer(func(context.Context) (watch.Fence, error) { return watch.Fence{Header: wire.Header{Revision: 9}}, nil })
 			server := NewServer(Config{Hubs: h, Log: log, Observer: unobserved{}, Fencer: fencer, Limits: watch.DefaultLimits()})
 			c := &client{ctx: ctx, requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, 8)}
-			go func() { _ = server.Serve(c, nil, func(int64) {}) }()
+			go func() { _ = server.Serve(c, nil, func(revision int64) int64 { return revision }) }()
 			c.requests <- createRequest(t, "a")
 			c.requests <- createRequest(t, "a")
 			for begun := time.Now(); len(c.sent) < 4 && time.Since(begun) < 3*transfer; time.Sleep(lookEvery) {

@@ -104,6 +104,9 @@ type Core struct {
 	// fragments are left of a response of the watch whose turn it is.
 	fragments [][]byte
 	parts     [][]byte // scratch of one response
+	// asked counts the progress requests that wait for Progress; due is the revision that the last answer was to reach, 0 once one has.
+	asked int
+	due   int64
 	// wanted: a progress request found no watch that it could be answered for.
 	wanted  bool
 	effects Effects
@@ -173,13 +176,10 @@ func (c *Core) Take() Effects {
 
 // Backlog is the number of requests that wait and of answers to them, for the caller to stop reading from a client that asks more
 // than it takes. Events and notices do not count: where many watches are busy some always wait, and the client must be heard.
-func (c *Core) Backlog() int { return len(c.pending) + c.answers }
+func (c *Core) Backlog() int { return len(c.pending) + c.asked + c.answers }
 
 // Watches is the number of watches that live.
 func (c *Core) Watches() int { return c.live }
-
-// Wanted tells that a progress request waits for a watch to become current; Next looks again each time.
-func (c *Core) Wanted() bool { return c.wanted }
 
 // Suspended is the number of watches that were taken off their hub because the client does not read.
 func (c *Core) Suspended() int { return c.suspended.size() }
@@ -191,7 +191,8 @@ func (c *Core) Close() {
 	}
 	c.watches, c.suspended = roster{}, roster{}
 	c.pending, c.ready, c.fragments, c.owed = nil, nil, nil, nil
-	c.answers, c.bytes, c.live, c.wanted = 0, 0, 0, false
+	c.answers, c.bytes, c.live = 0, 0, 0
+	c.asked, c.due, c.wanted = 0, 0, false
 }
 
 // position is up to where the watch needs nothing more from a hub.

@@ -19,13 +19,13 @@ import (
 )
 
 // transcript drives one Core. Every command prints the effects and the responses that follow from it; with "hold" the
-// client does not read until "read"; "read n=1" reads one.
+// client does not read until "read"; "read n=1" reads one. Progress requests are answered with "answer" after "new patient", else at once.
 type transcript struct {
 	core  *Core
 	feeds map[string]*Position
 	// watches are those that registrations were made for.
-	watches map[uint64]*Watch
-	hold    bool
+	watches       map[uint64]*Watch
+	hold, patient bool
 }
 
 func TestTranscripts(t *testing.T) {
@@ -62,6 +62,8 @@ func TestEventsAreNoBacklog(t *testing.T) {
 	require.Zero(t, c.Backlog())
 	c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	c.cancel(0)
+	require.Equal(t, 2, c.Backlog())
+	c.Progress(1, 10)
 	require.Equal(t, 2, c.Backlog())
 	require.Equal(t, watches-1+2, read())
 	require.Zero(t, c.Backlog())
@@ -101,7 +103,7 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		tr.core = NewCore(limits, func() uint64 { last++; return last })
 		tr.feeds, tr.watches = map[string]*Position{}, map[uint64]*Watch{}
-		tr.hold = false
+		tr.hold, tr.patient = false, d.HasArg("patient")
 		return ""
 	case "create":
 		req := &pb.WatchCreateRequest{
@@ -118,6 +120,10 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		}})
 	case "progress":
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
+	case "reached":
+		return fmt.Sprint(c.Reached(a.int("rev")))
+	case "answer":
+		c.Progress(c.Asked(), a.int("rev"))
 	case "fence":
 		n := c.Fences()
 		if d.HasArg("n") {
@@ -148,6 +154,9 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		c.Close()
 	default:
 		d.Fatalf(t, "unknown command %s", d.Cmd)
+	}
+	if !tr.patient {
+		c.Progress(c.Asked(), 0)
 	}
 	if tr.hold {
 		return tr.output(t, 0)

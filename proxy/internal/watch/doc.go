@@ -15,6 +15,9 @@
 //
 // # Progress
 //
+// A request waits (Asked) while the caller finds the revision that the answer should reach, and for a moment until that is Reached; then
+// Progress answers it.
+//
 // The notice under id -1 moves every watch of a clientv3 stream to R+1. It is given only when every watch is in the live
 // path of its hub and has been sent everything up to R, the least position of all, when none starts above R+1 and none was
 // told of more than R already. Otherwise each watch in the live path gets its own notice; if there is none, the request

@@ -58,8 +58,8 @@ func (c *Core) handle(request *pb.WatchRequest, fence *Fence) {
 			c.cancel(union.CancelRequest.GetWatchId())
 		}
 	case *pb.WatchRequest_ProgressRequest:
-		if union.ProgressRequest != nil {
-			c.answer(entry{all: true})
+		if union.ProgressRequest != nil && c.live > 0 { // etcd says nothing where nobody watches
+			c.asked++
 		}
 	}
 }

@@ -1,10 +1,6 @@
 package watch
 
-import (
-	"math"
-
-	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-)
+import "github.com/holdfastdb/holdfast/proxy/internal/wire"
 
 // spansMax bounds the span contexts that one response names.
 const spansMax = 128
@@ -28,7 +24,7 @@ func (c *Core) Next() (Response, bool) {
 		clear(c.parts) // they were sent, and must not be kept for an idle client
 		c.parts = c.parts[:0]
 	}
-	if c.wanted && len(c.ready) == 0 {
+	if len(c.ready) == 0 && (c.wanted || c.due > 0 && c.Reached(c.due)) {
 		c.wanted = false
 		c.answer(entry{all: true})
 	}
@@ -71,7 +67,7 @@ func (c *Core) Next() (Response, bool) {
 }
 
 // Idle tells that Next has nothing to give before something else comes in.
-func (c *Core) Idle() bool { return len(c.ready) == 0 && !c.wanted }
+func (c *Core) Idle() bool { return len(c.ready) == 0 && !c.Wanted() }
 
 func (c *Core) pop() {
 	if c.ready[0].isAnswer() {
@@ -221,59 +217,4 @@ func (c *Core) sent(w *Watch, revision int64, bytes int) {
 	c.lastBytes = [2]int{bytes, c.lastBytes[0]}
 	c.reading()
 	c.resume()
-}
-
-func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
-	w.told = max(w.told, revision)
-	return c.head(w)
-}
-
-// progress answers a client's progress request; see the package comment for the rule. The answers go before everything
-// else that waits: what they say is true at this moment. Watches that the client has not been told of do not count: it asked
-// before it made them.
-func (c *Core) progress() {
-	live, current, untold := 0, 0, false
-	least, needed := int64(math.MaxInt64), int64(0) // where the watches are, and what a common notice must reach
-	var any *Watch
-	for _, w := range c.watches.all {
-		if w.ended || !w.announced {
-			// The common notice would speak for one that ended as compacted, too, as long as its client does not know.
-			untold = untold || w.announced && w.finish > 0
-			continue
-		}
-		live++
-		needed = max(needed, w.told, w.start-1)
-		least = min(least, w.sent())
-		if w.current() {
-			current++
-			any = w
-		}
-	}
-	switch {
-	case live == 0:
-		// etcd says nothing where nobody watches.
-	case current == 0:
-		c.wanted = true
-	case current == live && least >= needed && !untold:
-		for _, w := range c.watches.all {
-			if w.announced {
-				w.told = max(w.told, least)
-			}
-		}
-		head := c.notice(any, least)
-		head.WatchID = invalidID
-		c.answerFirst(entry{control: &head})
-	default:
-		var notices []entry
-		for _, w := range c.watches.all {
-			if w.announced && w.current() && w.id != invalidID { // what that one is told would be for all
-				head := c.notice(w, w.sent())
-				notices = append(notices, entry{control: &head})
-			}
-		}
-		if len(notices) == 0 {
-			c.wanted = true
-		}
-		c.answerFirst(notices...)
-	}
 }

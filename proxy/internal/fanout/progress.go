@@ -1,0 +1,55 @@
+package fanout
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+const (
+	// progressPatience is how long a progress request waits for a fence and for the watches to come to it. Without a leader, or beside a hub
+	// that stands still, the client is told then how far they are.
+	progressPatience = 500 * time.Millisecond
+	// progressLook is the first wait for the watches. Each is half as long again as the one before: a look goes over all of a stream.
+	progressLook = 200 * time.Microsecond
+)
+
+// progress answers progress requests as long as some wait. etcd answers with its present revision, so a client may ask once and wait to hear
+// of a write that it was acknowledged; here that write may have gone through another proxy, and still be on its way to the hubs.
+func (cs *clientStream) progress(ctx context.Context) {
+	for {
+		cs.mu.Lock()
+		n := cs.core.Asked()
+		cs.progressing = n > 0
+		cs.mu.Unlock()
+		if n == 0 {
+			return
+		}
+		revision := cs.reach(ctx)
+		cs.with(false, func(c *watch.Core) { c.Progress(n, revision) }) //nolint:contextcheck // streams to hubs are shared
+	}
+}
+
+// reach gives the present revision when the watches have come to it, or after progressPatience. Without a fence that is what the client's
+// connection has seen.
+func (cs *clientStream) reach(ctx context.Context) int64 {
+	ctx, cancel := context.WithTimeout(ctx, progressPatience)
+	defer cancel()
+	revision := cs.told(0)
+	if fence, err := cs.server.config.Fencer.Fence(ctx); err == nil {
+		revision = fence.Header.Revision
+	}
+	cs.server.config.Hubs.know(revision)
+	for wait := progressLook; !cs.reached(revision) && clock.Pause(ctx, wait) == nil; {
+		wait += wait / 2
+	}
+	return revision
+}
+
+func (cs *clientStream) reached(revision int64) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return cs.core.Reached(revision)
+}
