@@ -338,3 +338,21 @@ func TestSilentHubIsLeft(t *testing.T) {
 		require.Len(t, recv(t, stream).Events, 1)
 	})
 }
+
+// A watch outlives elections, and its headers follow them.
+func TestEventsBearThePresentTerm(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		r.addNodes(1)
+		r.addHub("h1")
+		r.ready()
+		stream, err := pb.NewWatchClient(r.client).Watch(t.Context())
+		require.NoError(t, err)
+		create(t, stream, &pb.WatchCreateRequest{Key: []byte("a")})
+		later := recv(t, stream).Header.RaftTerm + 10
+		r.world.update(func(topology *consensusv1.Topology) { topology.Term = later })
+		require.Eventually(t, func() bool {
+			r.world.put("a", "v", nil)
+			return recv(t, stream).Header.RaftTerm == later
+		}, within, time.Millisecond)
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 )
 
 func watchStreamCases() []testCase {
@@ -25,16 +26,18 @@ func watchStreamCases() []testCase {
 // watchStream is a bare watch stream: what clientv3 hides can be seen.
 type watchStream struct {
 	pb.Watch_WatchClient
-	t *testing.T
+	t    *testing.T
+	conn *grpc.ClientConn
 }
 
 func openWatch(t *testing.T, s *system) watchStream {
 	t.Helper()
 	ctx, cancel := context.WithCancel(bounded(t))
 	t.Cleanup(cancel)
-	stream, err := pb.NewWatchClient(s.Conn(t, s.Endpoints()[0])).Watch(ctx)
+	conn := s.Conn(t, s.Endpoints()[0])
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
 	require.NoError(t, err)
-	return watchStream{stream, t}
+	return watchStream{stream, t, conn}
 }
 
 func (w watchStream) create(r *pb.WatchCreateRequest) {
@@ -107,9 +110,12 @@ func streamCancels(t *testing.T, s *system) {
 	w.create(&pb.WatchCreateRequest{Key: k})
 	require.True(t, w.next().Created)
 	require.True(t, w.next().Created)
+	other, err := pb.NewKVClient(w.conn).Put(bounded(t), &pb.PutRequest{Key: []byte(key(t, "other"))})
+	require.NoError(t, err)
 	w.cancel(99) // unknown: nothing comes
 	w.cancel(0)
 	r := w.next()
+	require.GreaterOrEqual(t, r.Header.Revision, other.Header.Revision)
 	require.True(t, r.Canceled)
 	require.Zero(t, r.WatchId)
 	require.Empty(t, r.CancelReason)

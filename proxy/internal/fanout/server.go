@@ -330,7 +330,7 @@ func (cs *clientStream) lookAgain() {
 const copiedMax = 1 << 10
 
 func (cs *clientStream) write(response *watch.Response) error {
-	cs.told(response.Head.Header.Revision) // the client may read a key as soon as it has this
+	cs.stamp(&response.Head)
 	frame, bytes := frameOf(response)
 	if len(response.Parts) == 0 {
 		return cs.grpc.SendMsg(frame)
@@ -341,6 +341,16 @@ func (cs *clientStream) write(response *watch.Response) error {
 		done()
 	}
 	return err
+}
+
+// stamp brings a header up to date as it goes out: a watch outlives elections, and the answer to a cancellation is no older than other answers on
+// its connection.
+func (cs *clientStream) stamp(head *wire.WatchHead) {
+	head.Header.Term = max(head.Header.Term, cs.server.config.Hubs.config.Topology.Table().Term)
+	seen := cs.told(head.Header.Revision) // the client may read a key as soon as it has this
+	if head.Canceled && head.CompactRevision == 0 {
+		head.Header.Revision = seen
+	}
 }
 
 // frameOf puts a response together, and says how long it is.
