@@ -143,25 +143,22 @@ func putLarge(t *testing.T, s *system, prefix string, count int) (first int64) {
 func streamFragments(t *testing.T, s *system) {
 	const count, boundBytes = 5, requestBytesMax + mebibyte/2
 	prefix := key(t, "")
-	first := putLarge(t, s, prefix, count)
+	putLarge(t, s, prefix, count)
 	w := openWatch(t, s)
-	w.create(&pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), StartRevision: first, Fragment: true})
-	require.True(t, w.next().Created)
-	var revisions []int64
-	for len(revisions) < count {
+	w.create(&pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), PrevKv: true, Fragment: true})
+	require.True(t, w.next().Created) // etcd does not cut what is there before it has said that
+	deleted, err := s.client.Delete(bounded(t), prefix, clientv3.WithPrefix())
+	require.NoError(t, err)
+	for got := 0; got < count; {
 		r := w.next()
-		size := 0
 		for _, e := range r.Events {
-			size += len(e.Kv.Value)
-			revisions = append(revisions, e.Kv.ModRevision)
+			require.Equal(t, fmt.Sprint(prefix, got), string(e.Kv.Key))
+			require.Equal(t, deleted.Header.Revision, e.Kv.ModRevision)
+			require.Len(t, e.PrevKv.Value, mebibyte)
+			got++
 		}
-		require.LessOrEqual(t, size, boundBytes)
-		if len(revisions) == count {
-			require.False(t, r.Fragment, "the last one is no fragment")
-		}
-	}
-	for i, revision := range revisions {
-		require.Equal(t, first+int64(i), revision)
+		require.LessOrEqual(t, len(r.Events)*mebibyte, boundBytes)
+		require.Equal(t, got < count, r.Fragment, "all but the last are fragments")
 	}
 }
 
