@@ -31,15 +31,14 @@ type Core struct {
 
 	unplaced map[*registration]struct{}
 	futures  line
-	ready    line // for the sweep that runs or comes next
-	late     line // for the sweep after it
-	behind   line
+	ready    line            // for the sweep that runs or comes next
+	late     line            // for the sweep after it
 	again    []*registration // wait for the next Tick
 	sweep    *pass
 	passes   map[uint64]*pass
-	// fetching is the history pass that has begun last for a range.
-	fetching map[match.Range]*pass
 	lastPass uint64
+	// near is for those that miss little before the window, far for the others.
+	near, far lane
 
 	waiters map[keyAt][]waiter
 	toLook  []keyAt
@@ -85,7 +84,8 @@ func New(config Config) *Core {
 		streams:  map[uint64]*stream{},
 		unplaced: map[*registration]struct{}{},
 		passes:   map[uint64]*pass{},
-		fetching: map[match.Range]*pass{},
+		near:     lane{fetching: map[match.Range]*pass{}},
+		far:      lane{fetching: map[match.Range]*pass{}},
 		waiters:  map[keyAt][]waiter{},
 	}
 }

@@ -6,7 +6,7 @@
 //	unplaced   the hub has no position yet
 //	future     it starts beyond the live position: it joins, without earlier changes, when that position is reached
 //	ready      what it misses is in the window: it waits for the sweep
-//	behind     what it misses is older than the window: it waits for a history pass
+//	near, far  what it misses is older than the window, by little or by much: it waits for a history pass among its like
 //	awaiting   a history pass of its range is on its way to where it stands, and will take it along
 //	passing    a pass delivers to it, in steps
 //	held       what the sweep has for it lacks previous values: it waits for them, and then for the next sweep

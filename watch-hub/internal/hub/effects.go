@@ -45,7 +45,7 @@ type Limits struct {
 	// and how many of closed streams are removed beside it.
 	StepRevisions, StepBytes, StepRegistrations int
 	// Passes bounds the history requests at a time, PassRanges the ranges in one, and PassSpan how far apart the starting
-	// positions of registrations that share one may lie.
+	// positions of registrations that share one may lie. Those that begin within PassSpan of the window have as many requests again.
 	Passes, PassRanges int
 	PassSpan           int64
 	// HeldBytes bounds what waits for previous values, per stream: live changes, and as much again of past ones.

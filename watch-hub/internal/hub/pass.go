@@ -16,6 +16,7 @@ type pass struct {
 	// (It may lie below where the pass began: of revisions without a match the proxy was not told.)
 	from  int64
 	upTo  int64 // of a history pass
+	lane  *lane // of a history pass
 	index *match.Index
 	regs  map[*registration]struct{}
 	// reach is at or above the covered position of each registration: below it some have had what others have not.
@@ -25,6 +26,17 @@ type pass struct {
 	// awaits are registrations of a history pass' ranges that stand further on: they go along when it has come to them.
 	awaits line
 }
+
+// lane is history passes and those who wait for one. Nobody waits for a pass of another lane.
+type lane struct {
+	behind line
+	// fetching is the pass that has begun last for a range.
+	fetching map[match.Range]*pass
+	passes   int
+}
+
+// due tells whether somebody waits for a pass that could begin.
+func (l *lane) due(passesMax int) bool { return l.behind.len() > 0 && l.passes < passesMax }
 
 // step is one interval of a pass.
 type step struct {
@@ -73,9 +85,10 @@ func (c *Core) leave(r *registration) {
 // forget takes a history pass off the list, and places those that waited for it to come to them.
 func (c *Core) forget(p *pass) {
 	delete(c.passes, p.id)
-	for of, fetching := range c.fetching {
+	p.lane.passes--
+	for of, fetching := range p.lane.fetching {
 		if fetching == p {
-			delete(c.fetching, of)
+			delete(p.lane.fetching, of)
 		}
 	}
 	for r := p.awaits.first(); r != nil; r = p.awaits.first() {
@@ -86,17 +99,17 @@ func (c *Core) forget(p *pass) {
 }
 
 // comes tells whether a pass is on its way to where a registration stands.
-func (c *Core) comes(r *registration) bool {
-	p := c.fetching[r.spec.Range]
+func (l *lane) comes(r *registration) bool {
+	p := l.fetching[r.spec.Range]
 	return p != nil && r.covered >= p.matched() && r.covered <= p.upTo
 }
 
 // await lets a registration wait for the pass that comes to it, if there is one.
-func (c *Core) await(r *registration) bool {
-	if !c.comes(r) {
+func (l *lane) await(r *registration) bool {
+	if !l.comes(r) {
 		return false
 	}
-	p := c.fetching[r.spec.Range]
+	p := l.fetching[r.spec.Range]
 	r.place, r.pass = placeAwaiting, p
 	p.awaits.add(r)
 	return true
@@ -125,12 +138,13 @@ func (c *Core) catchUp() bool {
 	if !c.follower.Started() {
 		return false
 	}
-	c.startPasses()
+	c.startPasses(&c.near)
+	c.startPasses(&c.far)
 	if c.sweep == nil && !c.startSweep() {
 		return false
 	}
 	c.sweepStep()
-	return c.sweep != nil || c.ready.len()+c.late.len() > 0 || (c.behind.len() > 0 && len(c.passes) < c.limits.Passes)
+	return c.sweep != nil || c.ready.len()+c.late.len() > 0 || c.near.due(c.limits.Passes) || c.far.due(c.limits.Passes)
 }
 
 // startSweep begins a sweep at the lowest covered position of those that wait for one.
@@ -307,51 +321,53 @@ func (c *Core) park(r *registration) {
 }
 
 // startPasses asks for history for those that wait for it, as far as the bounds allow.
-func (c *Core) startPasses() {
-	for c.behind.len() > 0 {
-		first := c.behind.first()
-		if c.comes(first) {
-			c.behind.remove(first)
-			c.await(first)
+func (c *Core) startPasses(l *lane) {
+	for l.behind.len() > 0 {
+		first := l.behind.first()
+		if l.comes(first) {
+			l.behind.remove(first)
+			l.await(first)
 			continue
 		}
-		if len(c.passes) >= c.limits.Passes {
+		if l.passes >= c.limits.Passes {
 			return
 		}
-		c.behind.turn = first.turn + 1 // or those that begin further back could go before it for ever
+		l.behind.turn = first.turn + 1 // or those that begin further back could go before it for ever
 		c.lastPass++
 		p := newPass(c.lastPass, first.covered)
-		p.upTo = c.position
+		p.upTo, p.lane = c.position, l
 		ranges := c.board(p)
 		if len(ranges) == 0 {
 			continue
 		}
 		request := StartHistory{Pass: p.id, After: p.position, UpTo: p.upTo}
 		for r := range ranges {
-			c.fetching[r] = p
+			l.fetching[r] = p
 			request.Ranges = append(request.Ranges, &consensusv1.KeyRange{Key: []byte(r.Key), RangeEnd: []byte(r.End)})
 		}
 		c.passes[p.id] = p
+		l.passes++
 		c.effects = append(c.effects, request)
 	}
 }
 
 // board lets a history pass take along as many of those that wait as one request may ask for, and gives their ranges.
 func (c *Core) board(p *pass) map[match.Range]struct{} {
+	l := p.lane
 	ranges, bytes := map[match.Range]struct{}{}, 0
-	for r := c.behind.first(); r != nil && r.covered >= p.position && r.covered <= p.position+c.limits.PassSpan; r = c.behind.first() {
+	for r := l.behind.first(); r != nil && r.covered >= p.position && r.covered <= p.position+c.limits.PassSpan; r = l.behind.first() {
 		if _, ok := ranges[r.spec.Range]; !ok {
 			bytes += len(r.spec.Key) + len(r.spec.End)
 			if len(ranges) >= c.limits.PassRanges || len(ranges) > 0 && bytes > c.limits.RequestBytes {
 				break
 			}
 		}
-		c.behind.remove(r)
+		l.behind.remove(r)
 		if r.stream.queue.Lagging() || r.covered >= c.window.Base() {
 			c.place(r)
 			continue
 		}
-		if c.await(r) {
+		if l.await(r) {
 			continue
 		}
 		ranges[r.spec.Range] = struct{}{}

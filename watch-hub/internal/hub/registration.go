@@ -16,7 +16,8 @@ const (
 	placeFuture
 	placeReady
 	placeLate
-	placeBehind
+	placeNear
+	placeFar
 	placeAwaiting
 	placeAgain
 	placePassing
@@ -116,9 +117,12 @@ func (c *Core) place(r *registration) {
 	case r.stream.queue.Lagging():
 		r.place = placeParked
 		r.stream.parked[r] = struct{}{}
+	case r.covered < c.window.Base()-c.limits.PassSpan:
+		r.place = placeFar
+		c.far.behind.add(r)
 	case r.covered < c.window.Base():
-		r.place = placeBehind
-		c.behind.add(r)
+		r.place = placeNear
+		c.near.behind.add(r)
 	case c.sweep != nil && r.covered < c.sweep.matched():
 		r.place = placeLate
 		c.late.add(r)
@@ -179,8 +183,10 @@ func (c *Core) remove(st *stream, id uint64) bool {
 		c.ready.remove(r)
 	case placeLate:
 		c.late.remove(r)
-	case placeBehind:
-		c.behind.remove(r)
+	case placeNear:
+		c.near.behind.remove(r)
+	case placeFar:
+		c.far.behind.remove(r)
 	case placeAwaiting:
 		r.pass.awaits.remove(r)
 	case placePassing:
