@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
@@ -61,7 +62,7 @@ const (
 	fewKeys    = 64
 )
 
-// lookUp asks for previous values until a node answers.
+// lookUp asks for previous values until nodes have given all that are still wanted, one answer at a time.
 func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
 	e.config.Metrics.lookups.Add(float64(len(look.Keys)))
 	e.tasks.Go(func() {
@@ -69,6 +70,7 @@ func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
 		if len(look.Keys) > fewKeys {
 			few = nil
 		}
+		waits := len(e.looking) == cap(e.looking)
 		select {
 		case e.looking <- struct{}{}:
 		case few <- struct{}{}:
@@ -77,12 +79,35 @@ func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
 			return
 		}
 		defer func() { <-taken }()
-		kvs, err := e.config.Nodes.PreviousValues(ctx, look.Keys)
-		if err != nil {
-			return // the engine ends
+		keys := look.Keys
+		if waits { // who wanted them may be gone by now
+			keys = e.answer(ctx, keys, nil)
 		}
-		e.post(ctx, func() { e.core.Values(look.Keys, kvs) })
+		for len(keys) > 0 {
+			kvs, err := e.config.Nodes.PreviousValues(ctx, keys)
+			if err != nil {
+				return // the engine ends
+			}
+			keys = e.answer(ctx, keys, kvs)
+		}
 	})
+}
+
+// answer waits until the core has taken in the values of the first keys, and gives those of the others that it still wants; none if the engine ends.
+func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]byte) []*consensusv1.KeyAt {
+	wanted := make(chan []*consensusv1.KeyAt, 1)
+	e.post(ctx, func() {
+		if len(kvs) > 0 {
+			e.core.Values(keys[:len(kvs)], kvs)
+		}
+		wanted <- e.core.Wanted(keys[len(kvs):])
+	})
+	select {
+	case rest := <-wanted:
+		return rest
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // repair is the filling of a gap before the live position.

@@ -42,6 +42,7 @@ type Core struct {
 
 	waiters map[keyAt][]waiter
 	toLook  []keyAt
+	dropped int // deliveries that outgrew their room
 
 	effects    []Effect
 	dispatched []Dispatched
@@ -72,6 +73,13 @@ type stream struct {
 	heldBytes  int
 	// pastBytes is what passes hold for the stream, for the same reason.
 	pastBytes int
+	// excess is by how much previous values have made the deliveries of both larger than they were counted, except whole; see grow.
+	excess int
+	whole  *delivery
+	// large is the range of the last delivery that was dropped, largeBytes the size of its values: a watch that is registered anew
+	// need not find that out again.
+	large      match.Range
+	largeBytes int
 }
 
 // New makes a core without a position.

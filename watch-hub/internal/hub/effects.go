@@ -48,7 +48,8 @@ type Limits struct {
 	// positions of registrations that share one may lie. Those that begin within PassSpan of the window have as many requests again.
 	Passes, PassRanges int
 	PassSpan           int64
-	// HeldBytes bounds what waits for previous values, per stream: live changes, and as much again of past ones.
+	// HeldBytes bounds what waits for previous values, per stream: live changes, and as much again of past ones. A step plans for half
+	// as much in previous values for a group; values beyond all plans may take twice as much.
 	HeldBytes int
 	// LookUpKeys bounds the keys of one LookUp.
 	LookUpKeys int

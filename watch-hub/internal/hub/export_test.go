@@ -11,3 +11,16 @@ func Places(c *Core) string {
 	return fmt.Sprintf("unplaced %d future %d ready %d late %d behind %d again %d parked %d sweep %+v passes %d", len(c.unplaced), c.futures.len(),
 		c.ready.len(), c.late.len(), c.near.behind.len()+c.far.behind.len(), len(c.again), parked, c.sweep, len(c.passes))
 }
+
+// Dropped counts the deliveries that outgrew their room.
+func Dropped(c *Core) int { return c.dropped }
+
+// Holds tells whether anything counts as waiting for previous values.
+func Holds(c *Core) bool {
+	for _, st := range c.streams {
+		if st.heldBytes != 0 || st.pastBytes != 0 || st.excess != 0 || st.whole != nil {
+			return true
+		}
+	}
+	return len(c.waiters) > 0
+}

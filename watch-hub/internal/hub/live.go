@@ -16,8 +16,10 @@ type delivery struct {
 	from, to int64
 	ids      []uint64
 	payload  *payload
-	// held is what it counted when it was held.
-	held int
+	// held is what it counted when it was held, excess what it has grown beyond that.
+	held, excess int
+	// live: it is of no pass. dropped: it grew too much.
+	live, dropped bool
 	// pass is the history pass that waits until it is delivered.
 	pass *pass
 }
@@ -80,7 +82,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 			}
 			count++
 			c.deliverLive(&delivery{
-				stream: st, spec: g.Spec(), from: from, to: to, ids: ids, payload: payload,
+				stream: st, spec: g.Spec(), from: from, to: to, ids: ids, payload: payload, live: true,
 			})
 		})
 	})
@@ -103,6 +105,8 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 func (c *Core) deliverLive(d *delivery) {
 	st := d.stream
 	switch {
+	case d.payload.fromWindow > c.excessMax() && len(d.payload.revisions) > 1: // the sweep will cut it
+		c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
 	case d.payload.missing == 0 && st.heldGroups[d.spec] == 0:
@@ -116,6 +120,9 @@ func (c *Core) deliverLive(d *delivery) {
 		st.heldGroups[d.spec]++
 		d.held = d.size()
 		st.heldBytes += d.held
+		if d.payload.missing > 0 {
+			d.payload.waiting = append(d.payload.waiting, d)
+		}
 	}
 }
 
@@ -148,6 +155,7 @@ func (c *Core) release(st *stream) {
 		st.held = st.held[1:]
 		for _, d := range front.deliveries {
 			st.heldBytes -= d.held
+			d.uncount()
 			if st.heldGroups[d.spec]--; st.heldGroups[d.spec] == 0 {
 				delete(st.heldGroups, d.spec)
 			}

@@ -130,6 +130,13 @@ type tier struct {
 	revisions []*feedv1.Revision // of revision i+1
 	last      map[string]int64   // mod revision of the keys that exist
 	compact   int64
+	// pad is by how much the values of some stretches of revisions are longer.
+	pad int
+}
+
+// value is what a revision wrote.
+func (t *tier) value(revision int64) []byte {
+	return fmt.Appendf(nil, "v%d%*s", revision, t.pad*int(revision/16%2), "")
 }
 
 func newTier() *tier { return &tier{last: map[string]int64{}} }
@@ -140,7 +147,7 @@ func (t *tier) head() int64 { return int64(len(t.revisions)) }
 func (t *tier) write(keys ...string) {
 	r := &feedv1.Revision{Revision: t.head() + 1}
 	for _, key := range keys {
-		e := &feedv1.Event{Key: []byte(key), Kv: fmt.Appendf(nil, "v%d", r.GetRevision())}
+		e := &feedv1.Event{Key: []byte(key), Kv: t.value(r.GetRevision())}
 		if key[0] == '-' {
 			e.Key, e.Deleted = []byte(key[1:]), true
 		}
@@ -170,7 +177,7 @@ func (t *tier) expect(reg *watchv1.Registration, start, upTo int64) []string {
 			}
 			filled := &feedv1.Event{Key: e.GetKey(), Kv: e.GetKv(), Deleted: e.GetDeleted(), PreviousModRevision: e.GetPreviousModRevision()}
 			if e.GetPreviousModRevision() > 0 {
-				filled.PreviousKv = fmt.Appendf(nil, "v%d", e.GetPreviousModRevision())
+				filled.PreviousKv = t.value(e.GetPreviousModRevision())
 			}
 			one.Events = append(one.Events, filled)
 		}

@@ -23,6 +23,8 @@ type pass struct {
 	reach int64
 	// step is the one of a history pass that waits for previous values.
 	step *step
+	// rest is what a history pass has not matched yet of its last message.
+	rest window.Interval
 	// awaits are registrations of a history pass' ranges that stand further on: they go along when it has come to them.
 	awaits line
 }
@@ -131,7 +133,19 @@ func (c *Core) gather(p *pass, upTo int64) {
 // Work does one bounded step of catching up and of removing what closed streams left, and tells whether there is more to do at once.
 func (c *Core) Work() bool {
 	c.removeClosed()
-	return c.catchUp() || len(c.closed) > 0
+	stepped := c.stepPasses()
+	return c.catchUp() || stepped || len(c.closed) > 0
+}
+
+// stepPasses takes on the history passes whose message was too much for one step, and tells whether there were any.
+func (c *Core) stepPasses() (stepped bool) {
+	for _, p := range c.passes {
+		if p.step == nil && p.position < p.rest.To {
+			c.historyStep(p, p.rest)
+			stepped = true
+		}
+	}
+	return stepped
 }
 
 func (c *Core) catchUp() bool {
@@ -215,38 +229,40 @@ func (c *Core) endSweep() {
 	}
 }
 
-// passStep matches an interval for a pass and delivers it. Where previous values are missing, a history pass waits for them before it goes on; the
-// sweep, which is for all proxies, goes on without those who want them.
+// passStep matches an interval for a pass, or as much of it as fits, and delivers it. Where previous values are missing, a history pass waits
+// for them before it goes on; the sweep, which is for all proxies, goes on without those who want them.
 func (c *Core) passStep(p *pass, i window.Interval) {
-	s := &step{to: i.To}
+	shares, to := c.plan(p, i)
+	s := &step{to: to}
 	var held []*delivery
-	p.index.Match(i.Revisions, func(g *match.Group, wanted []*feedv1.Revision) {
-		payload := c.payload(g, wanted, func(st *stream) int { return st.pastBytes })
+	for _, share := range shares {
+		g := share.group
+		payload := c.payload(g, share.revisions, func(st *stream) int { return st.pastBytes })
 		g.Streams(func(id uint64, ids []uint64) {
 			st := c.streams[id]
 			if st == nil { // it was closed
 				return
 			}
-			if p.reach >= i.To {
-				if ids = st.below(ids, i.To); len(ids) == 0 {
+			if p.reach >= to {
+				if ids = st.below(ids, to); len(ids) == 0 {
 					return
 				}
 			}
-			d := &delivery{stream: st, spec: g.Spec(), from: p.from, to: i.To, ids: ids, payload: payload}
+			d := &delivery{stream: st, spec: g.Spec(), from: p.from, to: to, ids: ids, payload: payload}
 			switch {
 			case payload.missing == 0:
 				c.deliverPast(s, d)
 			case st.pastBytes >= c.limits.HeldBytes:
 				s.refused = append(s.refused, refusal{st, ids, 0})
 			default:
-				d.held = d.size()
+				d.held = d.size() + payload.missing*share.valueBytes
 				st.pastBytes += d.held
 				held = append(held, d)
 			}
 		})
-	})
+	}
 	for _, d := range held {
-		d.payload.past = append(d.payload.past, d)
+		d.payload.waiting = append(d.payload.waiting, d)
 		if p.id != 0 {
 			d.pass = p
 			s.held++
@@ -270,6 +286,8 @@ func (c *Core) deliverPast(s *step, d *delivery) {
 	d.ids = d.stream.present(d.ids)
 	switch {
 	case len(d.ids) == 0:
+	case d.dropped:
+		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
 	case d.payload.size() > c.limits.DeliveryBytes:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, d.payload.end()})
 	case !d.stream.queue.Deliver(d.message(), false, d.size()):
@@ -383,29 +401,37 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 		return
 	}
 	i := window.Interval{From: p.position, To: min(m.GetLastRevision(), p.upTo), Revisions: m.GetRevisions()}
-	if m.GetPreviousRevision() <= p.position && i.To > p.position && !m.GetBodyLess() {
-		for len(i.Revisions) > 0 && i.Revisions[0].GetRevision() <= p.position {
-			i.Revisions = i.Revisions[1:]
-		}
-		for n := len(i.Revisions); n > 0 && i.Revisions[n-1].GetRevision() > i.To; n-- {
-			i.Revisions = i.Revisions[:n-1]
-		}
-		c.gather(p, i.To)
-		c.passStep(p, i)
+	if m.GetPreviousRevision() > p.position || i.To <= p.position || m.GetBodyLess() {
+		c.processed(p)
+		return
+	}
+	_, i.Revisions = split(i.Revisions, p.position)
+	i.Revisions, _ = split(i.Revisions, i.To)
+	c.historyStep(p, i)
+}
+
+// historyStep takes a history pass a step into an interval, and keeps what is left of it.
+func (c *Core) historyStep(p *pass, i window.Interval) {
+	c.gather(p, i.To)
+	c.passStep(p, i)
+	p.rest = window.Interval{}
+	if from := p.matched(); from < i.To {
+		_, rest := split(i.Revisions, from)
+		p.rest = window.Interval{From: from, To: i.To, Revisions: rest}
 	}
 	if p.step == nil {
 		c.processed(p)
 	}
 }
 
-// processed ends a message of a pass. Once the window holds what is missing the pass has done its work.
+// processed ends a step of a history pass, and with the last its message. Once the window holds what is missing the pass has done its work.
 func (c *Core) processed(p *pass) {
 	switch {
 	case c.passes[p.id] != p:
 	case p.position >= c.window.Base():
 		c.endPass(p)
 		c.effects = append(c.effects, StopHistory{p.id})
-	default:
+	case p.position >= p.rest.To:
 		c.effects = append(c.effects, Processed{p.id})
 	}
 }
@@ -443,9 +469,11 @@ func (c *Core) HistoryEnded(id uint64, compacted bool) {
 	}
 }
 
-// resume delivers what was held of a pass, now that its previous values have come.
+// resume delivers what was held of a pass, now that its previous values have come, or refuses it if it was dropped.
 func (c *Core) resume(d *delivery) {
 	d.stream.pastBytes -= d.held
+	d.uncount()
+	c.learn(d)
 	if p := d.pass; p != nil {
 		c.deliverPast(p.step, d)
 		if p.step.held--; p.step.held == 0 {

@@ -14,9 +14,14 @@ type payload struct {
 	// missing counts the previous values that are being looked up.
 	missing int
 	bytes   int
-	// past are deliveries of passes that wait for them.
-	past []*delivery
+	// waiting are the deliveries that wait for them.
+	waiting []*delivery
+	// fromWindow and fromNodes are the bytes of previous values that came from there, answers the number of the latter.
+	fromWindow, fromNodes, answers int
 }
+
+// valueBytes is the mean size of the values that were looked up.
+func (p *payload) valueBytes() int { return p.fromNodes / max(p.answers, 1) }
 
 const eventBytes = 32 // of an event beside its keys and values, about
 
@@ -114,6 +119,7 @@ func (c *Core) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 		at := keyAt{string(e.GetKey()), e.GetPreviousModRevision()}
 		if value, ok := c.window.ValueAt(at.key, at.revision); ok {
 			own.PreviousKv = value
+			p.fromWindow += len(value)
 			continue
 		}
 		waiting, asked := c.waiters[at]
@@ -141,21 +147,68 @@ func (c *Core) flushLookUps() {
 	c.toLook = nil // a large deletion makes it long
 }
 
-// Values takes in the answer to a LookUp: one encoded key-value for each key, empty if it is compacted. Values that do not fit into a delivery
+// wanted tells whether any registration would get the value. Once that is not so it stays so.
+func (w waiter) wanted() bool {
+	return slices.ContainsFunc(w.payload.waiting, func(d *delivery) bool {
+		for len(d.ids) > 0 && !d.stream.has(d.ids[0]) {
+			d.ids = d.ids[1:] // or each key would go through all that are gone
+		}
+		return len(d.ids) > 0
+	})
+}
+
+// Wanted leaves of the unanswered keys of a LookUp those that somebody still waits for. The others count as answered.
+func (c *Core) Wanted(keys []*consensusv1.KeyAt) []*consensusv1.KeyAt {
+	var wanted, others []*consensusv1.KeyAt
+	for _, k := range keys {
+		if slices.ContainsFunc(c.waiters[keyAt{string(k.GetKey()), k.GetModRevision()}], waiter.wanted) {
+			wanted = append(wanted, k)
+		} else {
+			others = append(others, k)
+		}
+	}
+	if len(others) > 0 {
+		c.Values(others, nil)
+	}
+	return wanted
+}
+
+// give hands an event its previous value. Deliveries that have no room for it are dropped, those of passes go on if it was the last.
+func (c *Core) give(w waiter, kv []byte) {
+	p := w.payload
+	if len(p.waiting) == 0 {
+		return
+	}
+	if p.size()+len(kv) <= c.limits.DeliveryBytes {
+		w.event.PreviousKv = kv
+		p.bytes += len(kv)
+	}
+	p.missing--
+	p.answers++
+	p.fromNodes += len(kv)
+	for _, d := range p.waiting {
+		if !c.grow(d) {
+			c.drop(d)
+		} else if p.missing == 0 && !d.live {
+			c.resume(d)
+		}
+	}
+	if p.waiting = slices.DeleteFunc(p.waiting, func(d *delivery) bool { return d.dropped }); len(p.waiting) == 0 {
+		p.revisions = nil // or its other waiters would keep the values that have come
+	}
+}
+
+// Values takes in an answer for keys of a LookUp: one encoded key-value for each, empty if it is compacted. Values that do not fit into a delivery
 // are left out as if they were: no message could carry it, and its stream would end for all who watch, again and again.
 func (c *Core) Values(keys []*consensusv1.KeyAt, kvs [][]byte) {
 	for i, k := range keys {
 		at := keyAt{string(k.GetKey()), k.GetModRevision()}
+		var kv []byte
+		if i < len(kvs) {
+			kv = kvs[i]
+		}
 		for _, w := range c.waiters[at] {
-			if i < len(kvs) && w.payload.size()+len(kvs[i]) <= c.limits.DeliveryBytes {
-				w.event.PreviousKv = kvs[i]
-				w.payload.bytes += len(kvs[i])
-			}
-			if w.payload.missing--; w.payload.missing == 0 {
-				for _, d := range w.payload.past {
-					c.resume(d)
-				}
-			}
+			c.give(w, kv)
 		}
 		delete(c.waiters, at)
 	}

@@ -37,19 +37,21 @@ func TestSimulation(t *testing.T) {
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
-	ended, again, events := 0, 0, 0
+	ended, again, events, dropped := 0, 0, 0, 0
 	for run := range *runsFlag {
 		s := newSim(t, seed+uint64(run))
 		if !t.Run(fmt.Sprint("seed=", seed+uint64(run)), func(t *testing.T) { s.t = t; s.run() }) {
 			t.Fatalf("run again with -seed=%d -runs=1", seed+uint64(run))
 		}
 		ended, again, events = ended+s.ended, again+s.again, events+s.events
+		dropped += hub.Dropped(s.core)
 	}
-	t.Logf("%d events arrived, %d watches ended compacted, %d were registered again", events, ended, again)
+	t.Logf("%d events arrived, %d watches ended compacted, %d were registered again, %d deliveries grew too large", events, ended, again, dropped)
 	if *runsFlag >= 8 {
 		require.Positive(t, events)
 		require.Positive(t, ended, "compaction was never tried")
 		require.Positive(t, again, "overflow was never tried")
+		require.Positive(t, dropped, "large previous values were never tried")
 	}
 }
 
@@ -91,11 +93,16 @@ func newSim(t *testing.T, seed uint64) *sim {
 	}
 	s.loss = s.rng.IntN(40)
 	s.slow = seed%2 == 0
+	held := 200 + s.rng.IntN(5000)
+	if seed%4 >= 2 {
+		held = 100 + s.rng.IntN(400)
+		s.tier.pad = held/2 + s.rng.IntN(2*held)
+	}
 	s.core = hub.New(hub.Config{
 		ClusterID: clusterID, WindowBytes: 400 + s.rng.IntN(20_000),
 		Limits: hub.Limits{
 			StepRevisions: 1 + s.rng.IntN(10), StepBytes: 5000, StepRegistrations: 1 + s.rng.IntN(8), Passes: 1 + s.rng.IntN(3), PassRanges: 1 + s.rng.IntN(4),
-			PassSpan: s.rng.Int64N(30), HeldBytes: 200 + s.rng.IntN(5000), LookUpKeys: 1 + s.rng.IntN(4), RequestBytes: 1 + s.rng.IntN(12),
+			PassSpan: s.rng.Int64N(30), HeldBytes: held, LookUpKeys: 1 + s.rng.IntN(4), RequestBytes: 1 + s.rng.IntN(12),
 			DeliveryBytes: math.MaxInt32,
 		},
 		Follower: window.Limits{PendingBytes: s.rng.IntN(20_000), PartsBytes: 10_000},
@@ -348,11 +355,18 @@ func (s *sim) answerLookUp() {
 	i := s.rng.IntN(len(s.looks))
 	look := s.looks[i]
 	s.looks = slices.Delete(s.looks, i, i+1)
-	kvs := make([][]byte, len(look.Keys))
-	for i, k := range look.Keys {
-		kvs[i] = fmt.Appendf(nil, "v%d", k.GetModRevision())
+	keys := look.Keys
+	if s.rng.IntN(2) == 0 {
+		keys = s.core.Wanted(keys)
 	}
-	s.core.Values(look.Keys, kvs)
+	kvs := make([][]byte, min(len(keys), 1+s.rng.IntN(6)))
+	for i := range kvs {
+		kvs[i] = s.tier.value(keys[i].GetModRevision())
+	}
+	s.core.Values(keys[:len(kvs)], kvs)
+	if rest := s.core.Wanted(keys[len(kvs):]); len(rest) > 0 {
+		s.looks = append(s.looks, hub.LookUp{Keys: rest})
+	}
 }
 
 func (s *sim) drain() {
@@ -490,6 +504,10 @@ func (s *sim) finish() {
 		}
 	}
 	s.check()
+	for len(s.looks) > 0 {
+		s.answerLookUp()
+	}
+	require.False(s.t, hub.Holds(s.core))
 	for _, w := range s.watches {
 		s.events += len(w.got)
 	}

@@ -40,11 +40,17 @@ type registration struct {
 	// at is the position in the line of its place, turn the line's when it came.
 	at   int
 	turn uint64
+	// valueBytes is how large it expects a previous value to be that is looked up.
+	valueBytes int
 }
 
 func newRegistration(st *stream, r *watchv1.Registration) *registration {
 	covered := max(0, r.GetNextRevision()-1)
-	return &registration{id: r.GetId(), spec: match.SpecOf(r), stream: st, covered: covered, first: covered}
+	made := &registration{id: r.GetId(), spec: match.SpecOf(r), stream: st, covered: covered, first: covered}
+	if made.spec.Range == st.large {
+		made.valueBytes = st.largeBytes
+	}
+	return made
 }
 
 // line is registrations that wait, by covered position.

@@ -198,23 +198,16 @@ func (p *parts) join(m *feedv1.Message) *feedv1.Message {
 	return m
 }
 
-// PreviousValues looks key-values up, one for each key, empty where it is compacted.
+// PreviousValues looks up the key-values of the first keys, as many as a node puts into a message and at least one; empty where it is compacted.
 func (n *Nodes) PreviousValues(ctx context.Context, keys []*consensusv1.KeyAt) (kvs [][]byte, err error) {
-	for len(kvs) < len(keys) { // a node answers as many at a time as make a message
-		rest := keys[len(kvs):]
-		err := n.rounds(ctx, func(node string, patience time.Duration) error {
-			some, err := n.previousFrom(ctx, node, patience, rest)
-			kvs = append(kvs, some...)
-			return err
-		})
-		if errors.Is(err, ErrCompacted) {
-			return append(kvs, make([][]byte, len(rest))...), nil
-		}
-		if err != nil {
-			return nil, err
-		}
+	err = n.rounds(ctx, func(node string, patience time.Duration) (err error) {
+		kvs, err = n.previousFrom(ctx, node, patience, keys)
+		return err
+	})
+	if errors.Is(err, ErrCompacted) {
+		return make([][]byte, len(keys)), nil
 	}
-	return kvs, nil
+	return kvs, err
 }
 
 // previousFrom gives what one node has of the first keys, and at least of one.
