@@ -519,7 +519,7 @@ func TestIdleProxyHearsOfItsHub(t *testing.T) {
 		for range 10 {
 			response, err := c.stream.Recv()
 			require.NoError(t, err)
-			require.LessOrEqual(t, time.Since(last), 3*time.Second)
+			require.LessOrEqual(t, time.Since(last), time.Second)
 			last = time.Now()
 			c.mu.Lock()
 			c.take(response)

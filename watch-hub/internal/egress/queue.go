@@ -216,7 +216,7 @@ func (q *Queue) drop(n int) {
 }
 
 // workingWords is for how many Words a Working is good; there is one a second at most.
-const workingWords = 3
+const workingWords = 6
 
 // Working says that deliveries, and the marks behind them, are held back, and that what they wait for is coming.
 func (q *Queue) Working() {

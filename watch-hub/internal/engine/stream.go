@@ -150,9 +150,10 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 	}
 }
 
-// tell asks for a turn whenever nothing was sent for a while. Whatever waits by then goes with it.
+// tell asks for a turn whenever nothing was sent between two looks, so twice their distance is the longest silence. Whatever waits by then goes
+// with it.
 func (s *stream) tell(ctx context.Context) {
-	ticker := clock.Boottime{}.NewTicker(tellEvery)
+	ticker := clock.Boottime{}.NewTicker(tellEvery / 2)
 	defer ticker.Stop()
 	for {
 		select {
