@@ -31,6 +31,8 @@ type world struct {
 	published int64
 	announced map[string]*consensusv1.Announcement
 	histories int
+	// gathers: puts are published with the next heartbeat.
+	gathers bool
 	// pad follows each value, to make it large.
 	pad string
 	// span is the span context of writes.
@@ -71,7 +73,9 @@ func (w *world) put(key string) int64 {
 			Key: []byte(key), Kv: fmt.Appendf(nil, "v%d%s", revision, w.pad), PreviousModRevision: w.last[key],
 		}}})
 		w.last[key] = revision
-		w.publish()
+		if !w.gathers {
+			w.publish()
+		}
 	})
 	return revision
 }

@@ -102,6 +102,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	feeder := source.NewFeeder(source.FeederConfig{
 		Name: e.config.Name, ClusterID: clusterID, Bus: e.config.Bus, Nodes: e.config.Nodes, Topology: e.config.Topology,
 		Receive: func(m *feedv1.Message, header bus.Header) { e.receive(ctx, m, header) },
+		Know:    func(head int64) { e.post(ctx, func() { e.core.Know(head) }) },
 		Gap:     func(cause string) { e.config.Metrics.gaps.WithLabelValues(cause).Inc() },
 		Log:     e.config.Log,
 	})

@@ -209,6 +209,9 @@ func (c *Core) Cancel(streamID, id uint64) {
 	}
 }
 
+// Know takes in that a revision exists.
+func (c *Core) Know(head int64) { c.follower.Know(head) }
+
 // Receive takes in a message of the feed or of an unfiltered history.
 func (c *Core) Receive(m *feedv1.Message) {
 	before := c.follower.Started()

@@ -46,6 +46,8 @@ type FeederConfig struct {
 	Topology *topology.Follower
 	// Receive takes in a message of whatever source; header is the bus's, or nil. It may block.
 	Receive func(m *feedv1.Message, header bus.Header)
+	// Know takes in a revision that a node has applied. It may block.
+	Know func(head int64)
 	// Gap is told when a source said or showed that messages may be missing.
 	Gap func(cause string)
 	Log *slog.Logger
@@ -226,8 +228,7 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 	return spoke, err
 }
 
-// probe asks the leader where it stands, again and again. What it says goes to the receiver too, which sees from it what
-// it misses.
+// probe asks the leader where it stands, again and again.
 func (f *Feeder) probe(ctx context.Context) {
 	for clock.Pause(ctx, probeEvery*3/4+rand.N(probeEvery/2)) == nil {
 		f.mu.Lock()
@@ -243,7 +244,7 @@ func (f *Feeder) probe(ctx context.Context) {
 				f.mu.Lock()
 				f.probed = max(f.probed, m.GetHeadRevision())
 				f.mu.Unlock()
-				f.config.Receive(m, nil)
+				f.config.Know(m.GetHeadRevision())
 			}
 			return errProbed
 		})

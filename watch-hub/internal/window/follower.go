@@ -94,6 +94,9 @@ func (f *Follower) HasLeader() bool { return f.hasLeader }
 // Refused counts the messages of another cluster, another version, or with changes outside their interval.
 func (f *Follower) Refused() uint64 { return f.refused }
 
+// Know takes in that a revision exists, which a publisher may have yet to tell.
+func (f *Follower) Know(head int64) { f.head = max(f.head, head) }
+
 // Receive takes in a message and gives what can be accepted now, in order: the message's own changes above the position, and
 // what waited behind a hole that they fill.
 func (f *Follower) Receive(m *feedv1.Message) []Interval {
@@ -101,7 +104,7 @@ func (f *Follower) Receive(m *feedv1.Message) []Interval {
 		f.refused++
 		return nil
 	}
-	f.head = max(f.head, m.GetHeadRevision())
+	f.Know(m.GetHeadRevision())
 	f.compact = max(f.compact, m.GetCompactRevision())
 	f.hasLeader = m.GetHasLeader()
 	if !f.started {
