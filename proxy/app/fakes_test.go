@@ -296,8 +296,8 @@ type hub struct {
 	mu            sync.Mutex
 	registrations int
 	cut           chan struct{}
-	// silent holds back all that Watch would say; stuck goes on saying that nothing is new.
-	silent, stuck atomic.Bool
+	// silent holds back all that Watch would say; stuck goes on saying that nothing is new; unfit is said with all changes.
+	silent, stuck, unfit atomic.Bool
 }
 
 func newHub(w *world, name string) *hub { return &hub{world: w, name: name, cut: make(chan struct{})} }
@@ -362,7 +362,7 @@ func (h *hub) Watch(stream watchv1.Hub_WatchServer) error {
 		}
 		if head > live && !h.stuck.Load() {
 			head = min(head, live+deliveryRevisionsMax)
-			response := &watchv1.HubResponse{Taken: taken, LiveFrom: live, LiveTo: head, HasLeader: true}
+			response := &watchv1.HubResponse{Taken: taken, LiveFrom: live, LiveTo: head, HasLeader: true, Unfit: h.unfit.Load()}
 			response.Deliveries = deliveries(regs, history, live, head)
 			if err := stream.Send(response); err != nil {
 				return err

@@ -70,25 +70,42 @@ func TestANewHubTakesItsShare(t *testing.T) {
 // Watches move away from a hub that speaks and does not know that it hears nothing, when others are ahead of it.
 func TestAHubThatIsBehindIsLeft(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
-		r.addNodes(1)
-		h1, _ := r.addHub("h1")
-		h2, _ := r.addHub("h2")
-		r.ready()
-		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
-		defer cancel()
-		stream, err := pb.NewWatchClient(r.client).Watch(ctx)
-		require.NoError(t, err)
-		create(t, stream, &pb.WatchCreateRequest{Key: []byte("a")})
-		require.True(t, recv(t, stream).Created)
-		require.Eventually(t, func() bool { return h1.registered()+h2.registered() == 1 }, within, time.Millisecond)
-		stuck := h1
-		if h2.registered() == 1 {
-			stuck = h2
-		}
-		stuck.stuck.Store(true)
+		stream, used, _ := watchAtOneOfTwo(t, r)
+		used.stuck.Store(true)
 		r.world.put("a", "v", nil)
 		require.Len(t, recv(t, stream).Events, 1)
 	})
+}
+
+func TestAHubThatSaysItIsUnfitIsLeft(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		stream, used, other := watchAtOneOfTwo(t, r)
+		used.unfit.Store(true)
+		for other.registered() == 0 {
+			revision := r.world.put("a", "v", nil)
+			require.Equal(t, revision, recv(t, stream).Events[0].Kv.ModRevision)
+		}
+	})
+}
+
+// watchAtOneOfTwo starts two hubs and a watch of the key a.
+func watchAtOneOfTwo(t *testing.T, r *rig) (stream pb.Watch_WatchClient, used, other *hub) {
+	t.Helper()
+	r.addNodes(1)
+	used, _ = r.addHub("h1")
+	other, _ = r.addHub("h2")
+	r.ready()
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	t.Cleanup(cancel)
+	stream, err := pb.NewWatchClient(r.client).Watch(ctx)
+	require.NoError(t, err)
+	create(t, stream, &pb.WatchCreateRequest{Key: []byte("a")})
+	require.True(t, recv(t, stream).Created)
+	require.Eventually(t, func() bool { return used.registered()+other.registered() == 1 }, within, time.Millisecond)
+	if other.registered() == 1 {
+		used, other = other, used
+	}
+	return stream, used, other
 }
 
 // held is a connection that tells when it is closed.

@@ -33,6 +33,8 @@ type world struct {
 	histories int
 	// gathers: puts are published with the next heartbeat.
 	gathers bool
+	// historyPause lies before each message of history.
+	historyPause time.Duration
 	// pad follows each value, to make it large.
 	pad string
 	// span is the span context of writes.
@@ -214,6 +216,7 @@ func (n *node) History(r *consensusv1.HistoryRequest, stream consensusv1.Consens
 	const perMessage = 3
 	n.world.do(func() { n.world.histories++ })
 	for position := r.GetAfterRevision(); position < r.GetUpToRevision(); {
+		time.Sleep(n.world.historyPause)
 		n.world.mu.Lock()
 		head, compact, changed := n.world.head(n.id), n.world.compact, n.world.changed
 		if position+1 < compact {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,6 +26,7 @@ type client struct {
 	live    int64
 	idle    int // responses that say that there is nothing to tell
 	leaving bool
+	unfit   atomic.Bool // by the last response
 	watches map[uint64]*watched
 	broken  []string
 }
@@ -97,6 +99,7 @@ func (c *client) take(r *watchv1.HubResponse) {
 		}
 	}
 	c.leaving = c.leaving || r.GetLeaving()
+	c.unfit.Store(r.GetUnfit())
 }
 
 func (c *client) deliver(w *watched, d *watchv1.Delivery) {

@@ -63,7 +63,9 @@ type Engine struct {
 	core    *hub.Core
 	streams map[uint64]*stream
 	passes  map[uint64]*passTask
+	feeder  *source.Feeder
 	repair  repair
+	lag     lag
 	leaving bool
 	// watched is the subject on which nodes are told that somebody watches; said is when they were last, zero if nobody does.
 	watched string
@@ -72,6 +74,7 @@ type Engine struct {
 	lastID    atomic.Uint64
 	hasLeader atomic.Bool
 	following atomic.Bool
+	unfit     atomic.Bool
 }
 
 // New makes an Engine.
@@ -99,7 +102,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer e.tasks.Wait()
 	defer cancel()
-	feeder := source.NewFeeder(source.FeederConfig{
+	e.feeder = source.NewFeeder(source.FeederConfig{
 		Name: e.config.Name, ClusterID: clusterID, Bus: e.config.Bus, Nodes: e.config.Nodes, Topology: e.config.Topology,
 		Receive: func(m *feedv1.Message, header bus.Header) { e.receive(ctx, m, header) },
 		Know:    func(head int64) { e.post(ctx, func() { e.core.Know(head) }) },
@@ -108,7 +111,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	})
 	failed := make(chan error, 1)
 	e.tasks.Go(func() {
-		if err := feeder.Run(ctx); err != nil {
+		if err := e.feeder.Run(ctx); err != nil {
 			failed <- err
 		}
 	})
@@ -151,7 +154,7 @@ func (e *Engine) loop(ctx context.Context, failed <-chan error) error {
 			e.takeMore()
 		case <-ticker.C():
 			e.core.Tick()
-			e.config.Metrics.observe(e.core.Stats(), time.Now())
+			e.judge(time.Now())
 		case <-ready:
 		case err := <-failed:
 			return err

@@ -16,10 +16,6 @@ type Metrics struct {
 	watchers, live, streams        prometheus.Gauge
 	position, lag, span, spanBytes prometheus.Gauge
 	lagSeconds                     prometheus.Gauge
-
-	// behind is a revision that is known to exist and was not matched since; the zero time: none.
-	behind      int64
-	behindSince time.Time
 }
 
 // NewMetrics makes the metrics and registers them.
@@ -58,18 +54,8 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 	return m
 }
 
-func (m *Metrics) observe(s hub.Stats, now time.Time) {
-	switch {
-	case s.Head <= s.Position:
-		m.behindSince = time.Time{}
-	case m.behindSince.IsZero() || m.behind <= s.Position:
-		m.behind, m.behindSince = s.Head, now
-	}
-	if m.behindSince.IsZero() {
-		m.lagSeconds.Set(0)
-	} else {
-		m.lagSeconds.Set(now.Sub(m.behindSince).Seconds())
-	}
+func (m *Metrics) observe(s hub.Stats, lag time.Duration) {
+	m.lagSeconds.Set(lag.Seconds())
 	m.watchers.Set(float64(s.Registrations))
 	m.live.Set(float64(s.Live))
 	m.streams.Set(float64(s.Streams))

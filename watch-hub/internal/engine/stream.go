@@ -140,7 +140,7 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 			}
 			s.arm()
 		}
-		response.Taken, response.HasLeader = batch.Taken, e.hasLeader.Load()
+		response.Taken, response.HasLeader, response.Unfit = batch.Taken, e.hasLeader.Load(), e.unfit.Load()
 		if err := server.Send(response); err != nil {
 			return fmt.Errorf("engine: send: %w", err)
 		}

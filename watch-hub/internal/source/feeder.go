@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -60,12 +61,14 @@ type Feeder struct {
 	// told is when the log last had a line about a node that was left; direct alone uses it.
 	told map[string]time.Time
 
+	cutOff atomic.Bool
+
 	mu sync.Mutex
 	// busHeard is when the bus last spoke, busSteady since when it has without silence; zero: it does not.
 	busHeard, busSteady time.Time
 	// heads are the highest heads that the bus and the direct stream have told.
 	busHead, directHead int64
-	// probed is what the leader said last.
+	// probed is the highest head that a node has told when it was asked.
 	probed int64
 	// busLags: the bus was behind the leader when last looked at.
 	busLags bool
@@ -227,31 +230,3 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 	})
 	return spoke, err
 }
-
-// probe asks the leader where it stands, again and again.
-func (f *Feeder) probe(ctx context.Context) {
-	for clock.Pause(ctx, probeEvery*3/4+rand.N(probeEvery/2)) == nil {
-		f.mu.Lock()
-		before := f.probed
-		f.busLags = f.busHead < before && !f.busHeard.IsZero()
-		f.mu.Unlock()
-		state, _ := f.config.Topology.State()
-		if state.Leader == "" {
-			continue
-		}
-		err := f.config.Nodes.Feed(ctx, state.Leader, f.config.Name, func(m *feedv1.Message) error {
-			if m.GetClusterId() == f.config.ClusterID {
-				f.mu.Lock()
-				f.probed = max(f.probed, m.GetHeadRevision())
-				f.mu.Unlock()
-				f.config.Know(m.GetHeadRevision())
-			}
-			return errProbed
-		})
-		if !errors.Is(err, errProbed) {
-			f.config.Log.Debug("the leader was not reached", "endpoint", state.Leader, "error", err)
-		}
-	}
-}
-
-var errProbed = errors.New("source: probed")

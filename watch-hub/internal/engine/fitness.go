@@ -1,0 +1,47 @@
+package engine
+
+import (
+	"slices"
+	"time"
+)
+
+// lagMax is how long a hub may know of a revision without having matched it, and still be fit. A proxy cannot tell by itself whether a hub that
+// keeps delivering old changes is slow, or the proxy.
+const lagMax = 5 * time.Second
+
+// judge measures the hub, and sees whether watches are better off at another.
+func (e *Engine) judge(now time.Time) {
+	stats := e.core.Stats()
+	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), e.feeder.CutOff()
+	e.config.Metrics.observe(stats, lag)
+	switch unfit := cutOff || lag >= lagMax; {
+	case e.unfit.Swap(unfit) == unfit:
+	case unfit:
+		e.config.Log.Warn("proxies are asked to prefer other hubs", "lag", lag, "reaches_a_current_node", !cutOff)
+	default:
+		e.config.Log.Info("the hub is fit for watches again")
+	}
+}
+
+// lag remembers since when the revisions beyond the live position have been known, the oldest first.
+type lag struct{ heads []knownHead }
+
+type knownHead struct {
+	revision int64
+	since    time.Time
+}
+
+// headsMax bounds what is remembered: of a lag of more than some minutes less is told when it shrinks.
+const headsMax = 4096
+
+// at gives how long the oldest revision that is not matched has been known; 0 if there is none.
+func (l *lag) at(now time.Time, position, head int64) time.Duration {
+	l.heads = slices.DeleteFunc(l.heads, func(h knownHead) bool { return h.revision <= position })
+	if head <= position {
+		return 0
+	}
+	if n := len(l.heads); n == 0 || n < headsMax && l.heads[n-1].revision < head {
+		l.heads = append(l.heads, knownHead{head, now})
+	}
+	return now.Sub(l.heads[0].since)
+}

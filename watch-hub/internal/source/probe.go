@@ -1,0 +1,58 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// CutOff tells that no node which could be reached was as far as the bus had been a second before: history and previous values would not come,
+// however well the live path goes.
+func (f *Feeder) CutOff() bool { return f.cutOff.Load() }
+
+// probe asks the leader where it stands, again and again, and other nodes if it is not there or behind the bus.
+func (f *Feeder) probe(ctx context.Context) {
+	for heard := int64(0); clock.Pause(ctx, probeEvery*3/4+rand.N(probeEvery/2)) == nil; {
+		f.mu.Lock()
+		f.busLags = f.busHead < f.probed && !f.busHeard.IsZero()
+		f.mu.Unlock()
+		found := slices.ContainsFunc(f.candidates(""), func(node string) bool {
+			head, err := f.head(ctx, node)
+			if err != nil {
+				f.config.Log.Debug("a node did not say where it stands", "endpoint", node, "error", err)
+				return false
+			}
+			f.mu.Lock()
+			f.probed = max(f.probed, head)
+			f.mu.Unlock()
+			f.config.Know(head)
+			return head >= heard
+		})
+		f.cutOff.Store(!found)
+		f.mu.Lock()
+		heard = f.busHead
+		f.mu.Unlock()
+	}
+}
+
+var errProbed = errors.New("source: probed")
+
+// head is the revision that a node has applied.
+func (f *Feeder) head(ctx context.Context, node string) (head int64, err error) {
+	err = f.config.Nodes.Feed(ctx, node, f.config.Name, func(m *feedv1.Message) error {
+		if m.GetClusterId() != f.config.ClusterID {
+			return fmt.Errorf("source: %s is of cluster %x", node, m.GetClusterId())
+		}
+		head = m.GetHeadRevision()
+		return errProbed
+	})
+	if errors.Is(err, errProbed) {
+		return head, nil
+	}
+	return 0, err
+}
