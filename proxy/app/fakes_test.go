@@ -298,6 +298,8 @@ type hub struct {
 	cut           chan struct{}
 	// silent holds back all that Watch would say; stuck goes on saying that nothing is new; unfit is said with all changes.
 	silent, stuck, unfit atomic.Bool
+	// wanted is the revision that a proxy waited for last.
+	wanted atomic.Int64
 }
 
 func newHub(w *world, name string) *hub { return &hub{world: w, name: name, cut: make(chan struct{})} }
@@ -372,6 +374,7 @@ func (h *hub) Watch(stream watchv1.Hub_WatchServer) error {
 		}
 		select {
 		case request := <-requests:
+			h.wanted.Store(request.GetWantedRevision())
 			if len(request.GetRegister())+len(request.GetCancel()) == 0 {
 				continue
 			}

@@ -84,12 +84,12 @@ func TestWatch(t *testing.T) {
 
 		// Other keys move the position along, and progress says so for all watches at once.
 		head := r.world.put("other", "x", nil)
-		require.Eventually(t, func() bool {
-			progress(t, stream)
+		progress(t, stream)
+		for told := false; !told; {
 			response := recv(t, stream)
 			require.Empty(t, response.Events)
-			return response.WatchId == -1 && response.Header.Revision == head
-		}, within, time.Millisecond)
+			told = response.WatchId == -1 && response.Header.Revision == head
+		}
 
 		require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
 			CancelRequest: &pb.WatchCancelRequest{WatchId: 1},
@@ -354,5 +354,24 @@ func TestEventsBearThePresentTerm(t *testing.T) {
 			r.world.put("a", "v", nil)
 			return recv(t, stream).Header.RaftTerm == later
 		}, within, time.Millisecond)
+	})
+}
+
+// The write went through another proxy, and the hub has not told of it.
+func TestAProgressRequestTellsTheHubWhatItWaitsFor(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		r.addNodes(1)
+		h, _ := r.addHub("h1")
+		r.ready()
+		stream, err := pb.NewWatchClient(r.client).Watch(t.Context())
+		require.NoError(t, err)
+		create(t, stream, &pb.WatchCreateRequest{Key: []byte("a")})
+		require.Eventually(t, func() bool { return h.registered() == 1 }, within, time.Millisecond)
+		h.stuck.Store(true)
+		head := r.world.put("other", "v", nil)
+		require.Eventually(t, func() bool {
+			progress(t, stream)
+			return h.wanted.Load() == head
+		}, within, 10*time.Millisecond)
 	})
 }

@@ -572,6 +572,30 @@ func TestBusyProxyHearsWhereItsHubStands(t *testing.T) {
 	})
 }
 
+// Changes of other keys cost a proxy ten responses a second, and who waits for one of them does not wait for the next of those.
+func TestChangesThatNobodyWatchesAreToldSeldom(t *testing.T) {
+	inBubble(t, true, nil, func(r *rig) {
+		c := r.client("proxy1")
+		c.watch(&watchv1.Registration{Id: 1, Key: []byte("other"), NextRevision: 1})
+		r.sees(c, 1, 0)
+		before := c.responses()
+		r.write(3 * time.Second)
+		require.InDelta(t, 30, c.responses()-before, 2)
+		for ahead := range int64(3) {
+			wanted := r.world.put("k") + ahead
+			synctest.Wait()
+			require.NoError(t, c.stream.Send(&watchv1.HubRequest{WantedRevision: wanted}))
+			for range ahead {
+				synctest.Wait()
+				r.world.put("k")
+			}
+			synctest.Wait()
+			_, _, position := c.at(1)
+			require.Equal(t, wanted, position)
+		}
+	})
+}
+
 // While somebody watches, nodes hear it: at once, and each second.
 func TestNodesHearThatSomebodyWatches(t *testing.T) {
 	inBubble(t, true, nil, func(r *rig) {

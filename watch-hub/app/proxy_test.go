@@ -170,6 +170,12 @@ func (c *client) left() bool {
 	return c.leaving
 }
 
+func (c *client) responses() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.taken
+}
+
 func (c *client) idled() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

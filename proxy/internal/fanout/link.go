@@ -95,8 +95,8 @@ type link struct {
 	// heard is when the hub last spoke, in nanoseconds after began; 0: never. While what it said is handed out it is handling: a proxy
 	// that takes its time must not blame the hub.
 	heard atomic.Int64
-	// told is up to where the hub has told the live path.
-	told atomic.Int64
+	// told is up to where the hub has told the live path, wanted up to where a progress request waits for that.
+	told, wanted atomic.Int64
 
 	mu   sync.Mutex
 	regs map[uint64]registration
@@ -252,6 +252,7 @@ func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 			return
 		}
 		request := newHubRequest(batch.Taken)
+		request.WantedRevision = l.wanted.Load()
 		for _, c := range batch.Items {
 			if c.watch == nil {
 				request.Cancel = append(request.Cancel, c.id)

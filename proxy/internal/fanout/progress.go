@@ -41,7 +41,7 @@ func (cs *clientStream) reach(ctx context.Context) int64 {
 	if fence, err := cs.server.config.Fencer.Fence(ctx); err == nil {
 		revision = fence.Header.Revision
 	}
-	cs.server.config.Hubs.know(revision)
+	cs.server.config.Hubs.want(revision)
 	for wait := progressLook; !cs.reached(revision) && clock.Pause(ctx, wait) == nil; {
 		wait += wait / 2
 	}
@@ -52,4 +52,17 @@ func (cs *clientStream) reached(revision int64) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	return cs.core.Reached(revision)
+}
+
+// want asks the hubs that have watches to say at once when they have come to a revision, which exists.
+func (h *Hubs) want(revision int64) {
+	h.know(revision)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, l := range h.links {
+		if revision > max(l.told.Load(), l.wanted.Load()) && l.watched() {
+			l.wanted.Store(revision)
+			l.lane.Nudge()
+		}
+	}
 }

@@ -1,8 +1,8 @@
 // Package egress is what waits to be sent to one proxy.
 //
 // A Queue holds, in order, deliveries, endings, joinings and marks. A mark (a live position) says that everything up to it
-// has been put in before; it becomes the stream-wide interval of a response. Marks that would follow each other become one, so
-// an idle receiver costs nothing however many revisions pass by it.
+// has been put in before; it becomes the stream-wide interval of a response. Marks that would follow each other become one, and
+// one that has nothing to go with is sent once in a Tick, or when it is wanted: an idle receiver costs next to nothing however many revisions pass by it.
 //
 // It promises that deliveries of one registration keep their order, that no mark is sent before what was put in before it,
 // and that its memory is bounded: past the bound Deliver refuses, and the caller ends the registrations concerned. Endings,
@@ -58,6 +58,9 @@ type Queue struct {
 	bytes   int
 	sent    int64 // the live position of the last response
 	marked  int64 // the highest that was put in
+	wanted  int64 // the receiver waits for a mark at or above it
+	// rests: a response was taken since the last Tick.
+	rests   bool
 	armed   bool
 	leaving bool
 	// lagging: it was over half of the bound since it was last below a quarter.
@@ -145,15 +148,37 @@ func (q *Queue) Lagging() bool {
 	return q.lagging
 }
 
-// Arm tells whether somebody must now see to it that Take is called: true once whenever there is something to take, until Take.
+// Arm tells whether somebody must now see to it that Take is called: true once whenever there is something that must not wait, until Take.
 func (q *Queue) Arm() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.armed || len(q.entries) == 0 {
+	if q.armed || !q.urgent() {
 		return false
 	}
 	q.armed = true
 	return true
+}
+
+// urgent tells whether there is more than a mark that nobody waits for; the caller holds the lock.
+func (q *Queue) urgent() bool {
+	if len(q.entries) != 1 || q.entries[0].mark == 0 {
+		return len(q.entries) > 0
+	}
+	return !q.rests || q.sent < q.wanted
+}
+
+// Tick lets the next mark go by itself.
+func (q *Queue) Tick() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.rests = false
+}
+
+// Want lets marks go by themselves until one has reached a position.
+func (q *Queue) Want(position int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.wanted = max(q.wanted, position)
 }
 
 // Take gives the next response, or nil if there is nothing, and whether the queue has just stopped lagging. A
@@ -180,7 +205,7 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	}
 	q.drop(n)
 	q.bytes -= bytes
-	q.sent = response.LiveTo
+	q.sent, q.rests = response.LiveTo, true
 	if q.lagging && q.bytes <= q.limits.QueueBytes/4 {
 		q.lagging, relieved = false, true
 	}

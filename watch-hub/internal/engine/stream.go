@@ -96,6 +96,10 @@ func ended(err error) error {
 func (e *Engine) listen(ctx context.Context, s *stream, server watchv1.Hub_WatchServer, request *watchv1.HubRequest) error {
 	for {
 		s.lane.Taken(request.GetTaken())
+		if wanted := request.GetWantedRevision(); wanted > 0 {
+			s.queue.Want(wanted)
+			s.arm()
+		}
 		if len(request.GetRegister())+len(request.GetCancel()) > 0 {
 			s.lane.Received()
 			asked := request

@@ -187,9 +187,6 @@ func (c *Core) Register(streamID uint64, asked *watchv1.Registration) {
 	if st == nil || st.has(asked.GetId()) {
 		return
 	}
-	if st.count() == 0 && c.follower.Started() {
-		c.mark(st, c.position) // what passed by while nobody here watched
-	}
 	if c.follower.Started() && asked.GetNextRevision()-1 == c.position { // as of most, which need nothing but that
 		c.joinAt(st, asked.GetId(), match.SpecOf(asked), c.position)
 		return
@@ -287,12 +284,10 @@ func (c *Core) Watched() bool {
 	return false
 }
 
-// Tick tries again what had to wait for something to be learned, and tells those streams where the hub stands that nobody watches on.
+// Tick tries again what had to wait for something to be learned, and lets streams without deliveries hear where the hub stands.
 func (c *Core) Tick() {
 	for _, st := range c.streams {
-		if st.count() == 0 && c.follower.Started() {
-			c.mark(st, c.position)
-		}
+		st.queue.Tick()
 		if len(st.regs) == 0 {
 			st.regs = nil // a map keeps the size that it once had
 		}

@@ -93,9 +93,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	c.overflowed = c.overflowed[:0]
 	c.position = to
 	for _, st := range c.streams {
-		if st.count() > 0 { // the others hear it at the next Tick
-			c.mark(st, to)
-		}
+		c.mark(st, to)
 	}
 	c.dispatched = append(c.dispatched, Dispatched{From: from, To: to, Revisions: revisions, Deliveries: count})
 }

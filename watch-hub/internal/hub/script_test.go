@@ -29,7 +29,7 @@ import (
 //	values KEY@R...
 //	compacted                the live position's need cannot be filled
 //	tick
-//	take STREAM              responses until the queue is empty
+//	take STREAM [urgent]     responses until the queue is empty; urgent: none if all may wait
 type script struct {
 	tier   *tier
 	core   *hub.Core
@@ -113,6 +113,9 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "tick":
 		s.core.Tick()
 	case "take":
+		if d.HasArg("urgent") && !s.queues[uint64(arg(t, d, 0))].Arm() {
+			return ""
+		}
 		return s.take(uint64(arg(t, d, 0)))
 	default:
 		t.Fatalf("unknown command %s", d.Cmd)

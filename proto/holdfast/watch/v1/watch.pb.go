@@ -32,9 +32,12 @@ type HubRequest struct {
 	Taken    uint64          `protobuf:"varint,2,opt,name=taken,proto3" json:"taken,omitempty"`
 	Register []*Registration `protobuf:"bytes,3,rep,name=register,proto3" json:"register,omitempty"`
 	// Registration ids that end.
-	Cancel        []uint64 `protobuf:"varint,4,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cancel []uint64 `protobuf:"varint,4,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
+	// Somebody waits for the stream-wide interval to reach this revision. Otherwise one that has no deliveries to go with is sent ten times a
+	// second at most. It needs no credit and is not counted.
+	WantedRevision int64 `protobuf:"varint,5,opt,name=wanted_revision,json=wantedRevision,proto3" json:"wanted_revision,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HubRequest) Reset() {
@@ -93,6 +96,13 @@ func (x *HubRequest) GetCancel() []uint64 {
 		return x.Cancel
 	}
 	return nil
+}
+
+func (x *HubRequest) GetWantedRevision() int64 {
+	if x != nil {
+		return x.WantedRevision
+	}
+	return 0
 }
 
 type Registration struct {
@@ -451,13 +461,14 @@ var File_holdfast_watch_v1_watch_proto protoreflect.FileDescriptor
 
 const file_holdfast_watch_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/watch/v1/watch.proto\x12\x11holdfast.watch.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\x8b\x01\n" +
+	"\x1dholdfast/watch/v1/watch.proto\x12\x11holdfast.watch.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\xb4\x01\n" +
 	"\n" +
 	"HubRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x12;\n" +
 	"\bregister\x18\x03 \x03(\v2\x1f.holdfast.watch.v1.RegistrationR\bregister\x12\x16\n" +
-	"\x06cancel\x18\x04 \x03(\x04R\x06cancel\"\xc7\x01\n" +
+	"\x06cancel\x18\x04 \x03(\x04R\x06cancel\x12'\n" +
+	"\x0fwanted_revision\x18\x05 \x01(\x03R\x0ewantedRevision\"\xc7\x01\n" +
 	"\fRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
