@@ -33,19 +33,32 @@ func (cs *clientStream) progress(ctx context.Context) {
 }
 
 // reach gives the present revision when the watches have come to it, or after progressPatience. Without a fence that is what the client's
-// connection has seen.
+// connection has seen; one that comes too late leads to another answer.
 func (cs *clientStream) reach(ctx context.Context) int64 {
-	ctx, cancel := context.WithTimeout(ctx, progressPatience)
+	patient, cancel := context.WithTimeout(ctx, progressPatience)
 	defer cancel()
-	revision := cs.told(0)
-	if fence, err := cs.server.config.Fencer.Fence(ctx); err == nil {
-		revision = fence.Header.Revision
+	fenced := make(chan int64)
+	go func() {
+		fence, err := cs.server.config.Fencer.Fence(ctx)
+		if err != nil {
+			return
+		}
+		cs.server.config.Hubs.want(fence.Header.Revision)
+		select {
+		case fenced <- fence.Header.Revision:
+		case <-patient.Done():
+			cs.with(false, func(c *watch.Core) { c.Progress(0, fence.Header.Revision) }) //nolint:contextcheck // streams to hubs are shared
+		}
+	}()
+	select {
+	case revision := <-fenced:
+		for wait := progressLook; !cs.reached(revision) && clock.Pause(patient, wait) == nil; {
+			wait += wait / 2
+		}
+		return revision
+	case <-patient.Done():
+		return cs.told(0)
 	}
-	cs.server.config.Hubs.want(revision)
-	for wait := progressLook; !cs.reached(revision) && clock.Pause(ctx, wait) == nil; {
-		wait += wait / 2
-	}
-	return revision
 }
 
 func (cs *clientStream) reached(revision int64) bool {

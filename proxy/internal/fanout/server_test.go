@@ -199,7 +199,7 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 	})
 }
 
-// Progress is told without a leader too, as far as it is known.
+// Progress is told without a leader too, as far as it is known; and once more if one comes while the fence waits.
 func TestProgressWithoutAFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := true
@@ -207,16 +207,31 @@ func TestProgressWithoutAFence(t *testing.T) {
 		c.requests <- createRequest(t, "a")
 		<-c.sent
 		synctest.Wait()
-		watched := slices.Collect(maps.Values(server.config.Hubs.waiting))[0]
-		watched.owner.with(false, func(core *watch.Core) { core.Joined(watched.Watch, watched.ID, 12, &watch.Position{}) })
+		watched, feed := slices.Collect(maps.Values(server.config.Hubs.waiting))[0], &watch.Position{}
+		watched.owner.with(false, func(core *watch.Core) { core.Joined(watched.Watch, watched.ID, 12, feed) })
+		ask := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+		told := func() int64 {
+			response := &pb.WatchResponse{}
+			require.NoError(t, proto.Unmarshal((<-c.sent).Data, response))
+			return response.Header.Revision
+		}
 		leader = false
 		began := time.Now()
-		c.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
-		response := &pb.WatchResponse{}
-		require.NoError(t, proto.Unmarshal((<-c.sent).Data, response))
+		c.requests <- ask
+		require.EqualValues(t, 12, told())
 		require.Equal(t, progressPatience, time.Since(began))
-		require.EqualValues(t, 12, response.Header.Revision)
 		time.Sleep(requestTimeout)
+		synctest.Wait()
 		require.Empty(t, ended)
+
+		server.config.Fencer = NewFencer(func(context.Context) (watch.Fence, error) {
+			time.Sleep(2 * progressPatience)
+			return watch.Fence{Header: wire.Header{Revision: 15}}, nil
+		})
+		c.requests <- ask
+		require.EqualValues(t, 12, told())
+		time.Sleep(requestTimeout)
+		feed.Raise(15)
+		require.EqualValues(t, 15, told())
 	})
 }

@@ -154,6 +154,8 @@ type Watch struct {
 	// announced: the client was told that the watch is there. To clientv3 a response for any other is a stray, and it cancels it.
 	announced bool
 	inReady   bool
+	// catchesUp: it may be long until it joins the live path, so progress requests do not wait for it.
+	catchesUp bool
 	// ended watches keep their id until they are canceled by the client, as in etcd.
 	ended, canceled bool
 }

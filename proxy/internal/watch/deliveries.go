@@ -86,7 +86,7 @@ func (c *Core) take(w *Watch, events *wire.Events, first int) (size int) {
 // Joined takes in that a registration is in the live path of its hub's stream from liveTo on.
 func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	if w.reg == reg {
-		w.covered, w.feed = max(w.position(), liveTo), feed
+		w.covered, w.feed, w.catchesUp = max(w.position(), liveTo), feed, false
 		c.served(w)
 	}
 }
@@ -151,6 +151,7 @@ func (c *Core) again(w *Watch) {
 
 func (c *Core) suspend(w *Watch) {
 	c.unregister(w)
+	w.catchesUp = true
 	c.suspended.all = append(c.suspended.all, w)
 }
 

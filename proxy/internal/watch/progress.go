@@ -10,28 +10,35 @@ import (
 // Asked is the number of progress requests that wait for Progress.
 func (c *Core) Asked() int { return c.asked }
 
-// Reached tells whether no watch is about to come to a revision: each was sent everything up to it, or is not waited for since it catches up,
-// is suspended, or starts later.
+// Reached tells whether the watches that are worth waiting for have been sent everything up to a revision: all but those that catch up.
 func (c *Core) Reached(revision int64) bool {
-	return !slices.ContainsFunc(c.watches.all, func(w *Watch) bool {
-		if w.reg == 0 || w.start-1 > revision {
-			return false
-		}
-		if w.feed == nil {
-			return w.covered >= w.told // it joins in a moment
-		}
-		return w.sent() < revision || w.future()
-	})
+	return !slices.ContainsFunc(c.watches.all, func(w *Watch) bool { return !w.catchesUp && w.short(revision) })
 }
 
-// Progress answers the first n progress requests with what is so now. Where that is less than the revision, one more answer follows when it
-// is Reached.
+// Progress answers the first n progress requests with what is so now. Where that is less than the revision for any watch, one more answer follows
+// when all have come there.
 func (c *Core) Progress(n int, revision int64) {
 	for range min(n, c.asked) {
 		c.asked--
 		c.answer(entry{all: true})
 	}
 	c.due = max(c.due, revision)
+	if n == 0 {
+		return
+	}
+	for _, w := range c.watches.all {
+		w.catchesUp = w.feed == nil // it was waited for once
+	}
+}
+
+// short tells that a watch is yet to come to where it can be given a notice at a revision.
+func (w *Watch) short(revision int64) bool {
+	return !w.ended && w.start-1 <= revision && (!w.current() || w.sent() < revision)
+}
+
+// dueNow tells that an answer is owed, and can be given.
+func (c *Core) dueNow() bool {
+	return c.due > 0 && !slices.ContainsFunc(c.watches.all, func(w *Watch) bool { return w.short(c.due) })
 }
 
 // Wanted tells that a progress request is remembered; Next looks again each time.
@@ -46,7 +53,7 @@ func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
 // else that waits: what they say is true at this moment. Watches that the client has not been told of do not count: clientv3
 // would cancel them as strays.
 func (c *Core) progress() {
-	if c.Reached(c.due) {
+	if c.dueNow() {
 		c.due = 0
 	}
 	live, current, untold := 0, 0, false

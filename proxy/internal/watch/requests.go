@@ -118,7 +118,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at
 		},
 		id: id, start: start, told: fence.Header.Revision, covered: start - 1,
 		notify: request.GetProgressNotify(), idle: true,
-		compacted: start == fence.CompactRevision,
+		compacted: start == fence.CompactRevision, catchesUp: start <= fence.Header.Revision,
 	}, at, ""
 }
 

@@ -24,7 +24,7 @@ func (c *Core) Next() (Response, bool) {
 		clear(c.parts) // they were sent, and must not be kept for an idle client
 		c.parts = c.parts[:0]
 	}
-	if len(c.ready) == 0 && (c.wanted || c.due > 0 && c.Reached(c.due)) {
+	if len(c.ready) == 0 && (c.wanted || c.dueNow()) {
 		c.wanted = false
 		c.answer(entry{all: true})
 	}
