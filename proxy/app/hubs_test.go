@@ -81,10 +81,11 @@ func TestAHubThatSaysItIsUnfitIsLeft(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		stream, used, other := watchAtOneOfTwo(t, r)
 		used.unfit.Store(true)
-		for other.registered() == 0 {
+		require.Eventually(t, func() bool {
 			revision := r.world.put("a", "v", nil)
 			require.Equal(t, revision, recv(t, stream).Events[0].Kv.ModRevision)
-		}
+			return other.registered() > 0
+		}, within, 10*time.Millisecond)
 	})
 }
 

@@ -151,3 +151,29 @@ func TestAHubThatWasUnfitForAMomentTakesItsShare(t *testing.T) {
 	require.Positive(t, share)
 	require.Len(t, c.balance(both, now.Add(balanceAfter)), share)
 }
+
+// What befalls all hubs shows at one after the other, and ends so.
+func TestWatchesLeaveAnUnfitHubOnlyForOneThatStaysFit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newChoices(t.Context())
+		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
+		c.links[c.a].regs[1] = registration{watch: &watch.Watch{}}
+		moved := func(seconds int, aUnfit, bUnfit bool) (all []held) {
+			for range seconds {
+				time.Sleep(time.Second)
+				c.hears(5, c.a, c.b)
+				c.links[c.a].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: aUnfit})
+				c.links[c.b].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: bUnfit})
+				moves, _ := c.look(table)
+				all = append(all, moves...)
+			}
+			return all
+		}
+		require.Empty(t, moved(3, true, false))
+		require.Equal(t, []routing.Hub{c.b}, c.candidates(table, time.Now()))
+		require.Empty(t, moved(10, true, true))
+		require.Len(t, c.candidates(table, time.Now()), 2, "better than none")
+		require.Empty(t, moved(3, true, false))
+		require.Len(t, moved(1, true, false), 1)
+	})
+}

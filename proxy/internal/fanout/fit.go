@@ -13,6 +13,9 @@ const (
 	// behindAfter is how old a revision must be that a hub without anything to tell has not reached, to count as behind: it may
 	// have lost its feed and not know it, or follow a node that lags.
 	behindAfter = 3 * time.Second
+	// unfitAfter is how long the fit hubs must have been the same before watches leave one that says it is unfit: what befalls all hubs, as the
+	// loss of the nodes, shows at one after the other, and the last would get all watches.
+	unfitAfter = 3 * time.Second
 	// remembered is how long it is remembered what was known when: the longest lag that is measured.
 	remembered = time.Minute
 	// balanceAfter is how long the hubs must have been the same before watches are spread over them anew, and balanceMax how
@@ -72,16 +75,16 @@ func (h *Hubs) tellLag(now time.Time) {
 	h.config.Seen.Lag(known-position, now.Sub(since))
 }
 
-// fit are the hubs that are known to do their work now: heard a moment ago, neither leaving nor behind. Where the proxy runs
+// fit are the hubs that are known to do their work now: heard a moment ago, not leaving, behind or unfit. Where the proxy runs
 // beside a node, that node's hub is the only one if it is fit: it knows what the node has applied, whatever becomes of the
 // network. The caller holds h.mu.
 func (h *Hubs) fit(table *routing.Table, now time.Time) []routing.Hub {
 	return h.some(table, func(l *link) bool {
-		return l != nil && l.heard.Load() > 0 && !l.mute(now) && !l.leaving.Load() && !l.behind.Load()
+		return l != nil && l.heard.Load() > 0 && !l.mute(now) && !l.leaving.Load() && !l.behind.Load() && !l.unfit.Load()
 	})
 }
 
-// candidates are the hubs that take registrations now: fit ones; else those that were not heard yet, as at the start; else
+// candidates are the hubs that take registrations now: fit ones; else those that were not heard yet, as at the start, or say that they are unfit; else
 // those that are behind, which is better than nothing. The caller holds h.mu.
 func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
 	hubs := h.fit(table, now)

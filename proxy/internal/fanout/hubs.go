@@ -211,6 +211,7 @@ func (h *Hubs) look(table *routing.Table) (moves []held, soon bool) {
 	maps.DeleteFunc(h.avoid, func(_ routing.Hub, until time.Time) bool { return now.After(until) })
 	fit := h.fit(table, now)
 	h.probe(table, fit)
+	misplaced := h.balance(fit, now)
 	for hub, l := range h.links {
 		switch stays := slices.Contains(table.Hubs, hub); {
 		case len(fit) == 0 || len(fit) == 1 && fit[0] == hub:
@@ -218,12 +219,11 @@ func (h *Hubs) look(table *routing.Table) (moves []held, soon bool) {
 			soon = soon || l.leaving.Load()
 		case !stays, l.leaving.Load(), fit[0].Address == table.Own && hub != fit[0]:
 			l.cancel()
-		case l.behind.Load() || l.mute(now):
+		case l.behind.Load(), l.mute(now), l.unfit.Load() && !slices.Contains(fit, hub) && now.Sub(h.steady) >= unfitAfter:
 			moves = append(moves, l.held()...)
 		}
 	}
 	h.moved(HubUnfit, len(moves))
-	misplaced := h.balance(fit, now)
 	h.moved(Balance, len(misplaced))
 	moves = append(moves, misplaced...)
 	return moves, soon || len(h.misplaced) > 0

@@ -89,9 +89,9 @@ type link struct {
 	cancel context.CancelFunc
 	lane   *credit.Lane[change]
 	began  time.Time
-	// leaving: the hub asked to be left. behind: it had nothing to tell though it was not where others had long been, or says
-	// that it is unfit.
-	leaving, behind atomic.Bool
+	// leaving: the hub asked to be left. behind: it had nothing to tell though it was not where others had long been. unfit: it
+	// says so.
+	leaving, behind, unfit atomic.Bool
 	// heard is when the hub last spoke, in nanoseconds after began; 0: never. While what it said is handed out it is handling: a proxy
 	// that takes its time must not blame the hub.
 	heard atomic.Int64
@@ -295,13 +295,14 @@ func (l *link) take(r *watchv1.HubResponse) {
 func (l *link) judge(r *watchv1.HubResponse) {
 	l.hubs.know(r.GetLiveTo())
 	l.told.Store(max(l.told.Load(), r.GetLiveTo()))
+	l.unfit.Store(r.GetUnfit())
 	switch {
 	case r.GetMarkAlone(): // more may wait for credit
-	case !r.GetUnfit() && r.GetLiveTo() >= l.hubs.due.Load():
+	case r.GetLiveTo() >= l.hubs.due.Load():
 		l.behind.Store(false)
-	case r.GetUnfit(), len(r.GetDeliveries())+len(r.GetEnded())+len(r.GetJoined()) == 0 && r.GetLiveTo() == r.GetLiveFrom():
+	case len(r.GetDeliveries())+len(r.GetEnded())+len(r.GetJoined()) == 0 && r.GetLiveTo() == r.GetLiveFrom():
 		if !l.behind.Swap(true) {
-			l.hubs.config.Log.Info("a watch-hub is behind", "hub", l.hub.Name, "revision", r.GetLiveTo(), "due", l.hubs.due.Load(), "unfit", r.GetUnfit())
+			l.hubs.config.Log.Info("a watch-hub is behind", "hub", l.hub.Name, "revision", r.GetLiveTo(), "due", l.hubs.due.Load())
 			l.hubs.signal()
 		}
 	}
