@@ -116,3 +116,34 @@ func collect[T any](ctx context.Context, count int, from <-chan T, take func(T) 
 	}
 	return nil
 }
+
+// askForProgress is a load that waits for its watch to be as far as a write, as a Kubernetes API server does before it lists from its cache.
+func askForProgress(ctx context.Context, t *target, _ int, m *meter) error {
+	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	context.AfterFunc(ctx, func() { time.AfterFunc(watchTimeout, cancel) }) // a notice that never comes is an error
+	stream, err := openWatches(watching, pb.NewWatchClient(t.conn(0)), 0, otherKeyAt(0))
+	if err != nil {
+		return err
+	}
+	ask := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+	for kv := pb.NewKVClient(t.conn(0)); ctx.Err() == nil; {
+		put, err := kv.Put(watching, &pb.PutRequest{Key: keyAt(0)})
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		if err := stream.Send(ask); err != nil {
+			return err
+		}
+		for told := int64(0); told < put.Header.Revision; {
+			notice, err := stream.Recv()
+			if err != nil {
+				return fmt.Errorf("wait for a notice at %d: %w", put.Header.Revision, err)
+			}
+			told = notice.Header.Revision
+		}
+		m.record(time.Since(began))
+	}
+	return nil
+}

@@ -37,6 +37,10 @@ func watchRows() []row {
 			name: "watch-10000", about: "the same to 10,000 streams", clients: 10_000, connections: 20, load: watchers,
 			floor: true, threeOnly: true,
 		},
+		{
+			name: "watch-progress", about: "a put of another key, then from one progress request to the notice of that revision; one client",
+			clients: 1, connections: 1, load: askForProgress, threeOnly: true,
+		},
 		watched("put-watched-0", "", "puts of 256 bytes, 100 clients, that nobody watches", puts, 0, keyAt),
 		watched("put-watched-1000", "put-watched-0", "the same beside 1000 watch streams, one on each of as many of the keys", puts, 1000, keyAt),
 		watched("put-watched-10000", "put-watched-0", "the same beside 10,000, one on each key", puts, 10_000, keyAt),
