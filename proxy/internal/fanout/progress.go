@@ -37,6 +37,7 @@ func (cs *clientStream) progress(ctx context.Context) {
 func (cs *clientStream) reach(ctx context.Context) int64 {
 	patient, cancel := context.WithTimeout(ctx, progressPatience)
 	defer cancel()
+	cs.server.config.Hubs.want(cs.told(0)) // mostly the fence says the same, and the hubs have answered by then
 	fenced := make(chan int64)
 	go func() {
 		fence, err := cs.server.config.Fencer.Fence(ctx)
