@@ -7,6 +7,7 @@ import (
 	"os"
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/health"
@@ -23,6 +24,7 @@ const garbageMax = 128 << 20
 
 func main() {
 	collector.Pace(garbageMax)
+	clock.Slacken()
 	os.Exit(lifecycle.Main(program, os.Stderr, func(ctx context.Context) error {
 		return command(ctx, config.Process(os.Args[1:]), os.Stdout, os.Stderr)
 	}))

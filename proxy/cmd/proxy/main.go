@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -16,6 +17,7 @@ const garbageMax = 64 << 20
 
 func main() {
 	collector.Pace(garbageMax)
+	clock.Slacken()
 	os.Exit(lifecycle.Main(app.Program, os.Stderr, func(ctx context.Context) error {
 		return app.Main(ctx, config.Process(os.Args[1:]), os.Stdout, os.Stderr)
 	}))
