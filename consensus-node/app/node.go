@@ -21,6 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/saturation"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -64,6 +65,7 @@ type Node struct {
 	hints      hints
 	peerServer *transport.Server
 	packer     *propose.Packer
+	processors *saturation.Meter
 	ring       *outbox.Ring
 	interest   *outbox.Interest
 	server     *edge.Server
@@ -132,6 +134,8 @@ func (n *Node) build() error {
 	const memberShift = 48
 	n.packer = propose.New(proposer{n}, n.memberID<<memberShift^run, limits.RequestTimeout, func() time.Duration { return time.Since(began) })
 	n.packer.HoldWhile(func() bool { return n.raft.Status().Leader == n.memberID }, func() bool { return n.disk.store.Pressure() >= 1 })
+	n.processors = saturation.NewMeter(saturation.OfAllowed)
+	n.packer.GatherWhile(n.processors.Saturated)
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(n.disk.store), Ring: n.ring, Waiting: n.packer, Changed: n.changed,
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep, Busy: n.busy, Full: n.full, Observer: n.metrics,
@@ -271,6 +275,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "feed", Run: n.publish},
 		{Name: "leaders", Run: n.followLeaders},
 		{Name: "load", Run: n.watchLoad},
+		{Name: "saturation", Run: n.processors.Run},
 	}
 }
 

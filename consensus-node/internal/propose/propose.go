@@ -17,6 +17,14 @@
 // did not happen and never will; or an error that leaves open whether it happened (time ran out). Nothing is ever
 // proposed twice.
 //
+// # When processors are saturated
+//
+// An entry costs every member a sync and some messages, as much processor time as dozens of puts in it. Where time is short, to propose
+// at once keeps entries small, and all writers wait longer than if they had waited for each other. So while processors are saturated
+// (GatherWhile), ordinary writes wait until four fifths as many have queued as were under way at a time lately: clients that
+// were answered together come again together. They wait for GatherPerWriter for each of those and GatherMax at most, and not at all where they
+// were few, where the entry is full, and with an urgent write. With processors to spare the wait would gain nothing, and there is none.
+//
 // # When a proposal is lost
 //
 // Raft may take an entry and lose it to the next leader. That shows as soon as anything of a later term is applied: terms never
@@ -108,6 +116,7 @@ type Packer struct {
 
 	mu            sync.Mutex
 	backlog       backlog
+	gathering     gathering
 	packing       []queued // reused by pack
 	inFlight      int      // packs that await their outcome
 	inFlightBytes int      // of their commands
@@ -177,6 +186,7 @@ func (p *Packer) Submit(w Write) {
 		return
 	}
 	queue.push(queued{Write: w, size: size, at: p.now()})
+	p.gathering.writers = max(p.gathering.writers, p.underWay())
 	p.mu.Unlock()
 	p.signal()
 }
@@ -269,7 +279,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	leads := p.leads()
-	if leads && p.inFlight >= PacksInFlightMax {
+	if leads && (p.inFlight >= PacksInFlightMax || p.gathers()) {
 		return nil, nil, 0
 	}
 	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.full()))
@@ -293,6 +303,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 		p.waiting[w.id] = w
 		p.order = append(p.order, w)
 	}
+	p.gathering.packed(p.underWay())
 	return commands, batch, term
 }
 

@@ -1,0 +1,58 @@
+package propose
+
+import "time"
+
+const (
+	// GatherWritersMin is how many writes must have been under way at a time for any to wait: with fewer there is little to share.
+	GatherWritersMin = 8
+	// GatherPerWriter is how long a write waits at most for each of those, about twice what it takes to answer a client, to tell a watcher,
+	// and to hear from the client again.
+	GatherPerWriter = 200 * time.Microsecond
+	// GatherMax bounds the whole wait.
+	GatherMax = 20 * time.Millisecond
+	// gatherPercent of them are waited for. The last ones may have gone for good.
+	gatherPercent = 80
+	// With each pack one in forgetShare of the writers that are missing is forgotten.
+	forgetShare = 8
+)
+
+// gathering has writes wait for each other while processors are saturated; see the package comment. The packer's lock guards it.
+type gathering struct {
+	saturated func() bool // nil: nothing ever waits
+	// writers is the most writes that were queued or in flight at a time lately.
+	writers int
+	timer   *time.Timer // nil until needed
+}
+
+// GatherWhile has ordinary writes wait for each other while saturated says so. That must not block. Call it before Run.
+func (p *Packer) GatherWhile(saturated func() bool) { p.gathering.saturated = saturated }
+
+// packed takes in that a pack was made. Clients that are on their way back do not show: if they were forgotten at once, a crowd that had
+// fallen into two halves would stay so.
+func (g *gathering) packed(underWay int) {
+	g.writers -= (g.writers - underWay + forgetShare - 1) / forgetShare
+}
+
+// underWay is how many writes are queued or in flight; the caller holds the lock.
+func (p *Packer) underWay() int { return p.backlog.len() + len(p.waiting) }
+
+// gathers tells whether what is queued waits for more, and has Run look again when its time is over; the caller holds the lock.
+func (p *Packer) gathers() bool {
+	g, q := &p.gathering, &p.backlog.ordinary
+	switch {
+	case g.saturated == nil, g.writers < GatherWritersMin, len(q.writes) == 0, !g.saturated():
+		return false
+	case len(p.backlog.urgent.writes) > 0, q.writes[0].alone(), q.bytes >= PackBytesMax, 100*len(q.writes) >= gatherPercent*g.writers:
+		return false
+	}
+	left := q.writes[0].at + min(time.Duration(g.writers)*GatherPerWriter, GatherMax) - p.now()
+	switch {
+	case left <= 0:
+		return false
+	case g.timer == nil:
+		g.timer = time.AfterFunc(left, p.signal)
+	default:
+		g.timer.Reset(left)
+	}
+	return true
+}

@@ -1,0 +1,48 @@
+package saturation
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestMeter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var times atomic.Pointer[Times]
+		var looks atomic.Int64
+		times.Store(&Times{BusyS: 1000, IdleS: 5})
+		m := NewMeter(func() Times { looks.Add(1); return *times.Load() })
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() { _ = m.Run(ctx) }()
+		after := func(busyS, idleS float64) bool {
+			m.Saturated()
+			synctest.Wait()
+			m.Saturated()
+			times.Store(&Times{times.Load().BusyS + busyS, times.Load().IdleS + idleS})
+			time.Sleep(lookEvery)
+			synctest.Wait()
+			return m.Saturated()
+		}
+		time.Sleep(time.Hour)
+		require.Zero(t, looks.Load(), "nobody has asked")
+		require.False(t, after(85, 15), "what was before anybody asked does not count")
+		require.True(t, after(95, 5))
+		require.True(t, after(80, 20), "in between it stays")
+		require.False(t, after(70, 30))
+		require.False(t, after(80, 20), "in between it stays")
+		require.True(t, after(100, 0))
+		require.False(t, after(0, 0), "a system that does not count")
+		require.True(t, after(100, 0))
+
+		before := looks.Load()
+		times.Store(&Times{times.Load().BusyS + 100, times.Load().IdleS})
+		time.Sleep(time.Hour)
+		require.Equal(t, before+1, looks.Load(), "it stops looking")
+		require.False(t, m.Saturated(), "and forgets")
+	})
+}

@@ -1,0 +1,30 @@
+package saturation
+
+import (
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+// OfAllowed gives the times of the processors on which this process may run, from /proc/stat; none where the system does not tell. What
+// a hypervisor took counts as busy, and the wait for a disk as idle.
+func OfAllowed() (sum Times) {
+	var allowed unix.CPUSet
+	if unix.SchedGetaffinity(unix.Getpid(), &allowed) != nil {
+		return sum
+	}
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return sum
+	}
+	stat, err := proc.Stat()
+	if err != nil {
+		return sum
+	}
+	for number, t := range stat.CPU {
+		if allowed.IsSet(int(number)) {
+			sum.BusyS += t.User + t.Nice + t.System + t.IRQ + t.SoftIRQ + t.Steal
+			sum.IdleS += t.Idle + t.Iowait
+		}
+	}
+	return sum
+}
