@@ -1,0 +1,207 @@
+package hub
+
+import (
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
+	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
+)
+
+// lane is history passes and those who wait for one. Nobody waits for a pass of another lane.
+type lane struct {
+	behind line
+	// fetching is the pass that has begun last for a range.
+	fetching map[match.Range]*pass
+	passes   int
+}
+
+// due tells whether somebody waits for a pass that could begin.
+func (l *lane) due(passesMax int) bool { return l.behind.len() > 0 && l.passes < passesMax }
+
+// forget takes a history pass off the list, and places those that waited for it to come to them.
+func (c *Core) forget(p *pass) {
+	delete(c.passes, p.id)
+	p.lane.passes--
+	for of, fetching := range p.lane.fetching {
+		if fetching == p {
+			delete(p.lane.fetching, of)
+		}
+	}
+	for r := p.awaits.first(); r != nil; r = p.awaits.first() {
+		p.awaits.remove(r)
+		r.place, r.pass = placeNone, nil
+		c.place(r)
+	}
+}
+
+// comes tells whether a pass is on its way to where a registration stands.
+func (l *lane) comes(r *registration) bool {
+	p := l.fetching[r.spec.Range]
+	return p != nil && r.covered >= p.matched() && r.covered <= p.upTo
+}
+
+// await lets a registration wait for the pass that comes to it, if there is one.
+func (l *lane) await(r *registration) bool {
+	if !l.comes(r) {
+		return false
+	}
+	p := l.fetching[r.spec.Range]
+	r.place, r.pass = placeAwaiting, p
+	p.awaits.add(r)
+	return true
+}
+
+// gather takes in those that a pass comes to with its next step.
+func (c *Core) gather(p *pass, upTo int64) {
+	for r := p.awaits.first(); r != nil && r.covered < upTo; r = p.awaits.first() {
+		p.awaits.remove(r)
+		r.place, r.pass = placeNone, nil
+		if r.stream.queue.Lagging() {
+			c.place(r)
+			continue
+		}
+		p.add(r)
+	}
+}
+
+// stepPasses takes on the history passes whose message was too much for one step, and tells whether there were any.
+func (c *Core) stepPasses() (stepped bool) {
+	for _, p := range c.passes {
+		if p.step == nil && p.position < p.rest.To {
+			c.historyStep(p, p.rest)
+			stepped = true
+		}
+	}
+	return stepped
+}
+
+// startPasses asks for history for those that wait for it, as far as the bounds allow.
+func (c *Core) startPasses(l *lane) {
+	for l.behind.len() > 0 {
+		first := l.behind.first()
+		if l.comes(first) {
+			l.behind.remove(first)
+			l.await(first)
+			continue
+		}
+		if l.passes >= c.limits.Passes {
+			return
+		}
+		l.behind.turn = first.turn + 1 // or those that begin further back could go before it for ever
+		c.lastPass++
+		p := newPass(c.lastPass, first.covered)
+		p.upTo, p.lane = c.position, l
+		ranges := c.board(p)
+		if len(ranges) == 0 {
+			continue
+		}
+		request := StartHistory{Pass: p.id, After: p.position, UpTo: p.upTo}
+		for r := range ranges {
+			l.fetching[r] = p
+			request.Ranges = append(request.Ranges, &consensusv1.KeyRange{Key: []byte(r.Key), RangeEnd: []byte(r.End)})
+		}
+		c.passes[p.id] = p
+		l.passes++
+		c.effects = append(c.effects, request)
+	}
+}
+
+// board lets a history pass take along as many of those that wait as one request may ask for, and gives their ranges.
+func (c *Core) board(p *pass) map[match.Range]struct{} {
+	l := p.lane
+	ranges, bytes := map[match.Range]struct{}{}, 0
+	for r := l.behind.first(); r != nil && r.covered >= p.position && r.covered <= p.position+c.limits.PassSpan; r = l.behind.first() {
+		if _, ok := ranges[r.spec.Range]; !ok {
+			bytes += len(r.spec.Key) + len(r.spec.End)
+			if len(ranges) >= c.limits.PassRanges || len(ranges) > 0 && bytes > c.limits.RequestBytes {
+				break
+			}
+		}
+		l.behind.remove(r)
+		if r.stream.queue.Lagging() || r.covered >= c.window.Base() {
+			c.place(r)
+			continue
+		}
+		if l.await(r) {
+			continue
+		}
+		ranges[r.spec.Range] = struct{}{}
+		p.add(r)
+	}
+	return ranges
+}
+
+// History takes in a message of a pass: changes in its ranges, and an interval that covers everything.
+func (c *Core) History(id uint64, m *feedv1.Message) {
+	p := c.passes[id]
+	if p == nil || p.step != nil {
+		return
+	}
+	i := window.Interval{From: p.position, To: min(m.GetLastRevision(), p.upTo), Revisions: m.GetRevisions()}
+	if m.GetPreviousRevision() > p.position || i.To <= p.position || m.GetBodyLess() {
+		c.processed(p)
+		return
+	}
+	_, i.Revisions = split(i.Revisions, p.position)
+	i.Revisions, _ = split(i.Revisions, i.To)
+	c.historyStep(p, i)
+}
+
+// historyStep takes a history pass a step into an interval, and keeps what is left of it.
+func (c *Core) historyStep(p *pass, i window.Interval) {
+	c.gather(p, i.To)
+	c.passStep(p, i)
+	p.rest = window.Interval{}
+	if from := p.matched(); from < i.To {
+		_, rest := split(i.Revisions, from)
+		p.rest = window.Interval{From: from, To: i.To, Revisions: rest}
+	}
+	if p.step == nil {
+		c.processed(p)
+	}
+}
+
+// processed ends a step of a history pass, and with the last its message. Once the window holds what is missing the pass has done its work.
+func (c *Core) processed(p *pass) {
+	switch {
+	case c.passes[p.id] != p:
+	case p.position >= c.window.Base():
+		c.endPass(p)
+		c.effects = append(c.effects, StopHistory{p.id})
+	case p.position >= p.rest.To:
+		c.effects = append(c.effects, Processed{p.id})
+	}
+}
+
+// endPass places a history pass's registrations.
+func (c *Core) endPass(p *pass) {
+	c.forget(p)
+	for r := range p.regs {
+		c.leave(r)
+		c.place(r)
+	}
+}
+
+// HistoryEnded takes in that a pass got all it asked for, or that no node has what comes next because it is compacted.
+func (c *Core) HistoryEnded(id uint64, compacted bool) {
+	p := c.passes[id]
+	if p == nil {
+		return
+	}
+	if !compacted {
+		c.endPass(p)
+		return
+	}
+	c.forget(p)
+	compact := c.follower.Compact()
+	for r := range p.regs {
+		c.leave(r)
+		if r.covered+1 < compact {
+			c.endCompacted(r.stream, r.id, compact)
+			continue
+		}
+		// Either it starts above what is compacted, or the hub has not heard of the compaction yet.
+		r.place = placeAgain
+		c.again = append(c.again, r)
+	}
+}
