@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -27,7 +28,8 @@ import (
 // forceNewCluster makes a cluster of this member alone of its data directory, for when the majority is lost for good. What is not known to
 // be committed is dropped from the log, unless this member was the only voter. What is, is followed by entries of a new term that count as committed: they promote this
 // member if it is a learner, remove all others for ever, and raise the epoch of the lease view with no instance in it, so that nothing
-// counts that a lease-service decided before. Keys, leases, ids of cluster and member stay.
+// counts that a lease-service decided before, and its lineage, so that services which know more than this member end.
+// Keys, leases, ids of cluster and member stay.
 //
 // A crash at any point leaves either the directory as it was or the whole change: log before database, as always.
 func (d *disk) forceNewCluster(cfg *Config, options store.Options) error {
@@ -140,7 +142,7 @@ func (d *disk) forcedEntries(cfg *Config, offline *node.Node, commit uint64) ([]
 	if err != nil {
 		return nil, err
 	}
-	list, epoch := view.Members, view.Leases.Cluster().GetEpoch()
+	list, before := view.Members, view.Leases.Cluster()
 	view.Release()
 	id := d.state.Metadata.NodeID
 	self, ok := list.Get(id)
@@ -163,8 +165,10 @@ func (d *disk) forcedEntries(cfg *Config, offline *node.Node, commit uint64) ([]
 			f.change(member.Remove, m.ID)
 		}
 	}
+	// By the clock, so that the data of another member which is forced after this one was tried has a later lineage still.
+	lineage := max(before.GetLineage()+1, uint64(time.Now().UnixNano()))
 	entry := &journalv1.Entry{Version: propose.EntryVersion, Commands: []*journalv1.Command{
-		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: epoch}}},
+		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: before.GetEpoch(), Lineage: lineage}}},
 	}}
 	data, err := entry.MarshalVT()
 	f.add(raftpb.EntryNormal, data, err)

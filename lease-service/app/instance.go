@@ -21,6 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/lineage"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
@@ -53,6 +54,7 @@ type Dependencies struct {
 // Instance is one lease-service. Make one with New.
 type Instance struct {
 	config  *Config
+	lineage *lineage.Guard
 	tier    *tier.Tier
 	service *keeper.Service
 }
@@ -62,8 +64,11 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
+	guard := lineage.NewGuard()
 	if deps.Dial == nil {
-		deps.Dial = dial
+		deps.Dial = func(address string) (Conn, error) {
+			return grpcclient.Dial(grpcclient.Config{Options: guard.DialOptions()}, address)
+		}
 	}
 	if deps.Clock == nil {
 		deps.Clock = clock.Boottime{}
@@ -77,7 +82,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	if deps.Address == nil {
 		deps.Address = config.address
 	}
-	i := &Instance{config: config}
+	i := &Instance{config: config, lineage: guard}
 	i.tier = tier.New(tier.Config{
 		Endpoints: config.ConsensusEndpoints, Dial: deps.Dial, Clock: deps.Clock, Logger: deps.Logger,
 		Announcement: &consensusv1.Announcement{
@@ -95,8 +100,6 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	return i, nil
 }
 
-func dial(address string) (Conn, error) { return grpcclient.Dial(grpcclient.Config{}, address) }
-
 // Register puts the service for proxies on a server, such as a direct binding. Proxies call it under the advertised address.
 func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 	leasev1.RegisterKeeperServer(registrar, i.service)
@@ -106,6 +109,7 @@ func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 // registered: they run before the instance enters the view, and stop only after it has given its leases up.
 func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 	parts := []lifecycle.Part{
+		i.lineage.Part(),
 		{Name: "consensus tier", Run: i.tier.Run},
 	}
 	parts = append(parts, serving...)

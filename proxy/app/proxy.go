@@ -34,6 +34,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/lineage"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
@@ -67,6 +68,7 @@ type Proxy struct {
 	config   *Config
 	log      *slog.Logger
 	pool     *upstream.Pool
+	lineage  *lineage.Guard
 	topology *topology.Follower
 	monitor  *topology.Monitor
 	calls    *calls.Client
@@ -97,7 +99,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if deps.Run == 0 {
 		deps.Run = uint64(time.Now().UnixNano())
 	}
-	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
+	p := &Proxy{config: config, log: deps.Logger, lineage: lineage.NewGuard(), ready: make(chan struct{})}
 	metrics := p.wire(deps)
 	sent, received := metrics.Bytes()
 	p.server = grpcserver.New(grpcserver.Config{
@@ -119,7 +121,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 func (p *Proxy) wire(deps Dependencies) *edge.Metrics {
 	if deps.Dial == nil {
 		deps.Dial = func(address string) (Conn, error) {
-			return grpcclient.Dial(grpcclient.Config{Payloads: deps.Buffers}, address)
+			return grpcclient.Dial(grpcclient.Config{Payloads: deps.Buffers, Options: p.lineage.DialOptions()}, address)
 		}
 	}
 	var tracer trace.Tracer
@@ -215,6 +217,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	}
 	return []lifecycle.Part{
 		{Name: "proxy connections", Stop: closing(p.pool.Close)},
+		p.lineage.Part(),
 		{Name: "proxy topology", Run: endless(p.topology.Run)},
 		{Name: "proxy leader monitor", Run: endless(p.monitor.Run)},
 		{Name: "proxy calls", Stop: closing(p.calls.Close)},

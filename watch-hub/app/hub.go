@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/lineage"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/engine"
@@ -56,6 +57,7 @@ type Hub struct {
 	config   *Config
 	deps     Dependencies
 	pool     *pool
+	lineage  *lineage.Guard
 	topology *topology.Follower
 	engine   *engine.Engine
 }
@@ -65,13 +67,16 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
+	guard := lineage.NewGuard()
 	if deps.Dial == nil {
-		deps.Dial = func(address string) (Conn, error) { return grpcclient.Dial(grpcclient.Config{}, address) }
+		deps.Dial = func(address string) (Conn, error) {
+			return grpcclient.Dial(grpcclient.Config{Options: guard.DialOptions()}, address)
+		}
 	}
 	if deps.Run == 0 {
 		deps.Run = uint64(time.Now().UnixNano())
 	}
-	h := &Hub{config: config, deps: deps}
+	h := &Hub{config: config, deps: deps, lineage: guard}
 	h.pool = &pool{dial: deps.Dial, conns: map[string]Conn{}, listed: func(address string) bool {
 		state, _ := h.topology.State()
 		return slices.Contains(state.Nodes, address)
@@ -107,6 +112,7 @@ func (h *Hub) Following() bool { return h.engine.Following() }
 func (h *Hub) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "watch-hub connections", Stop: func(context.Context) error { return h.pool.close() }},
+		h.lineage.Part(),
 		{Name: "watch-hub topology", Run: func(ctx context.Context) error { h.topology.Run(ctx); return nil }},
 		{Name: "watch-hub", Run: h.engine.Run, Stop: h.leave},
 	}

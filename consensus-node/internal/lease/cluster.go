@@ -51,6 +51,7 @@ func (t *Table) ChangeView(vc *journalv1.ViewChange) (*feedv1.LeaseChange, error
 		Epoch:     t.cluster.Epoch + 1,
 		Instances: instances,
 		Departed:  departed(t.cluster.Instances, instances, vc.GetDeparted()),
+		Lineage:   max(t.cluster.Lineage, vc.GetLineage()),
 	}
 	change := &feedv1.LeaseChange{Sequence: t.next(), Change: &feedv1.LeaseChange_View{View: view}}
 	t.setCluster(view)

@@ -250,3 +250,12 @@ func TestInstancesOfOtherThanText(t *testing.T) {
 		require.ErrorIs(t, err, lease.ErrInstances)
 	}
 }
+
+func TestLineageOutlastsViews(t *testing.T) {
+	table := lease.New()
+	for epoch, step := range []struct{ asked, want uint64 }{{0, 0}, {7, 7}, {0, 7}, {9, 9}} {
+		change, err := table.ChangeView(&journalv1.ViewChange{FromEpoch: uint64(epoch), Lineage: step.asked})
+		require.NoError(t, err)
+		require.Equal(t, step.want, change.GetView().GetLineage())
+	}
+}

@@ -688,7 +688,9 @@ type View struct {
 	Instances []*Instance            `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
 	// Instances of the previous epoch that left, with how: it decides whether the new owner must wait out the old one's
 	// right to acknowledge.
-	Departed      []*Departed `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
+	Departed []*Departed `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
+	// Rises each time that the cluster is forced anew, and is 0 until then. What is known of an earlier lineage may have been lost.
+	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -742,6 +744,13 @@ func (x *View) GetDeparted() []*Departed {
 		return x.Departed
 	}
 	return nil
+}
+
+func (x *View) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
 }
 
 type Instance struct {
@@ -926,11 +935,12 @@ const file_holdfast_feed_v1_feed_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\"I\n" +
 	"\x0fLeaseCheckpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12&\n" +
-	"\x0fremaining_ttl_s\x18\x02 \x01(\x03R\rremainingTtlS\"\x8e\x01\n" +
+	"\x0fremaining_ttl_s\x18\x02 \x01(\x03R\rremainingTtlS\"\xa8\x01\n" +
 	"\x04View\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x128\n" +
 	"\tinstances\x18\x02 \x03(\v2\x1a.holdfast.feed.v1.InstanceR\tinstances\x126\n" +
-	"\bdeparted\x18\x03 \x03(\v2\x1a.holdfast.feed.v1.DepartedR\bdeparted\"Z\n" +
+	"\bdeparted\x18\x03 \x03(\v2\x1a.holdfast.feed.v1.DepartedR\bdeparted\x12\x18\n" +
+	"\alineage\x18\x04 \x01(\x04R\alineage\"Z\n" +
 	"\bInstance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +

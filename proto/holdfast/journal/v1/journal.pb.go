@@ -511,10 +511,12 @@ func (x *LeaseCheckpoints) GetDecidedSequence() uint64 {
 
 // ViewChange moves from one epoch to the next; apply drops it if the epoch has moved on meanwhile.
 type ViewChange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	FromEpoch     uint64                 `protobuf:"varint,1,opt,name=from_epoch,json=fromEpoch,proto3" json:"from_epoch,omitempty"`
-	Instances     []*v1.Instance         `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
-	Departed      []*v1.Departed         `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	FromEpoch uint64                 `protobuf:"varint,1,opt,name=from_epoch,json=fromEpoch,proto3" json:"from_epoch,omitempty"`
+	Instances []*v1.Instance         `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
+	Departed  []*v1.Departed         `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
+	// Raises the view's lineage to this, if that is more.
+	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -568,6 +570,13 @@ func (x *ViewChange) GetDeparted() []*v1.Departed {
 		return x.Departed
 	}
 	return nil
+}
+
+func (x *ViewChange) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
 }
 
 type MemberAttributes struct {
@@ -771,13 +780,14 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12)\n" +
-	"\x10decided_sequence\x18\x05 \x01(\x04R\x0fdecidedSequence\"\x9d\x01\n" +
+	"\x10decided_sequence\x18\x05 \x01(\x04R\x0fdecidedSequence\"\xb7\x01\n" +
 	"\n" +
 	"ViewChange\x12\x1d\n" +
 	"\n" +
 	"from_epoch\x18\x01 \x01(\x04R\tfromEpoch\x128\n" +
 	"\tinstances\x18\x02 \x03(\v2\x1a.holdfast.feed.v1.InstanceR\tinstances\x126\n" +
-	"\bdeparted\x18\x03 \x03(\v2\x1a.holdfast.feed.v1.DepartedR\bdeparted\"W\n" +
+	"\bdeparted\x18\x03 \x03(\v2\x1a.holdfast.feed.v1.DepartedR\bdeparted\x12\x18\n" +
+	"\alineage\x18\x04 \x01(\x04R\alineage\"W\n" +
 	"\x10MemberAttributes\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
