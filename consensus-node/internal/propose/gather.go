@@ -14,6 +14,8 @@ const (
 	gatherPercent = 80
 	// With each pack one in forgetShare of the writers that are missing is forgotten.
 	forgetShare = 8
+	// All are after a pause of forgetAfter between two writes.
+	forgetAfter = 5 * GatherMax
 )
 
 // gathering has writes wait for each other while processors are saturated; see the package comment. The packer's lock guards it.
@@ -21,11 +23,20 @@ type gathering struct {
 	saturated func() bool // nil: nothing ever waits
 	// writers is the most writes that were queued or in flight at a time lately.
 	writers int
-	timer   *time.Timer // nil until needed
+	last    time.Duration // when a write came
+	timer   *time.Timer   // nil until needed
 }
 
 // GatherWhile has ordinary writes wait for each other while saturated says so. That must not block. Call it before Run.
 func (p *Packer) GatherWhile(saturated func() bool) { p.gathering.saturated = saturated }
+
+// came takes in that a write was queued.
+func (g *gathering) came(underWay int, now time.Duration) {
+	if now-g.last >= forgetAfter {
+		g.writers = 0
+	}
+	g.writers, g.last = max(g.writers, underWay), now
+}
 
 // packed takes in that a pack was made. Clients that are on their way back do not show: if they were forgotten at once, a crowd that had
 // fallen into two halves would stay so.
@@ -36,13 +47,11 @@ func (g *gathering) packed(underWay int) {
 // underWay is how many writes are queued or in flight; the caller holds the lock.
 func (p *Packer) underWay() int { return p.backlog.len() + len(p.waiting) }
 
-// gathers tells whether what is queued waits for more, and has Run look again when its time is over; the caller holds the lock.
+// gathers tells whether the ordinary writes wait for more, and has Run look again when their time is over. The caller holds the lock, and has seen that
+// there are some and that one entry takes them all.
 func (p *Packer) gathers() bool {
 	g, q := &p.gathering, &p.backlog.ordinary
-	switch {
-	case g.saturated == nil, g.writers < GatherWritersMin, len(q.writes) == 0, !g.saturated():
-		return false
-	case len(p.backlog.urgent.writes) > 0, q.writes[0].alone(), q.bytes >= PackBytesMax, 100*len(q.writes) >= gatherPercent*g.writers:
+	if g.saturated == nil || g.writers < GatherWritersMin || !g.saturated() || q.writes[0].alone() || 100*len(q.writes) >= gatherPercent*g.writers {
 		return false
 	}
 	left := q.writes[0].at + min(time.Duration(g.writers)*GatherPerWriter, GatherMax) - p.now()

@@ -123,7 +123,12 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 		"few writers":         {propose.GatherWritersMin - 1, func(c *crowd) { c.puts(1) }, []int{1}},
 		"an urgent write":     {100, func(c *crowd) { c.puts(3); c.submit(propose.Write{Command: revoke}) }, []int{4}},
 		"one that goes alone": {100, func(c *crowd) { c.submit(propose.Write{Command: put(1), Exclusive: true}) }, []int{1}},
-		"a full entry":        {100, func(c *crowd) { c.submit(propose.Write{Command: put(propose.PackBytesMax)}) }, []int{1}},
+		"those before one that goes alone": {100, func(c *crowd) {
+			c.puts(3)
+			c.submit(propose.Write{Command: put(1), Exclusive: true})
+		}, []int{3, 1}},
+		"the first after a pause": {100, func(c *crowd) { time.Sleep(time.Second); c.puts(1) }, []int{1}},
+		"a full entry":            {100, func(c *crowd) { c.submit(propose.Write{Command: put(propose.PackBytesMax)}) }, []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

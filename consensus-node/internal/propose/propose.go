@@ -23,7 +23,8 @@
 // at once keeps entries small, and all writers wait longer than if they had waited for each other. So while processors are saturated
 // (GatherWhile), ordinary writes wait until four fifths as many have queued as were under way at a time lately: clients that
 // were answered together come again together. They wait for GatherPerWriter for each of those and GatherMax at most, and not at all where they
-// were few, where the entry is full, and with an urgent write. With processors to spare the wait would gain nothing, and there is none.
+// were few, where the entry is full, and with an urgent write. Writes that come at a steady rate, whatever was answered, pay for the
+// time that is saved with that wait. With processors to spare it would gain nothing, and there is none.
 //
 // # When a proposal is lost
 //
@@ -185,8 +186,9 @@ func (p *Packer) Submit(w Write) {
 		w.Done(Outcome{Outcome: apply.Outcome{Err: refusal}, NotProposed: true})
 		return
 	}
-	queue.push(queued{Write: w, size: size, at: p.now()})
-	p.gathering.writers = max(p.gathering.writers, p.underWay())
+	now := p.now()
+	queue.push(queued{Write: w, size: size, at: now})
+	p.gathering.came(p.underWay(), now)
 	p.mu.Unlock()
 	p.signal()
 }
@@ -279,12 +281,13 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	leads := p.leads()
-	if leads && (p.inFlight >= PacksInFlightMax || p.gathers()) {
+	if leads && p.inFlight >= PacksInFlightMax {
 		return nil, nil, 0
 	}
 	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.full()))
 	n := urgents + ordinaries
-	if n == 0 || leads && p.inFlight >= PacksInFlight && bytes < PackBytesMax && n == p.backlog.len() {
+	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // if it waits
+	if n == 0 || grows && (p.inFlight >= PacksInFlight || urgents == 0 && p.gathers()) {
 		return nil, nil, 0
 	}
 	writes := p.backlog.takeNext(p.packing[:0], urgents, ordinaries)
