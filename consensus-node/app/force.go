@@ -165,8 +165,12 @@ func (d *disk) forcedEntries(cfg *Config, offline *node.Node, commit uint64) ([]
 			f.change(member.Remove, m.ID)
 		}
 	}
-	// By the clock, so that the data of another member which is forced after this one was tried has a later lineage still.
-	lineage := max(before.GetLineage()+1, uint64(time.Now().UnixNano()))
+	lineage := before.GetLineage()
+	if !cfg.forcedBefore() { // else the flag was left in place, and nothing is lost
+		// By the clock, so that it is another one if the data of a second member is forced instead. Where clocks disagree services refuse that member
+		// and say so, instead of ending.
+		lineage = max(lineage+1, uint64(time.Now().UnixNano()))
+	}
 	entry := &journalv1.Entry{Version: propose.EntryVersion, Commands: []*journalv1.Command{
 		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: before.GetEpoch(), Lineage: lineage}}},
 	}}

@@ -50,6 +50,7 @@ func TestForceNewCluster(t *testing.T) {
 	}
 
 	forced := []*member3{leader}
+	var lineages []uint64
 	for range 2 { // again is no harm
 		leader.cfg.ForceNewCluster = true
 		leader.start(listen(t, leader.address))
@@ -73,8 +74,14 @@ func TestForceNewCluster(t *testing.T) {
 		})
 		require.NoError(t, err)
 		require.Equal(t, []consensusv1.ExpireOutcome{consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER}, expired.GetOutcomes())
+		view, err := leader.node.machine.Current()
+		require.NoError(t, err)
+		lineages = append(lineages, view.Leases.Cluster().GetLineage())
+		view.Release()
 		require.NoError(t, leader.stop())
 	}
+	require.Positive(t, lineages[0])
+	require.Equal(t, lineages[0], lineages[1], "nothing was lost the second time, and no service has to end")
 
 	// Without the flag it goes on, writes, and grows again; a former member is told that it was removed.
 	leader.cfg.ForceNewCluster = false

@@ -64,7 +64,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
-	guard := lineage.NewGuard()
+	guard := lineage.NewGuard(deps.Logger)
 	if deps.Dial == nil {
 		deps.Dial = func(address string) (Conn, error) {
 			return grpcclient.Dial(grpcclient.Config{Options: guard.DialOptions()}, address)

@@ -99,7 +99,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if deps.Run == 0 {
 		deps.Run = uint64(time.Now().UnixNano())
 	}
-	p := &Proxy{config: config, log: deps.Logger, lineage: lineage.NewGuard(), ready: make(chan struct{})}
+	p := &Proxy{config: config, log: deps.Logger, lineage: lineage.NewGuard(deps.Logger), ready: make(chan struct{})}
 	metrics := p.wire(deps)
 	sent, received := metrics.Bytes()
 	p.server = grpcserver.New(grpcserver.Config{

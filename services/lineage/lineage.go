@@ -11,9 +11,13 @@ package lineage
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -22,12 +26,13 @@ import (
 var (
 	// ErrForced is what a service ends with whose cluster was forced anew.
 	ErrForced = errors.New("the cluster was made anew with --force-new-cluster, and this process may know changes that were lost: start it again")
-	// ErrEarlier ends the Join stream to a node that is left of a cluster that was forced anew since.
-	ErrEarlier = errors.New("lineage: the node is of the time before --force-new-cluster")
+	// ErrOther is what streams and calls to a node of another lineage fail with.
+	ErrOther = status.Error(codes.Unavailable, "lineage: --force-new-cluster lies between the node and what this process knows")
 )
 
 // Guard holds the lineage that was heard first. Its methods may be called from any goroutine.
 type Guard struct {
+	log    *slog.Logger
 	forced chan struct{} // capacity 1
 
 	mu        sync.Mutex
@@ -36,7 +41,7 @@ type Guard struct {
 }
 
 // NewGuard makes a guard that has heard nobody.
-func NewGuard() *Guard { return &Guard{forced: make(chan struct{}, 1)} }
+func NewGuard(log *slog.Logger) *Guard { return &Guard{log: log, forced: make(chan struct{}, 1)} }
 
 // Part fails with ErrForced when a later lineage is heard of.
 func (g *Guard) Part() lifecycle.Part {
@@ -50,26 +55,47 @@ func (g *Guard) Part() lifecycle.Part {
 	}}
 }
 
-// DialOptions have the guard hear the topologies that come over a connection, before anybody else does. A service in the process of a node
-// needs none: it ends with that node.
+// DialOptions are for one connection. They have the guard hear its topologies before anybody else does, and fail all calls but Join from when
+// one was refused until one is admitted. A service in the process of a node needs none: it ends with that node.
 func (g *Guard) DialOptions() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithChainStreamInterceptor(g.intercept)}
+	c := &connection{guard: g}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.call), grpc.WithChainStreamInterceptor(c.open)}
 }
 
-func (g *Guard) intercept(
+// connection is what is known of the node behind one.
+type connection struct {
+	guard   *Guard
+	refused atomic.Bool
+}
+
+func (c *connection) call(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	if c.refused.Load() {
+		return ErrOther
+	}
+	return invoke(ctx, method, request, reply, conn, options...)
+}
+
+func (c *connection) open(
 	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
+	joins := method == consensusv1.Consensus_Join_FullMethodName
+	if !joins && c.refused.Load() {
+		return nil, ErrOther
+	}
 	stream, err := open(ctx, desc, conn, method, options...)
-	if err != nil || method != consensusv1.Consensus_Join_FullMethodName {
+	if err != nil || !joins {
 		return stream, err
 	}
-	return &joined{ClientStream: stream, guard: g}, nil
+	return &joined{ClientStream: stream, connection: c, endpoint: conn.Target()}, nil
 }
 
 // joined is a Join stream.
 type joined struct {
 	grpc.ClientStream
-	guard *Guard
+	*connection
+	endpoint string
 }
 
 // RecvMsg fails for a topology that the guard does not admit.
@@ -77,14 +103,20 @@ func (j *joined) RecvMsg(m any) error {
 	if err := j.ClientStream.RecvMsg(m); err != nil {
 		return err
 	}
-	topology, _ := m.(*consensusv1.Topology)
-	return j.guard.admit(topology)
+	if topology, _ := m.(*consensusv1.Topology); j.guard.admits(topology) {
+		j.refused.Store(false)
+		return nil
+	}
+	if !j.refused.Swap(true) {
+		j.guard.log.Error("consensus endpoint refused", "endpoint", j.endpoint, "error", ErrOther)
+	}
+	return ErrOther
 }
 
-func (g *Guard) admit(topology *consensusv1.Topology) error {
+func (g *Guard) admits(topology *consensusv1.Topology) bool {
 	// A node that tells no members has just joined, and goes through the log of earlier lineages.
 	if len(topology.GetMembers()) == 0 {
-		return nil
+		return true
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -93,13 +125,13 @@ func (g *Guard) admit(topology *consensusv1.Topology) error {
 		g.clusterID, g.lineage = topology.GetClusterId(), lineage
 	case g.clusterID != topology.GetClusterId(): // the service refuses it in words of its own
 	case lineage < g.lineage:
-		return ErrEarlier
+		return false
 	case lineage > g.lineage:
 		select {
 		case g.forced <- struct{}{}:
 		default:
 		}
-		return ErrForced
+		return false
 	}
-	return nil
+	return true
 }
