@@ -15,11 +15,12 @@ import (
 // lookEvery is the time that is judged at once: the system counts in hundredths of a second.
 const lookEvery = 200 * time.Millisecond
 
-// Processors are saturated from when they were busy for one share of the time until they were for less than the other. The two lie apart,
-// since what is done about saturation leaves them a little idle.
+// Processors are saturated from when they were busy for one share of the time until they were for less than the other at spareLooks looks in a
+// row: what is done about saturation leaves them a little idle, and so do clients that stand still for a moment.
 const (
 	saturatedFrom = 0.9
 	spareBelow    = 0.75
+	spareLooks    = 3
 )
 
 // Times are how long some processors have been busy and idle, in seconds since any moment.
@@ -60,6 +61,7 @@ func (m *Meter) Run(ctx context.Context) error {
 // follow looks for as long as somebody asks between two looks.
 func (m *Meter) follow(ctx context.Context) {
 	defer m.saturated.Store(false)
+	left := 0 // looks until they are saturated no more
 	for last := m.times(); clock.Pause(ctx, lookEvery) == nil; {
 		select {
 		case <-m.asked:
@@ -67,11 +69,15 @@ func (m *Meter) follow(ctx context.Context) {
 			return
 		}
 		now, share := m.times(), saturatedFrom
-		if m.saturated.Load() {
+		if left > 0 {
 			share = spareBelow
 		}
 		busy, idle := now.BusyS-last.BusyS, now.IdleS-last.IdleS
-		m.saturated.Store(busy > 0 && busy >= share*(busy+idle))
+		left = max(0, left-1)
+		if busy > 0 && busy >= share*(busy+idle) {
+			left = spareLooks
+		}
+		m.saturated.Store(left > 0)
 		last = now
 	}
 }

@@ -31,12 +31,16 @@ func TestMeter(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.Zero(t, looks.Load(), "nobody has asked")
 		require.False(t, after(85, 15), "what was before anybody asked does not count")
+		require.False(t, after(0, 0), "a system that does not count")
 		require.True(t, after(95, 5))
-		require.True(t, after(80, 20), "in between it stays")
+		for range 2 {
+			require.True(t, after(80, 20), "in between it stays")
+			for range spareLooks - 1 {
+				require.True(t, after(70, 30), "a moment's rest")
+			}
+		}
 		require.False(t, after(70, 30))
 		require.False(t, after(80, 20), "in between it stays")
-		require.True(t, after(100, 0))
-		require.False(t, after(0, 0), "a system that does not count")
 		require.True(t, after(100, 0))
 
 		before := looks.Load()
