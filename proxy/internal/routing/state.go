@@ -30,6 +30,7 @@ type State struct {
 
 	initial   []string
 	clusterID uint64
+	ownID     uint64 // of the member behind Own, once it was heard
 	heard     map[string]*consensusv1.Topology
 	// members is the newest member list, kept while no node is reachable.
 	members        []*consensusv1.Member
@@ -68,6 +69,9 @@ func (s *State) Heard(endpoint string, topology *consensusv1.Topology) error {
 	}
 	s.clusterID = topology.GetClusterId()
 	s.heard[endpoint] = topology
+	if endpoint == s.Own {
+		s.ownID = topology.GetMemberId()
+	}
 	s.term = max(s.term, topology.GetTerm())
 	if s.newer(topology) {
 		s.members, s.membersVersion = topology.GetMembers(), topology.GetMembersVersion()
@@ -143,6 +147,9 @@ func (s *State) Endpoints() []string {
 
 // endpointOf prefers an address under which the member is known already, or was configured, to the first of its list.
 func (s *State) endpointOf(member *consensusv1.Member) string {
+	if s.ownID != 0 && member.GetId() == s.ownID { // whatever has become of its peer URLs
+		return s.Own
+	}
 	// The first of all by name, should one member be known under two addresses.
 	for _, endpoint := range slices.Sorted(maps.Keys(s.heard)) {
 		if s.heard[endpoint].GetMemberId() == member.GetId() {
