@@ -95,8 +95,10 @@ func hubCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	head := c.put(key(t, "k"), "before")
 	seen := observer.register(1, key(t, "k"), head+1)
 	observer.sees(seen, head)
-	w.silent = true
 	one := w.register(1, key(t, "k"), head+1)
+	w.sees(one, head) // or the credit could be used up before the hub has marked this request
+	w.silent = true
+	spent := w.taken + credit.Window
 	var words []string
 	put := func(i int) int64 {
 		revision := c.put(key(t, "k"), fmt.Sprint(i))
@@ -104,10 +106,9 @@ func hubCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 		observer.until(func() bool { return seen.covered >= revision })
 		return revision
 	}
-	for w.taken < credit.Window {
-		if r := w.next(); !r.GetMarkAlone() && w.taken < credit.Window {
-			put(0)
-		}
+	for w.taken < spent {
+		put(0)
+		w.next()
 	}
 	covered, got := one.covered, len(one.got)
 	var last int64
