@@ -146,7 +146,7 @@ func (r *run) agreed(t *testing.T) {
 			require.False(t, m.IsLearner, "%s: %v", n.name, list)
 		}
 		// Names come a moment later than members, so all are asked again where one differs.
-		other, has := r.disagrees(ctx, nodes, lines(list))
+		other, has := r.disagrees(t.Context(), nodes, lines(list))
 		if other == "" {
 			return
 		}
