@@ -219,7 +219,8 @@ func (c *checker) sends(m *machine, msg *raftpb.Message) {
 			c.w.fail("%v votes for %d in term %d, and durable is its vote for %d in term %d", m, msg.GetTo(), msg.GetTerm(), h.vote, h.term)
 		}
 	case raftpb.MsgAppResp:
-		if h.term < msg.GetTerm() || h.last < msg.GetIndex() {
+		// The leader of a later term may have replaced the entry under the same sync: as if the acknowledgement had been slow on its way.
+		if h.term < msg.GetTerm() || h.term == msg.GetTerm() && h.last < msg.GetIndex() {
 			c.w.fail("%v acknowledges entry %d in term %d, and durable is entry %d in term %d", m, msg.GetIndex(), msg.GetTerm(), h.last, h.term)
 		}
 	}
