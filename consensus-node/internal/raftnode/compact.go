@@ -1,12 +1,20 @@
 package raftnode
 
-import "time"
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+)
 
 // catchUpMax is how long the log is kept for a member that has installed an image and does not come nearer to the end of the log.
 const catchUpMax = 30 * time.Second
 
 // againShare is how many times as much as usual the log may hold for a second image: the member would need one after the other without.
 const againShare = 4
+
+// needlessShare is the part of LogBytesKept that gathers of entries which every member has before they are cut: each cut is a sync.
+const needlessShare = 16
 
 // catchUp is a member that has installed an image and lacks what was written since.
 type catchUp struct {
@@ -49,12 +57,25 @@ func (c catchUp) tick(applied uint64, peer Peer, most int) catchUp {
 
 func (n *Node) catchUpTicks() int { return int(catchUpMax / n.cfg.Tick) }
 
-// cutLog drops entries that nobody here needs any more: far enough behind what is applied, below what the database has durably, and not
-// above an image that is on its way to a follower, which will go on from there, nor above what that follower has until it has caught up.
+// followMembers has a leader note how far the log of every member goes, learners too. Its heartbeats tell the others.
+func (n *Node) followMembers() {
+	if n.loop.state != raft.StateLeader {
+		return
+	}
+	n.loop.everywhere = n.loop.commit
+	n.raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
+		n.loop.everywhere = min(n.loop.everywhere, p.Match)
+	})
+}
+
+// cutLog drops entries that nobody here needs any more: those that every member has, or that are far enough behind what is applied. Always
+// below what the database has durably, and not above an image that is on its way to a follower, which will go on from there, nor above what
+// that follower has until it has caught up.
 func (n *Node) cutLog() {
 	if n.storageBusy() || n.loop.incoming != nil {
 		return
 	}
+	n.followMembers()
 	n.followCatchUps()
 	index, _, bytes := n.storage.extent()
 	if target := n.cutTarget(index, bytes); target > index {
@@ -69,6 +90,9 @@ func (n *Node) cutTarget(mark, bytes uint64) uint64 {
 	target := uint64(0)
 	if applied > mark && applied-mark >= n.cfg.SnapshotCount+n.cfg.CatchUpEntries {
 		target = applied - n.cfg.CatchUpEntries
+	}
+	if needless := min(n.loop.everywhere, n.cfg.Applier.Durable()); n.storage.exceeds(needless, n.cfg.LogBytesKept/needlessShare) {
+		target = max(target, needless)
 	}
 	held := uint64(nothingHeld)
 	for _, index := range n.loop.sending {

@@ -1,7 +1,9 @@
 package raftnode
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
@@ -14,7 +16,7 @@ func TestCutTarget(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		count, catchUp, bytes, durable uint64
-		kept                           uint64
+		kept, everywhere               uint64
 		sending                        map[uint64]uint64
 		want                           uint64
 	}{
@@ -29,6 +31,10 @@ func TestCutTarget(t *testing.T) {
 		"more than is kept":             {count: 500, catchUp: 500, kept: 30_000, bytes: 120_000, durable: 100, want: 85},
 		"more, but images are on":       {count: 500, catchUp: 500, kept: 30_000, bytes: 120_000, durable: 100, sending: map[uint64]uint64{2: 3}, want: 0},
 		"too many bytes, not durable":   {count: 500, catchUp: 500, bytes: 60_000, durable: 10, want: 10},
+		"every member has them":         {count: 500, catchUp: 500, bytes: 1 << 20, durable: 100, everywhere: 90, want: 90},
+		"all have them, not durable":    {count: 500, catchUp: 500, bytes: 1 << 20, durable: 80, everywhere: 90, want: 80},
+		"all have too few for a cut":    {count: 500, catchUp: 500, bytes: 1 << 20, durable: 100, everywhere: 60, want: 0},
+		"too few of them are durable":   {count: 500, catchUp: 500, bytes: 1 << 20, durable: 60, everywhere: 90, want: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			state := &testState{}
@@ -42,8 +48,48 @@ func TestCutTarget(t *testing.T) {
 			if tc.sending != nil {
 				n.loop.sending = tc.sending
 			}
+			n.loop.everywhere = tc.everywhere
 			mark, _, bytes := n.storage.extent()
 			require.Equal(t, tc.want, n.cutTarget(mark, bytes))
 		})
 	}
+}
+
+// While all members keep up each keeps little. What one lacks the others keep, followers too: any of them may come to lead.
+func TestLogKeepsWhatAMemberLacks(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const kept = 1 << 20
+		c := newCluster(t, 1, 3, func(cfg *Config) { cfg.LogBytesKept = kept })
+		write := func() {
+			for range 32 {
+				c.mustPut(strings.Repeat("x", kept/64))
+			}
+			c.mustPut("z")
+			time.Sleep(5 * testTick)
+		}
+		held := func(m *member) int {
+			_, _, bytes := m.node.storage.extent()
+			return int(bytes)
+		}
+		write()
+		for _, m := range c.members {
+			require.Less(t, held(m), kept/8, "member %d", m.id)
+		}
+
+		leader := c.leader()
+		away, follower := c.members[leader.id%3], c.members[(leader.id+1)%3]
+		require.NoError(t, away.crash())
+		write()
+		require.Greater(t, held(leader), kept/2)
+		require.Greater(t, held(follower), kept/2)
+
+		require.NoError(t, leader.crash())
+		away.start(nil)
+		c.mustPut("y")
+		leader.start(nil)
+		c.agree()
+		require.Zero(t, away.state.installs)
+		time.Sleep(5 * testTick)
+		require.Less(t, held(follower), kept/8)
+	})
 }

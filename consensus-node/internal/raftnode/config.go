@@ -42,7 +42,8 @@ type Config struct {
 	SnapshotCount, CatchUpEntries uint64
 	// LogBytesKept bounds the entries held in memory, default 32 MiB: past it the log is cut closer than CatchUpEntries (never above the
 	// durable index of the database), to half of it. An entry may hold hundreds of writes, so a count of them says little. While an
-	// image is under way LogBytesMax takes its place, default 256 MiB.
+	// image is under way LogBytesMax takes its place, default 256 MiB. Entries that every member has are cut as soon as they
+	// take a sixteenth of LogBytesKept, however few they are.
 	LogBytesKept, LogBytesMax uint64
 	// UncommittedBytesMax bounds what a leader takes in before it is committed, default 64 MiB; past it proposals are dropped.
 	UncommittedBytesMax uint64

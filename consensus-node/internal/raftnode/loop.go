@@ -154,6 +154,7 @@ func (n *Node) stepPeer(m *raftpb.Message) {
 	n.heard(m)
 	if m.GetType() == raftpb.MsgHeartbeat { // noted later than it arrived, and so later than what it confirms began
 		n.loop.obeyed.helped(m.GetTerm(), n.cfg.Now())
+		n.loop.everywhere = m.GetIndex()
 	}
 	_ = n.raw.Step(m)
 	if m.GetType() == raftpb.MsgTimeoutNow {
@@ -243,6 +244,9 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 			n.applyQ <- applyWork{msg: m}
 		case m.GetType() == raftpb.MsgSnap:
 			n.sendSnapshot(m)
+		case m.GetType() == raftpb.MsgHeartbeat:
+			m.Index = new(n.loop.everywhere) // raft has no use for that field of a heartbeat
+			out = append(out, m)
 		case n.holds(m):
 		default:
 			out = append(out, m)

@@ -197,3 +197,19 @@ func (l *memlog) above(limit uint64) uint64 {
 	}
 	return l.mark.Index
 }
+
+// exceeds tells whether the entries up to index take more than limit bytes.
+func (l *memlog) exceeds(index, limit uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.bytes <= limit || index <= l.mark.Index {
+		return false
+	}
+	size := uint64(0)
+	for _, e := range l.entries[:min(index, l.last())-l.mark.Index] {
+		if size += entryBytes(e); size > limit {
+			return true
+		}
+	}
+	return false
+}

@@ -58,6 +58,7 @@ type loopState struct {
 	state                raft.StateType
 	lastIndex            uint64 // exact whenever no Ready is pending
 	barrier              uint64 // index of the first entry of the term this node leads; 0 while it does not lead
+	everywhere           uint64 // up to here every member has the committed log, as last seen or heard
 	voters               []uint64
 	joint                bool
 	round                *readRound // in flight
