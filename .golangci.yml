@@ -222,7 +222,7 @@ linters:
     rules:
       # Clocks are forbidden in the pure cores alone.
       - linters: [forbidigo]
-        path-except: (consensus-node/internal/(mvcc|apply|unmarshal|lease|member|liveness)|watch-hub/internal/(window|match|hub|egress)|lease-service/internal/(ownership|expiry|owner|follow)|proxy/internal/(routing|watch|wire))/.*\.go$
+        path-except: (consensus-node/internal/(mvcc|apply|packed|unmarshal|lease|member|liveness)|watch-hub/internal/(window|match|hub|egress)|lease-service/internal/(ownership|expiry|owner|follow)|proxy/internal/(routing|watch|wire))/.*\.go$
       # Tests of a core time themselves.
       - linters: [forbidigo]
         path: _test\.go$

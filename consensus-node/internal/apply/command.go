@@ -66,10 +66,7 @@ func (s *step) command(c *journalv1.Command) (Outcome, error) {
 	if s.m.Applied != nil {
 		s.m.Applied(opOf(c), a.err != nil)
 	}
-	return Outcome{
-		ID: c.GetId(), Response: a.response, Err: a.err, Revision: a.revision,
-		Revisions: len(s.res.Revisions), LeaseChanges: len(s.res.LeaseChanges),
-	}, nil
+	return Outcome{ID: c.GetId(), Response: a.response, Err: a.err, Revision: a.revision}, nil
 }
 
 func (s *step) dispatch(c *journalv1.Command) (answer, error) {

@@ -1,11 +1,13 @@
 package apply
 
 import (
+	"slices"
+
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
-	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 )
 
 // Fields of mvccpb.KeyValue. The encoding is written out here, and tested to
@@ -31,23 +33,15 @@ func encodedSize(kv *mvccpb.KeyValue) int {
 		intSize(kv.Version) + bytesSize(kv.Value) + intSize(kv.Lease)
 }
 
-// encodedKey is the key inside an encoded key-value. What lives on with an event should be the event alone: the key that the request
-// brought holds on to the whole request.
-func encodedKey(encoded []byte, size int) []byte {
-	if size == 0 {
-		return nil
-	}
-	start := bytesSize(encoded[:size]) - size
-	return encoded[start : start+size : start+size]
-}
-
-// encodedValue is the same for the value of kv, which is followed by the lease alone.
-func encodedValue(encoded []byte, kv *mvccpb.KeyValue) []byte {
+// share has kv hold the bytes of its encoded form. Key and value that the request brought hold on to the whole entry.
+func share(kv *mvccpb.KeyValue, encoded []byte) {
+	keyEnd, valueEnd := bytesSize(kv.Key), len(encoded)-intSize(kv.Lease)
+	kv.Key = encoded[keyEnd-len(kv.Key) : keyEnd : keyEnd]
 	if len(kv.Value) == 0 {
-		return nil
+		kv.Value = nil
+		return
 	}
-	end := len(encoded) - intSize(kv.Lease)
-	return encoded[end-len(kv.Value) : end : end]
+	kv.Value = encoded[valueEnd-len(kv.Value) : valueEnd : valueEnd]
 }
 
 func appendKeyValue(dst []byte, kv *mvccpb.KeyValue) []byte {
@@ -89,74 +83,50 @@ func appendInt(dst []byte, field protowire.Number, v int64) []byte {
 	return protowire.AppendVarint(dst, uint64(v))
 }
 
-// encoder cuts encoded key-values from one allocation. What it cuts lives and
-// dies together: the changes of one revision.
-type encoder struct{ buf []byte }
-
-func (e *encoder) encode(kv *mvccpb.KeyValue) []byte {
-	start := len(e.buf)
-	e.buf = appendKeyValue(e.buf, kv)
-	return e.buf[start:len(e.buf):len(e.buf)]
-}
-
-// published makes room for the changes of one revision: for one change, which is what most revisions hold, in one allocation.
-func published(changes int) (encoded [][]byte, events []feedv1.Event, rev *feedv1.Revision) {
-	if changes == 1 {
-		one := &struct {
-			rev     feedv1.Revision
-			event   [1]feedv1.Event
-			pointer [1]*feedv1.Event
-			encoded [1][]byte
-		}{}
-		one.rev.Events = one.pointer[:]
-		return one.encoded[:], one.event[:], &one.rev
+// shape is what the feed's event of a change is like.
+func shape(w *mvcc.Write, ev *mvcc.Event) packed.Event {
+	e := packed.Event{Deleted: w.Tombstone, PreviousModRevision: ev.Prev.Main}
+	if w.Tombstone {
+		e.KeyLen, e.KVLen = len(w.Key), deletedSize(w.Key, w.Rev.Main)
+	} else {
+		e.KeyLen, e.KVLen = len(w.KV.Key), encodedSize(w.KV)
 	}
-	return make([][]byte, changes), make([]feedv1.Event, changes), &feedv1.Revision{Events: make([]*feedv1.Event, changes)}
+	if ev.PrevKv != nil {
+		e.PreviousKVLen = encodedSize(ev.PrevKv)
+	}
+	return e
 }
 
-// deleted encodes the key-value in the event of a deletion. It begins with what is stored, which holds the key alone.
-func (e *encoder) deleted(key string, rev int64) (event, stored []byte) {
-	start := len(e.buf)
-	e.buf = protowire.AppendString(protowire.AppendTag(e.buf, fieldKey, protowire.BytesType), key)
-	end := len(e.buf)
-	e.buf = appendInt(e.buf, fieldMod, rev)
-	return e.buf[start:len(e.buf):len(e.buf)], e.buf[start:end:end]
-}
-
-// publish turns what one request changed into rows for the store and a
-// revision for the feed; both hold the same bytes, and so do the key-values of
-// the writes from then on. Writes and events are in step, one of each per change.
-func publish(eff mvcc.Effects) (encoded [][]byte, rev *feedv1.Revision) {
+// publish turns what one request changed into a revision for the feed and rows for the store; both hold the same bytes, and so do the
+// key-values of the writes from then on. Writes and events are in step, one of each per change.
+func (s *step) publish(eff mvcc.Effects) {
 	size := 0
-	for i, w := range eff.Writes {
-		ev := &eff.Events[i]
-		if w.Tombstone {
-			size += deletedSize(w.Key, eff.Revision)
-		} else {
-			size += encodedSize(w.KV)
-		}
+	for i := range eff.Writes {
+		size += shape(&eff.Writes[i], &eff.Events[i]).Size()
+	}
+	s.feed.Revision(eff.Revision, s.span, size, s.ahead)
+	b := &s.res.Batch
+	b.Encoded = slices.Grow(b.Encoded, len(eff.Writes))
+	for i := range eff.Writes {
+		w, ev := &eff.Writes[i], &eff.Events[i]
+		room := s.feed.Event(shape(w, ev))
+		b.Encoded = append(b.Encoded, fill(room, w))
 		if ev.PrevKv != nil {
-			size += encodedSize(ev.PrevKv)
+			appendKeyValue(room.PreviousKV, ev.PrevKv)
 		}
 	}
-	enc := encoder{buf: make([]byte, 0, size)}
-	encoded, events, rev := published(len(eff.Writes))
-	rev.Revision = eff.Revision
-	for i, w := range eff.Writes {
-		ev, out := &eff.Events[i], &events[i]
-		if w.Tombstone {
-			out.Kv, encoded[i] = enc.deleted(w.Key, eff.Revision)
-			out.Key, out.Deleted = encodedKey(encoded[i], len(w.Key)), true
-		} else {
-			encoded[i] = enc.encode(w.KV)
-			w.KV.Key, w.KV.Value = encodedKey(encoded[i], len(w.KV.Key)), encodedValue(encoded[i], w.KV)
-			out.Key, out.Kv = w.KV.Key, encoded[i]
-		}
-		out.PreviousModRevision = ev.Prev.Main
-		if ev.PrevKv != nil {
-			out.PreviousKv = enc.encode(ev.PrevKv)
-		}
-		rev.Events[i] = out
+}
+
+// fill writes key and key-value of an event, and gives what is stored of it. That of a deletion begins with it: the key alone.
+func fill(room packed.Room, w *mvcc.Write) (stored []byte) {
+	if w.Tombstone {
+		_ = append(room.Key, w.Key...) // in place
+		stored = protowire.AppendString(protowire.AppendTag(room.KV, fieldKey, protowire.BytesType), w.Key)
+		appendInt(stored, fieldMod, w.Rev.Main)
+		return slices.Clip(stored)
 	}
-	return encoded, rev
+	_ = append(room.Key, w.KV.Key...)
+	stored = appendKeyValue(room.KV, w.KV)
+	share(w.KV, stored)
+	return stored
 }

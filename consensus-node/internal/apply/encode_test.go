@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
@@ -33,7 +34,7 @@ func TestEncodedKeyValuesAreProtobuf(t *testing.T) {
 			want, err := proto.Marshal(res.Batch.Writes[0].KV)
 			require.NoError(t, err)
 			require.Equal(t, want, res.Batch.Encoded[0])
-			ev := res.Revisions[0].Events[0]
+			ev := packed.Decode(res.Revisions...)[0].Events[0]
 			require.Equal(t, want, ev.Kv)
 			want, err = proto.Marshal(res.Outcomes[0].Response.(*pb.PutResponse).PrevKv)
 			require.NoError(t, err)
@@ -49,13 +50,13 @@ func TestEventsHoldNoRequest(t *testing.T) {
 		m, db := apply.New(), newDatabase()
 		key := bytes.Repeat([]byte("k"), length)
 		command := putCommand(t, &pb.PutRequest{Key: key, Value: []byte("v")})
-		put := step(t, m, db, command).Revisions[0].Events[0]
+		put := packed.Decode(step(t, m, db, command).Revisions...)[0].Events[0]
 		clear(command.GetPut())
 		require.Equal(t, key, put.Key)
 		require.Equal(t, key, keyValue(put.Kv).Key)
 		require.Equal(t, "v", string(keyValue(put.Kv).Value))
 
-		deleted := step(t, m, db, deleteCommand(t, key)).Revisions[0].Events[0]
+		deleted := packed.Decode(step(t, m, db, deleteCommand(t, key)).Revisions...)[0].Events[0]
 		require.Equal(t, key, deleted.Key)
 	}
 }
@@ -106,5 +107,29 @@ func TestWritesHoldNoRequest(t *testing.T) {
 		clear(txn)
 		require.Equal(t, "key", string(kv.Key))
 		require.Equal(t, "value", string(kv.Value))
+	}
+}
+
+// The feed keeps what an entry changed for long: in little more memory than its bytes, also where its commands differ.
+func TestRevisionsOfAnEntryArePackedTightly(t *testing.T) {
+	for name, tc := range map[string]struct {
+		value          func(i int) int
+		runs, spareMax int // spare: in percent
+	}{
+		"alike":             {value: func(int) int { return 256 }, runs: 1, spareMax: 3},
+		"the first is long": {value: func(i int) int { return 256 + 100_000*max(0, 1-i) }, runs: 1, spareMax: 15},
+		"each is longer":    {value: func(i int) int { return 30 * i }, runs: 12, spareMax: 15},
+	} {
+		var commands []*journalv1.Command
+		for i := range 100 {
+			commands = append(commands, putCommand(t, &pb.PutRequest{Key: []byte{'k', byte(i)}, Value: make([]byte, tc.value(i))}))
+		}
+		runs := step(t, apply.New(), newDatabase(), commands...).Revisions
+		require.LessOrEqual(t, len(runs), tc.runs, name)
+		size, memory := 0, 0
+		for _, run := range runs {
+			size, memory = size+run.Size(), memory+run.Memory()
+		}
+		require.LessOrEqual(t, memory, size*(100+tc.spareMax)/100, name)
 	}
 }

@@ -1,6 +1,8 @@
 package apply
 
 import (
+	"bytes"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -11,6 +13,9 @@ import (
 )
 
 func (s *step) changed(change *feedv1.LeaseChange) {
+	if len(s.span) > 0 {
+		change.SpanContext = bytes.Clone(s.span) // not the whole entry with it
+	}
 	s.res.LeaseChanges = append(s.res.LeaseChanges, change)
 }
 

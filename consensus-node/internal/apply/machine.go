@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/unmarshal"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -87,9 +88,9 @@ func (m *Machine) Index() uint64 { return m.index }
 type Result struct {
 	// Outcomes has one for each command, in order.
 	Outcomes []Outcome
-	// Revisions and LeaseChanges are for the feed, both in order. Span contexts
-	// and times are for the caller to add.
-	Revisions    []*feedv1.Revision
+	// Revisions and LeaseChanges are for the feed, both in order, each with the
+	// span context of its command.
+	Revisions    []packed.Run
 	LeaseChanges []*feedv1.LeaseChange
 	Batch        Batch
 	// Ops are the operations on keys of all commands.
@@ -110,10 +111,6 @@ type Outcome struct {
 	// Revision is the one in the response's header, or the present one where a
 	// response has no header. 0 on error.
 	Revision int64
-	// Revisions and LeaseChanges are how many of the Result's there were when
-	// the command was done: those beyond the command before it are its own.
-	Revisions    int
-	LeaseChanges int
 }
 
 // Apply applies the entry at an index. A nil entry is an empty one. vals gives
@@ -131,10 +128,16 @@ func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values
 	if n := len(e.GetCommands()); n > 0 {
 		// Most commands write one key each.
 		s.res.Outcomes = make([]Outcome, 0, n)
-		s.res.Revisions = make([]*feedv1.Revision, 0, n)
 		s.res.Batch.Writes, s.res.Batch.Encoded = make([]mvcc.Write, 0, n), make([][]byte, 0, n)
 	}
+	s.ahead.Revisions = len(e.GetCommands())
 	for _, c := range e.GetCommands() {
+		s.ahead.Bytes += feedBytes(c)
+	}
+	for _, c := range e.GetCommands() {
+		s.ahead.Revisions--
+		s.ahead.Bytes -= feedBytes(c)
+		s.span = c.GetSpanContext()
 		out, err := s.command(c)
 		if err != nil {
 			return Result{}, fmt.Errorf("apply: entry %d, command %x: %w", index, c.GetId(), err)
@@ -142,6 +145,12 @@ func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values
 		s.res.Outcomes = append(s.res.Outcomes, out)
 	}
 	return s.finish(), nil
+}
+
+// feedBytes is about what the revision of a command takes at most, if it deletes few keys and asks for no previous values.
+func feedBytes(c *journalv1.Command) int {
+	const keyAndNumbers = 160
+	return len(c.GetPut()) + len(c.GetTxn()) + keyAndNumbers
 }
 
 func (m *Machine) checkNext(index, term uint64) error {
@@ -176,6 +185,10 @@ type step struct {
 	vals     mvcc.Values
 	res      Result
 	sequence uint64 // of the leases, before the entry
+	feed     packed.Writer
+	// Of the command that is applied: its span context, and what those after it may add to the feed.
+	span  []byte
+	ahead packed.Ahead
 }
 
 func (m *Machine) begin(index, term uint64, vals mvcc.Values) *step {
@@ -189,5 +202,6 @@ func (s *step) finish() Result {
 	if now := s.m.leases.Sequence(); now != s.sequence {
 		s.res.Batch.put(lease.ClusterBucket, []byte(lease.SequenceKey), lease.SequenceRow(now))
 	}
+	s.res.Revisions = s.feed.Runs()
 	return s.res
 }

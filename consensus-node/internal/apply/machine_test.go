@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
@@ -50,7 +51,7 @@ func TestReadsOnlyForThoseWhoWait(t *testing.T) {
 	c := putCommand(t, &pb.PutRequest{Key: []byte("k"), PrevKv: true})
 	res, err := m.Apply(2, 1, &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{c}}, broken{})
 	require.NoError(t, err)
-	ev := res.Revisions[0].Events[0]
+	ev := packed.Decode(res.Revisions...)[0].Events[0]
 	require.Empty(t, ev.PreviousKv)
 	require.EqualValues(t, 2, ev.PreviousModRevision)
 	db.store(t, res.Batch)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -113,12 +114,12 @@ func nodesAgree(t *testing.T, g *generator, chance *rand.Rand) {
 		require.Equal(t, batchText(res.Batch), batchText(again.Batch))
 		require.Equal(t, batchText(res.Batch), batchText(unseen.Batch))
 		require.Equal(t, resultText(res), resultText(again))
-		require.Len(t, unseen.Revisions, len(res.Revisions))
+		require.Len(t, packed.Decode(unseen.Revisions...), len(packed.Decode(res.Revisions...)))
 		for _, change := range res.LeaseChanges {
 			sequence++
 			require.Equal(t, sequence, change.Sequence, "the lease sequence has no gap")
 		}
-		for _, rev := range res.Revisions {
+		for _, rev := range packed.Decode(res.Revisions...) {
 			revision++
 			require.Equal(t, revision, rev.Revision, "revisions have no gap")
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -226,7 +227,7 @@ func resultText(res apply.Result) string {
 	for _, o := range res.Outcomes {
 		writeOutcome(&out, o)
 	}
-	for _, rev := range res.Revisions {
+	for _, rev := range packed.Decode(res.Revisions...) {
 		fmt.Fprintf(&out, "feed %d\n", rev.Revision)
 		for _, ev := range rev.Events {
 			writeEvent(&out, ev)

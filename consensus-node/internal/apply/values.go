@@ -29,10 +29,8 @@ func (s *step) store(eff mvcc.Effects) {
 	if eff.Revision == 0 {
 		return
 	}
-	encoded, rev := publish(eff)
-	b := &s.res.Batch
-	b.Writes, b.Encoded = joined(b.Writes, eff.Writes), joined(b.Encoded, encoded)
-	s.res.Revisions = append(s.res.Revisions, rev)
+	s.publish(eff)
+	s.res.Batch.Writes = joined(s.res.Batch.Writes, eff.Writes)
 	for _, d := range eff.Detach {
 		s.m.leases.Detach(d.ID, d.Key)
 	}
@@ -42,7 +40,7 @@ func (s *step) store(eff mvcc.Effects) {
 }
 
 // joined appends what a request changed to list, and takes over what an empty one has no room for: of a large deletion there is no second copy.
-func joined[T any](list, more []T) []T {
+func joined(list, more []mvcc.Write) []mvcc.Write {
 	if len(list) == 0 && len(more) > max(1, cap(list)) {
 		return more
 	}

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -18,7 +19,7 @@ import (
 // All that a deletion changes is in memory at once, on each member, and again when a member that did not get through it starts anew. So what a
 // key takes, beside its place in the index, bounds how many can be deleted.
 func TestMemoryOfALargeDeletion(t *testing.T) {
-	const keys, liveMax, allocatedMax = 50_000, 500, 900
+	const keys, liveMax, allocatedMax = 50_000, 200, 600
 	s, err := store.Open(filepath.Join(t.TempDir(), "db"), store.Options{
 		NoSync: true, CommitInterval: time.Hour, CommitOps: 1 << 30, CommitBytes: 1 << 30, MaxPendingBytes: 1 << 30, // no commit meanwhile
 	})
@@ -50,7 +51,7 @@ func TestMemoryOfALargeDeletion(t *testing.T) {
 	before := memory()
 	result := run(&journalv1.Command{Id: 1, Command: &journalv1.Command_DeleteRange{DeleteRange: all}})
 	after := memory()
-	require.Len(t, result.Revisions[0].Events, keys+1)
+	require.Len(t, packed.Decode(result.Revisions...)[0].Events, keys+1)
 	runtime.KeepAlive(machine)
 	live, allocated := (after.HeapAlloc-before.HeapAlloc)/keys, (after.TotalAlloc-before.TotalAlloc)/keys
 	t.Logf("%d bytes a key, and %d allocated on the way", live, allocated)

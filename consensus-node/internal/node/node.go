@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -205,7 +205,7 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 // round gathers what the entries of one Apply brought.
 type round struct {
 	node      *Node
-	revisions []*feedv1.Revision
+	revisions []packed.Run
 	leases    []*feedv1.LeaseChange
 	ops       mvcc.Ops
 	outcomes  [][]apply.Outcome
@@ -281,12 +281,7 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 	}
 	defer values.Close()
 	r.node.commandBegan = time.Now()
-	result, err := r.node.machine.Apply(entry.GetIndex(), entry.GetTerm(), commands, values)
-	if err != nil {
-		return apply.Result{}, err
-	}
-	brand(commands.GetCommands(), &result)
-	return result, nil
+	return r.node.machine.Apply(entry.GetIndex(), entry.GetTerm(), commands, values)
 }
 
 // decode gives the commands of an entry, nil for an empty one. Requests stay where they are, in data.
@@ -337,22 +332,6 @@ func (n *Node) advance(view *apply.View) {
 	n.applied.advance(view.Index)
 	n.revisions.advance(uint64(view.KV.Revision()))
 	n.leases.advance(view.Leases.Sequence())
-}
-
-// brand writes the span contexts of sampled commands beside the revisions and the lease changes that they made.
-func brand(commands []*journalv1.Command, result *apply.Result) {
-	revisions, changes := 0, 0
-	for i, outcome := range result.Outcomes {
-		if span := commands[i].GetSpanContext(); len(span) > 0 {
-			for _, revision := range result.Revisions[revisions:outcome.Revisions] {
-				revision.SpanContext = bytes.Clone(span) // not the whole entry with it
-			}
-			for _, change := range result.LeaseChanges[changes:outcome.LeaseChanges] {
-				change.SpanContext = bytes.Clone(span)
-			}
-		}
-		revisions, changes = outcome.Revisions, outcome.LeaseChanges
-	}
 }
 
 // publish makes the machine's and the store's present state the view of readers; the caller holds mu (or is New).

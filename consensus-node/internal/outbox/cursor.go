@@ -3,6 +3,7 @@ package outbox
 import (
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -110,8 +111,9 @@ func (c *Cursor) Next() (*feedv1.Message, <-chan struct{}) {
 	r := c.ring
 	r.mu.Lock()
 	m := &feedv1.Message{}
-	c.fill(m)
+	runs := c.fill(m)
 	r.mu.Unlock()
+	m.Revisions = packed.Decode(runs...)
 	c.sign(m)
 	return m, nil
 }
@@ -129,8 +131,8 @@ func (c *Cursor) Heartbeat() *feedv1.Message {
 	return m
 }
 
-// fill writes the next interval into m and moves the cursor; the caller holds the ring's lock.
-func (c *Cursor) fill(m *feedv1.Message) {
+// fill writes the next interval into m, but for the revisions that it gives, and moves the cursor; the caller holds the ring's lock.
+func (c *Cursor) fill(m *feedv1.Message) []packed.Run {
 	r := c.ring
 	c.head(m)
 	if c.resets != r.resets {
@@ -138,23 +140,21 @@ func (c *Cursor) fill(m *feedv1.Message) {
 		c.resets, c.revision, c.leaseSequence = r.resets, r.state.Head, r.state.LeaseSequence
 		m.PreviousRevision, m.LastRevision = c.revision, c.revision
 		m.PreviousLeaseSequence = c.leaseSequence
-		return
+		return nil
 	}
 	m.PreviousRevision, m.PreviousLeaseSequence = c.revision, c.leaseSequence
-	revisions, bytes, ok := r.after(c.revision, c.bytesMax)
-	switch {
-	case !ok:
-		m.BodyLess = true
+	runs, bytes, ok := r.after(c.revision, c.bytesMax)
+	if !ok {
 		c.revision = r.base
-	case bytes > c.bytesMax:
-		m.BodyLess = true
-		c.revision = revisions[0].GetRevision()
-	case len(revisions) > 0:
-		m.Revisions = revisions
-		c.revision = revisions[len(revisions)-1].GetRevision()
+	} else if len(runs) > 0 {
+		c.revision = runs[len(runs)-1].Last()
 	}
-	m.LastRevision = c.revision
+	m.LastRevision, m.BodyLess = c.revision, !ok || bytes > c.bytesMax
 	c.fillLeases(m)
+	if m.GetBodyLess() {
+		return nil
+	}
+	return runs
 }
 
 // leaseChangeBytes is the room for the change of one lease in a message, so that it stays below what a bus carries.

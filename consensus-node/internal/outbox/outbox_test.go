@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -21,12 +22,34 @@ func speaker() outbox.Speaker {
 	}
 }
 
-func revisions(from, to int64, bytes int) []*feedv1.Revision {
-	var list []*feedv1.Revision
+// revisions are in runs of three.
+func revisions(from, to int64, bytes int) []packed.Run {
+	var w packed.Writer
 	for r := from; r <= to; r++ {
-		list = append(list, &feedv1.Revision{Revision: r, Events: []*feedv1.Event{{Key: []byte("k"), Kv: make([]byte, bytes)}}})
+		event := packed.Event{KeyLen: 1, KVLen: bytes}
+		w.Revision(r, nil, event.Size(), packed.Ahead{Revisions: min(2, int(to-r)), Bytes: 1 << 20})
+		w.Event(event)
 	}
-	return list
+	return w.Runs()
+}
+
+// Wherever in a run a follower stands and its message ends, it gets what follows, and as much of it as fits.
+func TestAfterCutsRuns(t *testing.T) {
+	const head, each = 10, 100
+	ring := outbox.NewRing(outbox.State{}, 1<<20)
+	runs := revisions(1, head, each-10)
+	require.Equal(t, 3*each, runs[0].Size())
+	ring.Append(outbox.State{Head: head}, runs, nil)
+	for position := range head + 1 {
+		for bytesMax := 0; bytesMax <= (head+1)*each; bytesMax += each / 2 {
+			got, ok := ring.After(int64(position), bytesMax)
+			require.True(t, ok)
+			require.Len(t, got, min(head-position, max(1, bytesMax/each)))
+			for i, r := range got {
+				require.EqualValues(t, position+1+i, r.GetRevision())
+			}
+		}
+	}
 }
 
 func TestCursorGivesContiguousIntervals(t *testing.T) {

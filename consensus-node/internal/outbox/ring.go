@@ -1,8 +1,10 @@
 package outbox
 
 import (
+	"sort"
 	"sync"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -25,8 +27,7 @@ type Ring struct {
 	mu        sync.Mutex
 	state     State
 	base      int64 // the ring covers (base, state.Head]
-	revisions []*feedv1.Revision
-	sizes     []int  // encoded
+	runs      []packed.Run
 	bytes     int    // of memory
 	leaseBase uint64 // lease changes cover (leaseBase, state.LeaseSequence]
 	leases    []*feedv1.LeaseChange
@@ -35,18 +36,8 @@ type Ring struct {
 	urgent    chan struct{} // the same at those of leases, and at a reset
 }
 
-// What a revision and an event take in memory beside what they carry, about.
-const (
-	revisionBytes = 200
-	eventBytes    = 250
-)
-
-func overhead(revision *feedv1.Revision) int {
-	return revisionBytes + eventBytes*len(revision.GetEvents())
-}
-
 // NewRing makes a ring that begins at the given state with nothing in it. It keeps changes that take at most
-// bytesMax bytes of memory, and always the last revision.
+// bytesMax bytes of memory, and always the last run.
 func NewRing(state State, bytesMax int) *Ring {
 	return &Ring{
 		bytesMax:  bytesMax,
@@ -60,14 +51,12 @@ func NewRing(state State, bytesMax int) *Ring {
 
 // Append adds what one or more entries changed. Revisions continue at state.Head+1 without a gap, lease changes at the next
 // sequence; next is the state after them.
-func (r *Ring) Append(next State, revisions []*feedv1.Revision, leases []*feedv1.LeaseChange) {
+func (r *Ring) Append(next State, runs []packed.Run, leases []*feedv1.LeaseChange) {
 	r.mu.Lock()
-	for _, revision := range revisions {
-		size := revision.SizeVT()
-		r.revisions = append(r.revisions, revision)
-		r.sizes = append(r.sizes, size)
-		r.bytes += size + overhead(revision)
+	for _, run := range runs {
+		r.bytes += run.Memory()
 	}
+	r.runs = append(r.runs, runs...)
 	r.leases = append(r.leases, leases...)
 	r.state = next
 	r.trim()
@@ -87,14 +76,11 @@ func (r *Ring) wake(urgent bool) {
 
 // trim drops the oldest changes past the bounds; the caller holds the lock.
 func (r *Ring) trim() {
-	n := 0
-	for r.bytes > r.bytesMax && n < len(r.revisions)-1 {
-		r.bytes -= r.sizes[n] + overhead(r.revisions[n])
-		r.revisions[n] = nil
-		n++
+	for r.bytes > r.bytesMax && len(r.runs) > 1 {
+		r.bytes -= r.runs[0].Memory()
+		r.base = r.runs[0].Last()
+		r.runs[0], r.runs = packed.Run{}, r.runs[1:]
 	}
-	r.revisions, r.sizes = r.revisions[n:], r.sizes[n:]
-	r.base += int64(n)
 	if over := len(r.leases) - leaseStepsMax; over > 0 {
 		clear(r.leases[:over])
 		r.leases = r.leases[over:]
@@ -108,7 +94,7 @@ func (r *Ring) Reset(state State) {
 	r.mu.Lock()
 	r.state = state
 	r.base, r.leaseBase = state.Head, state.LeaseSequence
-	r.revisions, r.sizes, r.bytes, r.leases = nil, nil, 0, nil
+	r.runs, r.bytes, r.leases = nil, 0, nil
 	r.resets++
 	r.wake(true)
 	r.mu.Unlock()
@@ -132,25 +118,26 @@ func (r *Ring) Span() (from, to int64) {
 // ring no longer holds them all.
 func (r *Ring) After(revision int64, bytesMax int) (revisions []*feedv1.Revision, ok bool) {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	revisions, _, ok = r.after(revision, bytesMax)
-	return revisions, ok
+	runs, _, ok := r.after(revision, bytesMax)
+	r.mu.Unlock()
+	return packed.Decode(runs...), ok
 }
 
-func (r *Ring) after(revision int64, bytesMax int) (revisions []*feedv1.Revision, bytes int, ok bool) {
+// after is After for a caller that holds the lock, and decodes without it: apply does not wait for that.
+func (r *Ring) after(revision int64, bytesMax int) (runs []packed.Run, bytes int, ok bool) {
 	if revision < r.base {
 		return nil, 0, false
 	}
-	i := int(revision - r.base)
-	if i >= len(r.revisions) {
-		return nil, 0, true
+	first := sort.Search(len(r.runs), func(i int) bool { return r.runs[i].Last() > revision })
+	for _, run := range r.runs[first:] {
+		part := run.After(revision).Within(bytesMax - bytes)
+		if len(runs) > 0 && bytes+part.Size() > bytesMax {
+			break
+		}
+		runs, bytes = append(runs, part), bytes+part.Size()
+		if part.Last() < run.Last() {
+			break
+		}
 	}
-	n := i
-	for n < len(r.revisions) && (n == i || bytes+r.sizes[n] <= bytesMax) {
-		bytes += r.sizes[n]
-		n++
-	}
-	// The ring only ever appends behind and drops in front, so the shared part of the array does not change under the
-	// reader, except that trim clears what it drops: copy the pointers.
-	return append([]*feedv1.Revision(nil), r.revisions[i:n]...), bytes, true
+	return runs, bytes, true
 }
