@@ -17,9 +17,11 @@ func watchRows() []row {
 	puts := closedLoop(putAnyKey)
 	const perSecond = 500
 	steady := steadyLoop(perSecond, putAnyKey)
+	// The keys exist before: else a slower row would still create many of them while it is measured, which is more work than to change one.
 	watched := func(name, base, about string, l load, watches int, key func(int) []byte) row {
 		return row{
-			name: name, base: base, about: about, clients: 100, connections: 20, load: besideWatches(l, watches, key), starts: true, threeOnly: true,
+			name: name, base: base, about: about, clients: 100, connections: 20, prepare: fill, load: besideWatches(l, watches, key),
+			starts: true, threeOnly: true,
 		}
 	}
 	slow := func(name, base, about string, l load, clients, watches int) row {
