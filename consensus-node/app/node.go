@@ -179,8 +179,9 @@ func (n *Node) buildRaft(applied, appliedTerm uint64, members *member.List) erro
 		ElectionTicks: int(n.cfg.ElectionMs / n.cfg.HeartbeatMs),
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8 * propose.InFlightBytesMax, // package propose says why more
-		CommitHold:          commitHold, Eager: n.eager(), LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)),
-		Mark: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
+		CommitHold:          commitHold, Expects: n.packer.Expects, Eager: n.eager(),
+		LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)),
+		Mark:        state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied, AppliedTerm: appliedTerm, ConfState: n.disk.meta.ConfState, Bootstrap: n.disk.bootstrap,
 		Transport: n.transport, Log: n.disk.log, Applier: n.machine, Logger: n.log,
 		Hooks: raftnode.Hooks{Snapshot: n.cfg.onSnapshot},

@@ -1,6 +1,9 @@
 package propose
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 const (
 	// GatherWritersMin is how many writes must have been under way at a time for any to wait: with fewer there is little to share.
@@ -25,10 +28,20 @@ type gathering struct {
 	writers int
 	last    time.Duration // when a write came
 	timer   *time.Timer   // nil until needed
+	// expected is until when another entry is counted on, as a time.Duration. It is read without the lock.
+	expected atomic.Int64
 }
 
 // GatherWhile has ordinary writes wait for each other while saturated says so. That must not block. Call it before Run.
 func (p *Packer) GatherWhile(saturated func() bool) { p.gathering.saturated = saturated }
+
+// Expects tells whether writers are waiting for each other, or did a moment ago: another entry is likely within GatherMax. It never blocks.
+func (p *Packer) Expects() bool { return p.now() < time.Duration(p.gathering.expected.Load()) }
+
+// active tells whether writes wait for each other.
+func (g *gathering) active() bool {
+	return g.saturated != nil && g.writers >= GatherWritersMin && g.saturated()
+}
 
 // came takes in that a write was queued.
 func (g *gathering) came(underWay int, now time.Duration) {
@@ -36,6 +49,9 @@ func (g *gathering) came(underWay int, now time.Duration) {
 		g.writers = 0
 	}
 	g.writers, g.last = max(g.writers, underWay), now
+	if g.active() {
+		g.expected.Store(int64(now + GatherMax))
+	}
 }
 
 // packed takes in that a pack was made. Clients that are on their way back do not show: if they were forgotten at once, a crowd that had
@@ -51,7 +67,7 @@ func (p *Packer) underWay() int { return p.backlog.len() + len(p.waiting) }
 // there are some and that one entry takes them all.
 func (p *Packer) gathers() bool {
 	g, q := &p.gathering, &p.backlog.ordinary
-	if g.saturated == nil || g.writers < GatherWritersMin || !g.saturated() || q.writes[0].alone() || 100*len(q.writes) >= gatherPercent*g.writers {
+	if !g.active() || q.writes[0].alone() || 100*len(q.writes) >= gatherPercent*g.writers {
 		return false
 	}
 	left := q.writes[0].at + min(time.Duration(g.writers)*GatherPerWriter, GatherMax) - p.now()

@@ -139,3 +139,17 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 		})
 	}
 }
+
+func TestAnEntryIsExpectedForAMomentAfterWritersWaitedForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		require.False(t, newCrowd(t, propose.GatherWritersMin-1).packer.Expects())
+		c := newCrowd(t, propose.GatherWritersMin)
+		time.Sleep(propose.GatherMax - 1)
+		require.True(t, c.packer.Expects())
+		time.Sleep(1)
+		require.False(t, c.packer.Expects())
+		c.spare.Store(true)
+		c.puts(propose.GatherWritersMin)
+		require.False(t, c.packer.Expects(), "processors are not saturated")
+	})
+}

@@ -51,6 +51,9 @@ type Config struct {
 	// once. It delays what followers apply, and never what the leader answers. A read index that a follower asks for brings it the
 	// commit index at once, and a follower whose Eager says so hears of each commit at once.
 	CommitHold time.Duration
+	// Expects tells whether a proposal is about to come: while it says so, a commit index waits for another CommitHold, up to the next tick.
+	// It must not block. nil: never.
+	Expects func() bool
 	// Eager tells whether somebody waits for what this node applies; it is asked at each acknowledgement and must be quick. nil: nobody does.
 	Eager func() bool
 	// ConfirmAfter is how long the log must be quiet before its last write is confirmed, default 50 ms.

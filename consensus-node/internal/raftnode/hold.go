@@ -74,6 +74,16 @@ func (n *Node) holds(m *raftpb.Message) bool {
 	return true
 }
 
+// holdEnded lets go what is held, unless entries are expected. Where processors are saturated their writers take longer to come back than
+// the hold lasts, and each commit would cost each follower a message, a write and a wake-up of its own just then.
+func (n *Node) holdEnded() {
+	if h := &n.loop.held; len(h.byMember) > 0 && n.cfg.Expects != nil && n.cfg.Expects() {
+		h.timer.Reset(n.cfg.CommitHold)
+		return
+	}
+	n.release()
+}
+
 // release lets go what is held. Of another term it is of no use.
 func (n *Node) release() {
 	h := &n.loop.held

@@ -46,6 +46,28 @@ func TestCommitIndexTravelsWithTheNextEntries(t *testing.T) {
 	}
 }
 
+// While entries are expected a commit index waits for them beyond the hold, and goes once they no longer are.
+func TestCommitIndexWaitsForEntriesThatAreExpected(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const hold = 100 * time.Millisecond
+		var expects atomic.Bool
+		c := newCluster(t, 1, 3, func(cfg *Config) {
+			slowTicks(hold)(cfg)
+			cfg.Expects = expects.Load
+		})
+		c.mustPut("first")
+		time.Sleep(25 * time.Second)
+		follower := c.members[c.leader().id%3]
+		expects.Store(true)
+		index := c.mustPut("second")
+		time.Sleep(5 * hold)
+		require.Less(t, follower.state.snapshot().Index, index)
+		expects.Store(false)
+		time.Sleep(2 * hold)
+		require.Equal(t, index, follower.state.snapshot().Index)
+	})
+}
+
 // Who is asked for a read index hears of the commit at once, however long it may be held.
 func TestReadIndexBringsWhatIsHeld(t *testing.T) {
 	bubble(t, func(t *testing.T) {

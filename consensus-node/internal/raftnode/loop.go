@@ -46,7 +46,7 @@ func (n *Node) runLoop() (err error) {
 		case <-n.reads.wake:
 			n.startRound()
 		case <-hold.C:
-			n.release()
+			n.holdEnded()
 		case <-ticks:
 			n.tick()
 		}
