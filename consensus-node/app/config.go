@@ -280,8 +280,11 @@ func (c *Config) checkDataDir() error {
 }
 
 // PeerURLs are this node's own peer URLs, and behind them those of the other members as far as they are known: where a proxy beside this
-// node finds the cluster.
+// node finds the cluster. One that is forced anew has no others: what is left of them may speak of a later term, which has no leader here.
 func (c *Config) PeerURLs() ([]string, error) {
+	if c.ForceNewCluster {
+		return c.AdvertisePeerURLs.Strings(), nil
+	}
 	cluster, err := c.cluster()
 	if err != nil {
 		return nil, err

@@ -54,6 +54,9 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 		err = Join(t.Context(), forced, slog.New(slog.DiscardHandler))
 	}
 	require.ErrorContains(t, err, "--force-new-cluster would remove the other members for good")
+	alone, err := forced.PeerURLs()
+	require.NoError(t, err)
+	require.Equal(t, forced.AdvertisePeerURLs.Strings(), alone, "what is left of the others is not asked for the cluster")
 
 	require.Eventually(t, func() bool { // as soon as one of the others answers in time
 		away.cfg = recalled("--initial-advertise-peer-urls=" + url)
