@@ -60,12 +60,17 @@ func (st *stage) open() error {
 	return nil
 }
 
-// nodesTime is what the consensus nodes took while the stage was open, in seconds.
-func (st *stage) nodesTime() (seconds float64) {
-	for _, s := range st.spans {
-		seconds += s.after.nodes - s.before.nodes
+// nodesTime is what the consensus nodes took while the stage was open, in seconds: all of them, and all but the one that took most.
+func (st *stage) nodesTime() (all, followers float64) {
+	var most float64
+	for name := range st.spans[0].before.nodes {
+		var took float64
+		for _, s := range st.spans {
+			took += s.after.nodes[name] - s.before.nodes[name]
+		}
+		all, most = all+took, max(most, took)
 	}
-	return seconds
+	return all, all - most
 }
 
 // shut ends it.
@@ -158,8 +163,10 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	got.upkeepFigures(st)
 	got.Row, got.System, got.Run, got.Time = r.name, name, n, time.Now().UTC().Truncate(time.Second)
 	got.Base, got.Connections = r.base, connections
-	if name == split {
-		got.NodesUsPerOp = st.nodesTime() * 1e6 / (got.OpsPerS * got.Seconds)
+	if name == split && err == nil {
+		all, followers := st.nodesTime()
+		ops := got.OpsPerS * got.Seconds
+		got.NodesUsPerOp, got.FollowersUsPerOp = all*1e6/ops, followers*1e6/ops
 	}
 	return got, err
 }
@@ -194,8 +201,8 @@ func (st *stage) run(ctx context.Context, r row, target *target) error {
 type sample struct {
 	at            time.Time
 	servers, load usage
-	nodes         float64 // processor seconds of the consensus nodes' processes
-	busySeconds   float64 // of the servers' processor, whoever had it; 0 where they are not pinned
+	nodes         map[string]float64 // processor seconds of each consensus node
+	busySeconds   float64            // of the servers' processor, whoever had it; 0 where they are not pinned
 }
 
 func takeSample(s settings, sys *running) (now sample, err error) {

@@ -45,10 +45,13 @@ type result struct {
 	StartMs   float64 `json:"start_ms,omitempty"`
 	StartedMB float64 `json:"started_mb,omitempty"`
 	// NodesUsPerOp is CPUUsPerOp of the consensus nodes alone, where others have processes of their own.
-	NodesUsPerOp float64   `json:"nodes_cpu_us_per_op,omitempty"`
-	Connections  int       `json:"connections"`
-	Seconds      float64   `json:"seconds"`
-	Time         time.Time `json:"time"`
+	NodesUsPerOp float64 `json:"nodes_cpu_us_per_op,omitempty"`
+	// FollowersUsPerOp leaves out the node that took most. Under puts the others get nothing but entries, whoever watches: what they take more
+	// in one row than in another is the price of sharing the machine.
+	FollowersUsPerOp float64   `json:"followers_cpu_us_per_op,omitempty"`
+	Connections      int       `json:"connections"`
+	Seconds          float64   `json:"seconds"`
+	Time             time.Time `json:"time"`
 }
 
 // loadLimit is the share of its processor from which on the load counts as the limit.

@@ -233,21 +233,22 @@ func (r *running) forgetPeaks() error {
 	return nil
 }
 
-// nodesTime is the processor time of the consensus nodes' processes, in all their lives.
-func (r *running) nodesTime() (seconds float64, err error) {
+// nodesTime is the processor time of each consensus node, in all its lives.
+func (r *running) nodesTime() (map[string]float64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	seconds := map[string]float64{}
 	for _, p := range r.cluster.Processes() {
 		if !slices.Contains(r.names, p.Name) {
 			continue
 		}
-		seconds += r.past[p.Name].cpuSeconds
+		seconds[p.Name] += r.past[p.Name].cpuSeconds
 		if p.Running {
 			u, err := usageOf(p.PID)
 			if err != nil {
-				return 0, fmt.Errorf("%s: %w", p.Name, err)
+				return nil, fmt.Errorf("%s: %w", p.Name, err)
 			}
-			seconds += u.cpuSeconds
+			seconds[p.Name] += u.cpuSeconds
 		}
 	}
 	return seconds, nil

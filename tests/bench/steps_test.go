@@ -333,7 +333,7 @@ func TestLoadEndsTheSteps(t *testing.T) {
 
 func TestFiguresOfSeveralSpans(t *testing.T) {
 	at := func(seconds, cpu, load, busy float64, peak int64) sample {
-		return sample{time.Unix(0, int64(seconds*1e9)), usage{cpuSeconds: cpu, peakBytes: peak}, usage{cpuSeconds: load}, 0, busy}
+		return sample{time.Unix(0, int64(seconds*1e9)), usage{cpuSeconds: cpu, peakBytes: peak}, usage{cpuSeconds: load}, nil, busy}
 	}
 	m := &meter{open: true}
 	for range 600 {
@@ -370,4 +370,13 @@ func TestGapFigures(t *testing.T) {
 	require.InDelta(t, 1200, median, 1e-9)
 	longest, median = gapFigures(nil)
 	require.Zero(t, longest+median)
+}
+
+func TestFollowersAreAllButTheNodeThatTookMost(t *testing.T) {
+	at := func(n1, n2, n3 float64) sample {
+		return sample{nodes: map[string]float64{"n1": n1, "n2": n2, "n3": n3}}
+	}
+	st := &stage{spans: []span{{at(50, 0, 0), at(51, 4, 2)}, {at(60, 5, 3), at(62, 6, 3)}}}
+	all, followers := st.nodesTime()
+	require.Equal(t, []float64{10, 5}, []float64{all, followers})
 }

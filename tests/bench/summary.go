@@ -62,6 +62,7 @@ func columns(results []result) []column {
 		{"commit_p99_ms", "%.2f", func(r result) float64 { return r.CommitP99Ms }, true},
 		{"rss MB", "%.0f", func(r result) float64 { return r.RSSMB }, false},
 		{"nodes us/op", "%.1f", func(r result) float64 { return r.NodesUsPerOp }, true},
+		{"followers us/op", "%.1f", func(r result) float64 { return r.FollowersUsPerOp }, true},
 		{"gap_ms", "%.0f", func(r result) float64 { return r.GapMs }, true},
 		{"gap_median_ms", "%.0f", func(r result) float64 { return r.GapMedianMs }, true},
 		{"quiet_p99_ms", "%.2f", func(r result) float64 { return r.QuietP99Ms }, true},
