@@ -207,7 +207,7 @@ func logBytesMax(limit int64) uint64 {
 	return uint64(min(max(limit/16, least), most))
 }
 
-// commitHold is how long followers may hear late of a commit: about as long as a single writer takes from one write to the next.
+// commitHold is how long followers may hear late of a commit, unless writers wait for each other: about as long as a single writer takes from one write to the next.
 const commitHold = 5 * time.Millisecond
 
 // eager tells whether commits may not come late to this member: while somebody watches beside it. Where the leader alone publishes nobody

@@ -62,11 +62,21 @@ func (n *Node) Linearize(ctx context.Context) (*View, error) {
 
 // AtRevision gives a view of at least the given revision, waiting for it. The caller releases it.
 func (n *Node) AtRevision(ctx context.Context, revision int64) (*View, error) {
-	if revision > 0 && n.revisions.value() < uint64(revision) {
+	return n.at(ctx, &n.revisions, uint64(max(0, revision)))
+}
+
+// AtLeaseSequence gives a view of at least the given lease sequence, waiting for it. The caller releases it.
+func (n *Node) AtLeaseSequence(ctx context.Context, sequence uint64) (*View, error) {
+	return n.at(ctx, &n.leases, sequence)
+}
+
+// at gives a view in which a number has been reached.
+func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, error) {
+	if number.value() < least {
 		hurried, cancel := context.WithCancel(ctx)
 		defer cancel()
 		go n.hurry(hurried)
-		if err := n.revisions.wait(ctx, uint64(revision)); err != nil {
+		if err := number.wait(ctx, least); err != nil {
 			return nil, err
 		}
 	}
@@ -75,14 +85,6 @@ func (n *Node) AtRevision(ctx context.Context, revision int64) (*View, error) {
 
 // hurry asks for a read index, which brings the leader's commit index along: a leader may tell it late. Without a leader nothing comes of it.
 func (n *Node) hurry(ctx context.Context) { _, _ = n.raft.ReadIndex(ctx) }
-
-// AtLeaseSequence gives a view of at least the given lease sequence, waiting for it. The caller releases it.
-func (n *Node) AtLeaseSequence(ctx context.Context, sequence uint64) (*View, error) {
-	if err := n.leases.wait(ctx, sequence); err != nil {
-		return nil, err
-	}
-	return n.Current()
-}
 
 // AwaitCompacted waits until the physical part of the compaction at revision is done.
 func (n *Node) AwaitCompacted(ctx context.Context, revision int64) error {

@@ -15,6 +15,8 @@ import (
 type held struct {
 	byMember map[uint64]*raftpb.Message
 	timer    *time.Timer
+	// beaten is the commit index in the last heartbeat to each member, which is no more than that is known to have.
+	beaten map[uint64]uint64
 	// eager are the members whose last acknowledgement said that they want to hear of commits at once.
 	eager map[uint64]bool
 }
@@ -72,6 +74,25 @@ func (n *Node) holds(m *raftpb.Message) bool {
 	}
 	h.byMember[m.GetTo()] = m
 	return true
+}
+
+// beats notes what a heartbeat tells of the commit index.
+func (h *held) beats(m *raftpb.Message) {
+	if h.beaten == nil {
+		h.beaten = map[uint64]uint64{}
+	}
+	h.beaten[m.GetTo()] = m.GetCommit()
+}
+
+// answers appends the answer to a question for a read index to out. What is held for its member goes first, unless the heartbeat of the round
+// has said as much: a read waits there.
+func (n *Node) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
+	h := &n.loop.held
+	if waiting, ok := h.byMember[m.GetTo()]; ok && waiting.GetTerm() == m.GetTerm() && h.beaten[m.GetTo()] < m.GetIndex() {
+		out = append(out, waiting)
+		delete(h.byMember, m.GetTo())
+	}
+	return append(out, m)
 }
 
 // holdEnded lets go what is held, unless entries are expected. Where processors are saturated their writers take longer to come back than

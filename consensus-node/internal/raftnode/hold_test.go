@@ -92,6 +92,26 @@ func TestReadIndexBringsWhatIsHeld(t *testing.T) {
 	})
 }
 
+// So does one whose acknowledgement the leader has not got yet: the heartbeat of the round tells it no more than it is known to have.
+func TestReadIndexBringsWhatIsHeldToASlowFollower(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, slowTicks(4*time.Second))
+		c.mustPut("first")
+		time.Sleep(25 * time.Second)
+		follower := c.members[c.leader().id%3]
+		c.net.set(func() {
+			c.net.filter = func(m *raftpb.Message) bool { return m.GetType() != raftpb.MsgAppResp || m.GetFrom() != follower.id }
+		})
+		c.mustPut("second")
+		begun := time.Now()
+		index, err := follower.node.ReadIndex(t.Context())
+		require.NoError(t, err)
+		_, err = follower.state.await(t.Context(), index)
+		require.NoError(t, err)
+		require.Less(t, time.Since(begun), time.Second)
+	})
+}
+
 // A follower beside which somebody watches says so with its acknowledgements, and hears of each commit at once; the others do not.
 func TestEagerFollowerHearsOfCommitsAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {

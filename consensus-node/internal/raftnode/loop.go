@@ -246,7 +246,10 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 			n.sendSnapshot(m)
 		case m.GetType() == raftpb.MsgHeartbeat:
 			m.Index = new(n.loop.everywhere) // raft has no use for that field of a heartbeat
+			n.loop.held.beats(m)
 			out = append(out, m)
+		case m.GetType() == raftpb.MsgReadIndexResp:
+			out = n.answers(out, m)
 		case n.holds(m):
 		default:
 			out = append(out, m)
