@@ -119,8 +119,8 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for the other members and services")
 		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "time in milliseconds between heartbeats of the leader")
 		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "time in milliseconds without a leader until an election")
-		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "applied entries after which the log is cut")
-		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "entries kept behind for members that lag")
+		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "applied entries after which the log is cut at the latest")
+		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "entries kept behind for members that lag; what all members have goes sooner")
 		f.Uint64Var(&c.SnapshotBytesPerSecond, "snapshot-send-bytes-per-second", defaultSnapshotRate,
 			"most that this member sends of its database to members that lag, at least 1 MiB (0: no bound)")
 		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "most operations in a transaction")
