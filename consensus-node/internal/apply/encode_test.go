@@ -110,24 +110,29 @@ func TestWritesHoldNoRequest(t *testing.T) {
 	}
 }
 
-// The feed keeps what an entry changed for long: in little more memory than its bytes, also where its commands differ.
+// The feed keeps what an entry changed for long, and a hub beside it counts the bytes alone: it takes little more memory than those, also where
+// commands differ or fail.
 func TestRevisionsOfAnEntryArePackedTightly(t *testing.T) {
 	for name, tc := range map[string]struct {
-		value          func(i int) int
+		put            func(i int) *pb.PutRequest
 		runs, spareMax int // spare: in percent
 	}{
-		"alike":             {value: func(int) int { return 256 }, runs: 1, spareMax: 3},
-		"the first is long": {value: func(i int) int { return 256 + 100_000*max(0, 1-i) }, runs: 1, spareMax: 15},
-		"each is longer":    {value: func(i int) int { return 30 * i }, runs: 12, spareMax: 15},
+		"alike":             {runs: 1, spareMax: 3, put: func(int) *pb.PutRequest { return &pb.PutRequest{Value: make([]byte, 256)} }},
+		"the first is long": {runs: 1, spareMax: 15, put: func(i int) *pb.PutRequest { return &pb.PutRequest{Value: make([]byte, 256+100_000*max(0, 1-i))} }},
+		"each is longer":    {runs: 12, spareMax: 15, put: func(i int) *pb.PutRequest { return &pb.PutRequest{Value: make([]byte, 30*i)} }},
+		"all but one fail":  {runs: 1, spareMax: 25, put: func(i int) *pb.PutRequest { return &pb.PutRequest{Value: make([]byte, 1000), Lease: int64(i)} }},
 	} {
 		var commands []*journalv1.Command
 		for i := range 100 {
-			commands = append(commands, putCommand(t, &pb.PutRequest{Key: []byte{'k', byte(i)}, Value: make([]byte, tc.value(i))}))
+			put := tc.put(i)
+			put.Key = []byte{'k', byte(i)}
+			commands = append(commands, putCommand(t, put))
 		}
-		runs := step(t, apply.New(), newDatabase(), commands...).Revisions
-		require.LessOrEqual(t, len(runs), tc.runs, name)
+		res, err := apply.New().Apply(1, 1, &journalv1.Entry{Version: apply.EntryVersion, Commands: commands}, newDatabase())
+		require.NoError(t, err)
+		require.LessOrEqual(t, len(res.Revisions), tc.runs, name)
 		size, memory := 0, 0
-		for _, run := range runs {
+		for _, run := range res.Revisions {
 			size, memory = size+run.Size(), memory+run.Memory()
 		}
 		require.LessOrEqual(t, memory, size*(100+tc.spareMax)/100, name)

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -113,26 +114,14 @@ func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 			return revisions, reached, err
 		}
 	}
-	if revisions, ok := h.server.cfg.Ring.After(position, h.bytesMax); ok && len(revisions) > 0 {
-		revisions, reached := h.fromRing(revisions)
-		return revisions, reached, nil
+	if runs, ok := h.server.cfg.Ring.Between(position, h.upTo, h.bytesMax); ok && len(runs) > 0 {
+		var wants func(key []byte) bool
+		if h.wanted != nil {
+			wants = h.wanted.Contain
+		}
+		return packed.Select(wants, runs...), runs[len(runs)-1].Last(), nil
 	}
 	return h.fromStore(position)
-}
-
-// fromRing takes what is wanted of revisions that were kept in memory.
-func (h *history) fromRing(revisions []*feedv1.Revision) ([]*feedv1.Revision, int64) {
-	last := min(h.upTo, revisions[len(revisions)-1].GetRevision())
-	var wanted []*feedv1.Revision
-	for _, revision := range revisions {
-		if revision.GetRevision() > last {
-			break
-		}
-		if r := h.filter(revision); r != nil {
-			wanted = append(wanted, r)
-		}
-	}
-	return wanted, last
 }
 
 // fromIndex reads what happened to few keys. It is false where there are more, and where history was compacted: the ring may still hold it.
@@ -290,34 +279,6 @@ func inParts(r *feedv1.Revision, bytesMax int) (parts []*feedv1.Revision) {
 	cut(len(events))
 	return parts
 }
-
-// filter leaves of a revision what lies in the wanted ranges: the revision itself, a part of it, or nil.
-func (h *history) filter(revision *feedv1.Revision) *feedv1.Revision {
-	wanted := 0
-	for _, e := range revision.GetEvents() {
-		if h.wants(e) {
-			wanted++
-		}
-	}
-	switch wanted {
-	case 0:
-		return nil
-	case len(revision.GetEvents()):
-		return revision
-	}
-	events := make([]*feedv1.Event, 0, wanted)
-	for _, e := range revision.GetEvents() {
-		if h.wants(e) {
-			events = append(events, e)
-		}
-	}
-	return &feedv1.Revision{
-		Revision: revision.GetRevision(), Events: events,
-		SpanContext: revision.GetSpanContext(), AppliedUnixNs: revision.GetAppliedUnixNs(),
-	}
-}
-
-func (h *history) wants(e *feedv1.Event) bool { return h.wanted == nil || h.wanted.Contain(e.GetKey()) }
 
 // previousBytesMax bounds the values of one answer to a look-up, beside its last one.
 const previousBytesMax = 4 << 20

@@ -143,7 +143,7 @@ func (c *Cursor) fill(m *feedv1.Message) []packed.Run {
 		return nil
 	}
 	m.PreviousRevision, m.PreviousLeaseSequence = c.revision, c.leaseSequence
-	runs, bytes, ok := r.after(c.revision, c.bytesMax)
+	runs, bytes, ok := r.between(c.revision, r.state.Head, c.bytesMax)
 	if !ok {
 		c.revision = r.base
 	} else if len(runs) > 0 {

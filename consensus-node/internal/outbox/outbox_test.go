@@ -34,19 +34,22 @@ func revisions(from, to int64, bytes int) []packed.Run {
 }
 
 // Wherever in a run a follower stands and its message ends, it gets what follows, and as much of it as fits.
-func TestAfterCutsRuns(t *testing.T) {
+func TestBetweenCutsRuns(t *testing.T) {
 	const head, each = 10, 100
 	ring := outbox.NewRing(outbox.State{}, 1<<20)
 	runs := revisions(1, head, each-10)
 	require.Equal(t, 3*each, runs[0].Size())
 	ring.Append(outbox.State{Head: head}, runs, nil)
 	for position := range head + 1 {
-		for bytesMax := 0; bytesMax <= (head+1)*each; bytesMax += each / 2 {
-			got, ok := ring.After(int64(position), bytesMax)
-			require.True(t, ok)
-			require.Len(t, got, min(head-position, max(1, bytesMax/each)))
-			for i, r := range got {
-				require.EqualValues(t, position+1+i, r.GetRevision())
+		for upTo := position; upTo <= head+1; upTo++ {
+			for bytesMax := 0; bytesMax <= (head+1)*each; bytesMax += each / 2 {
+				parts, ok := ring.Between(int64(position), int64(upTo), bytesMax)
+				require.True(t, ok)
+				got := packed.Decode(parts...)
+				require.Len(t, got, min(min(head, upTo)-position, max(1, bytesMax/each)))
+				for i, r := range got {
+					require.EqualValues(t, position+1+i, r.GetRevision())
+				}
 			}
 		}
 	}
@@ -88,7 +91,7 @@ func TestCursorBehindTheRingIsToldWithoutBody(t *testing.T) {
 	require.Equal(t, from, message.GetLastRevision())
 	message, _ = cursor.Next()
 	require.Len(t, message.GetRevisions(), int(to-from))
-	_, ok := ring.After(from-1, 1000)
+	_, ok := ring.Between(from-1, to, 1000)
 	require.False(t, ok)
 }
 

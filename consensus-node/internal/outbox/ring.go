@@ -114,23 +114,26 @@ func (r *Ring) Span() (from, to int64) {
 	return r.base, r.state.Head
 }
 
-// After gives the revisions above the given one, up to a bound in bytes and at least one if there is any. It is false if the
+// Between gives the revisions of (after, upTo], up to a bound in bytes and at least one if there is any. It is false if the
 // ring no longer holds them all.
-func (r *Ring) After(revision int64, bytesMax int) (revisions []*feedv1.Revision, ok bool) {
+func (r *Ring) Between(after, upTo int64, bytesMax int) (runs []packed.Run, ok bool) {
 	r.mu.Lock()
-	runs, _, ok := r.after(revision, bytesMax)
-	r.mu.Unlock()
-	return packed.Decode(runs...), ok
+	defer r.mu.Unlock()
+	runs, _, ok = r.between(after, upTo, bytesMax)
+	return runs, ok
 }
 
-// after is After for a caller that holds the lock, and decodes without it: apply does not wait for that.
-func (r *Ring) after(revision int64, bytesMax int) (runs []packed.Run, bytes int, ok bool) {
-	if revision < r.base {
+// between is Between for a caller that holds the lock. It decodes without that: apply would wait.
+func (r *Ring) between(after, upTo int64, bytesMax int) (runs []packed.Run, bytes int, ok bool) {
+	if after < r.base {
 		return nil, 0, false
 	}
-	first := sort.Search(len(r.runs), func(i int) bool { return r.runs[i].Last() > revision })
+	first := sort.Search(len(r.runs), func(i int) bool { return r.runs[i].Last() > after })
 	for _, run := range r.runs[first:] {
-		part := run.After(revision).Within(bytesMax - bytes)
+		if max(run.First(), after+1) > upTo {
+			break
+		}
+		part := run.After(after).UpTo(upTo).Within(bytesMax - bytes)
 		if len(runs) > 0 && bytes+part.Size() > bytesMax {
 			break
 		}

@@ -2,6 +2,7 @@ package packed_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -89,6 +90,20 @@ func TestWhatIsWrittenIsDecodedWhateverWasExpected(t *testing.T) {
 	}
 }
 
+func TestSelectLeavesOutEventsAndEmptyRevisions(t *testing.T) {
+	chance := rand.New(rand.NewPCG(3, 0))
+	wants := func(key []byte) bool { return key[len(key)-1]%3 == 0 }
+	for range 300 {
+		revisions := drawn(chance)
+		runs := pack(revisions, inOne)
+		revisions = slices.DeleteFunc(revisions, func(r *feedv1.Revision) bool {
+			r.Events = slices.DeleteFunc(r.Events, func(e *feedv1.Event) bool { return !wants(e.GetKey()) })
+			return len(r.GetEvents()) == 0
+		})
+		require.Equal(t, encoded(t, revisions), encoded(t, packed.Select(wants, runs...)))
+	}
+}
+
 func TestPartsOfARun(t *testing.T) {
 	var revisions []*feedv1.Revision
 	for i := range 6 {
@@ -102,6 +117,7 @@ func TestPartsOfARun(t *testing.T) {
 		for to := from + 1; to <= len(revisions); to++ {
 			want := revisions[from:to]
 			part := rest.Within(size(want))
+			require.Equal(t, part, rest.UpTo(want[len(want)-1].GetRevision()))
 			require.Equal(t, encoded(t, want), encoded(t, packed.Decode(part)))
 			require.Equal(t, []int64{want[0].GetRevision(), want[len(want)-1].GetRevision()}, []int64{part.First(), part.Last()})
 			require.Len(t, packed.Decode(rest.Within(size(want)-1)), max(1, len(want)-1))

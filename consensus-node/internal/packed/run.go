@@ -36,6 +36,14 @@ func (r Run) After(revision int64) Run {
 	return r
 }
 
+// UpTo gives the part up to a revision, which is not below First.
+func (r Run) UpTo(revision int64) Run {
+	if revision < r.last {
+		r.data, r.last = r.data[:len(r.data)-r.After(revision).Size()], revision
+	}
+	return r
+}
+
 // Within gives the longest beginning of at most bytesMax bytes, or else the first revision.
 func (r Run) Within(bytesMax int) Run {
 	if len(r.data) <= bytesMax {
@@ -54,23 +62,27 @@ func (r Run) Within(bytesMax int) Run {
 }
 
 // Decode gives the revisions of runs as messages, in four allocations for all.
-func Decode(runs ...Run) []*feedv1.Revision {
+func Decode(runs ...Run) []*feedv1.Revision { return Select(nil, runs...) }
+
+// Select is Decode for the events whose keys are wanted, and the revisions that have any; nil wants all. Others take no memory.
+func Select(wants func(key []byte) bool, runs ...Run) []*feedv1.Revision {
+	d := decoder{wants: wants}
 	var revisions, events int
 	for _, r := range runs {
 		r.each(func(body []byte) {
-			revisions++
-			events += countEvents(body)
+			n := d.count(body)
+			revisions, events = revisions+min(n, 1), events+n
 		})
 	}
 	if revisions == 0 {
 		return nil
 	}
-	d := decoder{events: make([]feedv1.Event, events), pointers: make([]*feedv1.Event, events)}
-	all, list := make([]feedv1.Revision, revisions), make([]*feedv1.Revision, 0, revisions)
+	d.revisions, d.list = make([]feedv1.Revision, revisions), make([]*feedv1.Revision, 0, revisions)
+	d.events, d.pointers = make([]feedv1.Event, events), make([]*feedv1.Event, events)
 	for _, r := range runs {
-		r.each(func(body []byte) { list = append(list, d.revision(&all[len(list)], body)) })
+		r.each(d.revision)
 	}
-	return list
+	return d.list
 }
 
 // each calls fn with each encoded revision.
@@ -80,16 +92,6 @@ func (r Run) each(fn func(body []byte)) {
 		fn(body)
 		data = data[n:]
 	}
-}
-
-func countEvents(revision []byte) (events int) {
-	for len(revision) > 0 {
-		var tag byte
-		if tag, _, _, revision = next(revision); tag == tagEvent {
-			events++
-		}
-	}
-	return events
 }
 
 // next takes the first field off a message: a number, or bytes.
@@ -103,29 +105,58 @@ func next(message []byte) (tag byte, number int64, bytes, rest []byte) {
 	return tag, 0, rest[:v:v], rest[v:]
 }
 
-// decoder has the memory for the events that are still to come.
+// decoder has the memory for all revisions, and for the events that are still to come.
 type decoder struct {
-	events   []feedv1.Event
-	pointers []*feedv1.Event
+	wants     func(key []byte) bool
+	revisions []feedv1.Revision
+	list      []*feedv1.Revision
+	events    []feedv1.Event
+	pointers  []*feedv1.Event
 }
 
-func (d *decoder) revision(r *feedv1.Revision, body []byte) *feedv1.Revision {
+// wanted tells whether a field of a revision is an event to decode. Its key comes first.
+func (d *decoder) wanted(tag byte, event []byte) bool {
+	if tag != tagEvent || d.wants == nil {
+		return tag == tagEvent
+	}
+	_, _, key, _ := next(event)
+	return d.wants(key)
+}
+
+// count is how many events of a revision are wanted.
+func (d *decoder) count(body []byte) (events int) {
+	for len(body) > 0 {
+		tag, _, bytes, rest := next(body)
+		if body = rest; d.wanted(tag, bytes) {
+			events++
+		}
+	}
+	return events
+}
+
+// revision adds a revision to the list, if any of its events is wanted.
+func (d *decoder) revision(body []byte) {
+	var revision int64
+	var span []byte
 	n := 0
 	for len(body) > 0 {
 		tag, number, bytes, rest := next(body)
-		switch body = rest; tag {
-		case tagRevision:
-			r.Revision = number
-		case tagSpan:
-			r.SpanContext = bytes
-		case tagEvent:
+		switch body = rest; {
+		case tag == tagRevision:
+			revision = number
+		case tag == tagSpan:
+			span = bytes
+		case d.wanted(tag, bytes):
 			d.pointers[n] = decodeEvent(&d.events[n], bytes)
 			n++
 		}
 	}
-	r.Events = d.pointers[:n:n]
-	d.events, d.pointers = d.events[n:], d.pointers[n:]
-	return r
+	if n == 0 {
+		return
+	}
+	r := &d.revisions[len(d.list)]
+	r.Revision, r.SpanContext, r.Events = revision, span, d.pointers[:n:n]
+	d.list, d.events, d.pointers = append(d.list, r), d.events[n:], d.pointers[n:]
 }
 
 func decodeEvent(e *feedv1.Event, body []byte) *feedv1.Event {

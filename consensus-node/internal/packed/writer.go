@@ -1,6 +1,10 @@
 package packed
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"bytes"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
 
 // The tags of fields, of feedv1.Revision and feedv1.Event. Each is one byte.
 const (
@@ -39,14 +43,25 @@ type Room struct{ Key, KV, PreviousKV []byte }
 // Writer packs consecutive revisions. The zero value is ready.
 type Writer struct{ runs []Run }
 
-// Runs gives all that was written. The Writer is not used afterwards.
-func (w *Writer) Runs() []Run { return w.runs }
+// spareShare is the part of a run's length that may lie unused behind it.
+const spareShare = 8
+
+// Runs gives all that was written. Runs for which much more was expected move to memory of their size: who keeps one, or what is decoded
+// of it, may count its bytes alone. Neither the Writer nor its Rooms are written to afterwards.
+func (w *Writer) Runs() []Run {
+	for i := range w.runs {
+		if r := &w.runs[i]; cap(r.data)-len(r.data) > len(r.data)/spareShare {
+			r.data = bytes.Clone(r.data)
+		}
+	}
+	return w.runs
+}
 
 // Ahead is what a caller expects to write after a revision: at most so many more, with about so many bytes in all. It decides how much
 // memory is taken at a time, and nothing else.
 type Ahead struct{ Revisions, Bytes int }
 
-// Revision begins the revision after the last, which is above 0. Its events follow, whose Sizes add up to eventBytes. span may be empty.
+// Revision begins the revision after the last, which is above 0. Its events follow, one at least, whose Sizes add up to eventBytes. span may be empty.
 func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahead) {
 	body := intSize(revision) + bytesSize(len(span)) + eventBytes
 	size := protowire.SizeBytes(body)
@@ -63,7 +78,7 @@ func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahe
 	_ = append(r.field(tagSpan, len(span)), span...) // in place
 }
 
-// Event adds an event to the revision that was begun last. It has a key or a key-value.
+// Event adds an event to the revision that was begun last. Its key is not empty.
 func (w *Writer) Event(e Event) (room Room) {
 	r := &w.runs[len(w.runs)-1]
 	r.data = appendInt(r.data, tagEvent, int64(e.body()))
