@@ -19,7 +19,7 @@ import (
 // All that a deletion changes is in memory at once, on each member, and again when a member that did not get through it starts anew. So what a
 // key takes, beside its place in the index, bounds how many can be deleted.
 func TestMemoryOfALargeDeletion(t *testing.T) {
-	const keys, liveMax, allocatedMax = 50_000, 200, 600
+	const keys, liveMax, allocatedMax = 50_000, 200, 700 // the race detector adds a third to what is allocated
 	s, err := store.Open(filepath.Join(t.TempDir(), "db"), store.Options{
 		NoSync: true, CommitInterval: time.Hour, CommitOps: 1 << 30, CommitBytes: 1 << 30, MaxPendingBytes: 1 << 30, // no commit meanwhile
 	})
