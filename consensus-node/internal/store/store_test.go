@@ -65,6 +65,11 @@ func TestSmallBatchesPassALargeOne(t *testing.T) {
 	release := hold(t, s)
 	require.NoError(t, s.Apply(Batch{Index: 1, Term: 1, Writes: []mvcc.Write{putAt(rev(2, 0), "k", strings.Repeat("v", 3<<20))}}))
 	require.Less(t, s.Pending(), int64(3<<20+100))
+	require.Eventually(t, func() bool { // each generation has its own quarter
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.frozen != nil
+	}, 20*time.Second, time.Millisecond)
 	small, passed := strings.Repeat("v", 10_000), uint64(1) // in proportion, more than an entry of many puts
 	var blocked atomic.Bool
 	ended := make(chan error, 1)
