@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,9 +87,9 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	}
 	// nats.go tells what it holds of the URLs only when it connects.
 	_, err := nats.Connect(config.URL, nats.SkipHostLookup(), nats.SetCustomDialer(nowhere{}))
-	if _, malformed := errors.AsType[*url.Error](err); malformed {
+	if _, malformed := errors.AsType[*url.Error](err); malformed || misreadCredentials(config.URL) {
 		// Nothing of the error is passed on: what it takes for a port may be the beginning of a password.
-		return nil, failure.New(failure.Config, "--nats-url is malformed: write nats://host:port,..., and %23 for a # in a password")
+		return nil, failure.New(failure.Config, "--nats-url is malformed: write nats://host:port,..., and percent-encode special characters in credentials (%23 for #)")
 	}
 	if !errors.Is(err, errNowhere) {
 		return nil, failure.Wrap(failure.Config, "--nats-url cannot be used", err)
@@ -99,6 +100,20 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	go b.write()
 	go b.keep(config.URL, opts)
 	return b, nil
+}
+
+// misreadCredentials reports whether an unescaped /, ? or # cuts the credentials of a URL short.
+// Their first part would be taken for the host name, and so appear in DNS queries and dial errors.
+func misreadCredentials(urls string) bool {
+	for one := range strings.SplitSeq(urls, ",") {
+		if _, after, ok := strings.Cut(one, "://"); ok {
+			one = after
+		}
+		if at := strings.LastIndexByte(one, '@'); at >= 0 && strings.ContainsAny(one[:at], "/?#") {
+			return true
+		}
+	}
+	return false
 }
 
 // show registers the metrics.
@@ -183,7 +198,7 @@ func (b *natsBus) options(name string) []nats.Option {
 
 func (b *natsBus) connected(c *nats.Conn) {
 	before := b.turn(c)
-	b.logger.Info("bus connected", "server", c.ConnectedUrlRedacted())
+	b.logger.Info("bus connected", "server", c.ConnectedAddr()) // not the URL: nats.go masks a password in it, but not a token
 	notify(before, Reconnect)
 }
 

@@ -131,11 +131,11 @@ func (s *Set) Parse(src Source) (Outcome, error) {
 			continue
 		}
 		if !utf8.ValidString(set.value) && set.flag.Name != "data-dir" { // names and addresses are stored and sent as text
-			problems = append(problems, fmt.Sprintf("invalid value %q for %s: it is not UTF-8", set.value, set.from))
+			problems = append(problems, fmt.Sprintf("invalid value %q for %s: it is not UTF-8", redactValue(set.value), set.from))
 			continue
 		}
 		if err := set.flag.Value.Set(set.value); err != nil {
-			problems = append(problems, fmt.Sprintf("invalid value %q for %s: %s", set.value, set.from, flatten(err.Error())))
+			problems = append(problems, fmt.Sprintf("invalid value %q for %s: %s", redactValue(set.value), set.from, flatten(err.Error())))
 			continue
 		}
 		set.flag.Changed = true
@@ -176,7 +176,7 @@ func (s *Set) gather(args []setting, src Source, out *Outcome) ([]setting, error
 	return append(s.fromEnv(vars, args, out), args...), nil
 }
 
-// bad is the error for bad input.
+// bad returns the error for bad input, with credentials masked.
 func bad(format string, args ...any) error {
-	return failure.New(failure.Config, fmt.Sprintf(format, args...))
+	return failure.New(failure.Config, Redact(fmt.Sprintf(format, args...)))
 }

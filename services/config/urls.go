@@ -46,6 +46,9 @@ func (u *URLs) Set(text string) error {
 		u.list = nil
 		return nil
 	}
+	if strings.Contains(text, "@") { // before the list is split: a password may contain a comma
+		return errCredentials
+	}
 	list, err := parseURLs(strings.Split(text, ","))
 	if err != nil {
 		return err
@@ -100,7 +103,12 @@ func parseURLs(texts []string) ([]url.URL, error) {
 	return slices.Compact(list), nil
 }
 
+var errCredentials = errors.New("a URL here has no path, user or password: write http://host:port")
+
 func parseURL(text string) (url.URL, error) {
+	if strings.Contains(text, "@") {
+		return url.URL{}, errCredentials
+	}
 	if text == "" {
 		return url.URL{}, errors.New("an entry of the list is empty: write http://host:port[,http://host:port]")
 	}
@@ -124,7 +132,7 @@ func parseURL(text string) (url.URL, error) {
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return url.URL{}, fmt.Errorf("%s: the port must be a number from 0 to 65535", text)
 	}
-	if u.Path != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
+	if u.Path != "" || u.RawQuery != "" || u.Fragment != "" {
 		return url.URL{}, fmt.Errorf("%s: a URL here has no path and nothing after the port", text)
 	}
 	return *u, nil

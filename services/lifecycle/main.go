@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -23,7 +24,7 @@ func Main(name string, stderr io.Writer, run func(ctx context.Context) error) in
 	context.AfterFunc(ctx, stop)
 	err := run(ctx)
 	if err != nil {
-		fmt.Fprintf(stderr, "%s: %s\n", name, oneLine(err.Error()))
+		fmt.Fprintf(stderr, "%s: %s\n", name, config.Redact(oneLine(err.Error())))
 	}
 	return failure.ExitCode(err)
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"go.opentelemetry.io/otel/trace"
@@ -22,9 +23,9 @@ const (
 )
 
 // New makes a logger that writes lines of at least the level to w, each with the attribute "component" if it is not
-// empty. Levels are in lower case, with etcd's "panic" and "fatal" above "error".
+// empty. Levels are in lower case, with etcd's "panic" and "fatal" above "error". Credentials in URLs are masked.
 func New(w io.Writer, level slog.Level, component string) *slog.Logger {
-	handler := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: lowerLevel})
+	handler := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: rewrite})
 	logger := slog.New(traced{handler})
 	if component != "" {
 		logger = logger.With("component", component)
@@ -32,18 +33,33 @@ func New(w io.Writer, level slog.Level, component string) *slog.Logger {
 	return logger
 }
 
-func lowerLevel(groups []string, a slog.Attr) slog.Attr {
-	level, ok := a.Value.Any().(slog.Level)
-	if a.Key != slog.LevelKey || len(groups) > 0 || !ok {
-		return a
+// rewrite names levels as etcd does and masks credentials in URLs.
+func rewrite(_ []string, a slog.Attr) slog.Attr {
+	switch value := a.Value.Any().(type) {
+	case slog.Level:
+		return slog.String(a.Key, levelName(value))
+	case string:
+		return slog.String(a.Key, config.Redact(value))
+	case error:
+		return slog.String(a.Key, config.Redact(value.Error()))
+	case []string:
+		masked := slices.Clone(value)
+		for i := range masked {
+			masked[i] = config.Redact(masked[i])
+		}
+		return slog.Any(a.Key, masked)
 	}
+	return a
+}
+
+func levelName(level slog.Level) string {
 	switch {
 	case level >= config.LevelFatal:
-		return slog.String(slog.LevelKey, "fatal")
+		return "fatal"
 	case level >= config.LevelPanic:
-		return slog.String(slog.LevelKey, "panic")
+		return "panic"
 	}
-	return slog.String(slog.LevelKey, strings.ToLower(level.String()))
+	return strings.ToLower(level.String())
 }
 
 // traced adds the ids of a sampled trace.
