@@ -30,5 +30,6 @@ func NewRegistry(component string) *prometheus.Registry {
 
 // MetricsHandler serves the registry at /metrics.
 func MetricsHandler(registry *prometheus.Registry) http.Handler {
-	return promhttp.InstrumentMetricHandler(registry, promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry}))
+	handler := promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
+	return withWriteTimeout(promhttp.InstrumentMetricHandler(registry, handler), writeTimeout)
 }

@@ -1,8 +1,13 @@
 package telemetry
 
 import (
+	"io"
 	"net/http"
 	"net/http/pprof"
+	"os"
+	"strings"
+
+	"github.com/holdfastdb/holdfast/services/config"
 )
 
 // WithProfiles serves the Go runtime's profiles under /debug/pprof/ beside what next serves, as etcd's --enable-pprof does; unless
@@ -12,11 +17,20 @@ func WithProfiles(enabled bool, next http.Handler) http.Handler {
 		return next
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/", next)
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/cmdline", cmdline)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return mux
+	all := http.NewServeMux()
+	all.Handle("/", next)
+	all.Handle("/debug/pprof/", withWriteTimeout(mux, writeTimeout))
+	return all
+}
+
+// cmdline is pprof.Cmdline with credentials masked.
+func cmdline(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = io.WriteString(w, strings.Join(config.RedactArgs(os.Args), "\x00"))
 }

@@ -54,6 +54,7 @@ type Telemetry struct {
 	provider trace.TracerProvider
 	sdk      *sdk.TracerProvider // nil while tracing is off
 	exporter sdk.SpanExporter
+	spans    spanCounts
 }
 
 // Start makes the tracing; it does not wait for the receiver, which may come and go. A malformed endpoint or ratio is
@@ -85,7 +86,7 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 
 func (t *Telemetry) newProvider(config Config) *sdk.TracerProvider {
 	return sdk.NewTracerProvider(
-		sdk.WithBatcher(t.exporter, sdk.WithMaxQueueSize(queueSpansMax), sdk.WithBatchTimeout(batchDelay)),
+		sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans)),
 		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(config.SampleRatio))),
 		sdk.WithResource(resource.NewSchemaless(attributes(config)...)),
 	)
@@ -125,6 +126,9 @@ func (c *complaints) Handle(err error) {
 
 // hostPort is what the exporter wants of an endpoint.
 func hostPort(endpoint string) (string, error) {
+	if strings.ContainsAny(endpoint, "@?") {
+		return "", failure.New(failure.Config, "the OTLP endpoint cannot have credentials or a query: write host:port")
+	}
 	if strings.HasPrefix(endpoint, "https://") {
 		return "", failure.New(failure.Config, "the OTLP endpoint "+endpoint+": TLS is not supported yet, use http")
 	}
@@ -140,6 +144,9 @@ func (t *Telemetry) TracerProvider() trace.TracerProvider { return t.provider }
 
 // Enabled tells whether traces go anywhere.
 func (t *Telemetry) Enabled() bool { return t.sdk != nil }
+
+// Dropped returns the number of sampled spans that were lost because the receiver was slow or down.
+func (t *Telemetry) Dropped() uint64 { return t.spans.dropped.Load() }
 
 // Flush sends what is queued, within ctx.
 func (t *Telemetry) Flush(ctx context.Context) error {

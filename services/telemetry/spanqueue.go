@@ -1,0 +1,56 @@
+package telemetry
+
+import (
+	"context"
+	"sync/atomic"
+
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+)
+
+// spanCounts tracks the sampled spans that have ended.
+type spanCounts struct {
+	pending atomic.Int64 // queued or being exported
+	dropped atomic.Uint64
+}
+
+// spanQueue enforces the queue limit ahead of the SDK's batch processor, which drops spans without
+// reporting how many.
+type spanQueue struct {
+	sdk.SpanProcessor
+	counts *spanCounts
+}
+
+func newSpanQueue(exporter sdk.SpanExporter, counts *spanCounts) spanQueue {
+	batcher := sdk.NewBatchSpanProcessor(countingExporter{exporter, counts},
+		sdk.WithMaxQueueSize(queueSpansMax+1), // Flush takes a slot
+		sdk.WithBatchTimeout(batchDelay))
+	return spanQueue{batcher, counts}
+}
+
+// OnEnd queues the span, or drops it if the queue is full.
+func (q spanQueue) OnEnd(span sdk.ReadOnlySpan) {
+	if !span.SpanContext().IsSampled() {
+		return
+	}
+	if q.counts.pending.Add(1) > queueSpansMax {
+		q.counts.pending.Add(-1)
+		q.counts.dropped.Add(1)
+		return
+	}
+	q.SpanProcessor.OnEnd(span)
+}
+
+type countingExporter struct {
+	sdk.SpanExporter
+	counts *spanCounts
+}
+
+// ExportSpans counts the spans of a failed export as dropped.
+func (e countingExporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
+	err := e.SpanExporter.ExportSpans(ctx, spans)
+	e.counts.pending.Add(-int64(len(spans)))
+	if err != nil {
+		e.counts.dropped.Add(uint64(len(spans)))
+	}
+	return err
+}
