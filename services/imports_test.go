@@ -31,7 +31,7 @@ func TestImports(t *testing.T) {
 			Because: "where traces go is decided in one place",
 		},
 		deptest.Rule{
-			Import: "github.com/spf13/pflag", Allowed: []string{"config"},
+			Import: "github.com/spf13/pflag", Allowed: []string{"config", "process"},
 			Because: "the packages that do the work get values, not flags",
 		},
 		deptest.Rule{

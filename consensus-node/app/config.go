@@ -21,6 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // Config is what a consensus node is told. Flags have etcd's names and defaults where the thing is etcd's.
@@ -146,14 +147,15 @@ func (c *Config) DeclareMember(set *config.Set) {
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Services", func(f *pflag.FlagSet) {
 		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster and Maintenance for this one member")
-		f.StringVar(&c.NATSURL, "nats-url", "", "NATS servers that carry the change feed, nats://host:port,... (none: direct streams only)")
 	})
-	set.Group("Observing", func(f *pflag.FlagSet) {
-		f.Var(c.ListenMetricsURLs, "listen-metrics-urls", "URLs that serve /metrics and /health")
-		f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "host:port that takes traces over OTLP/gRPC (none: off)")
-		f.BoolVar(&c.Profiles, "enable-pprof", false, "serve the Go runtime's profiles at /debug/pprof/ of the metrics URLs")
-		f.Var(c.LogLevel, "log-level", "debug, info, warn, error, panic or fatal")
-	})
+	c.processFlags().Declare(set)
+}
+
+func (c *Config) processFlags() process.Flags {
+	return process.Flags{
+		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		NATSURL: &c.NATSURL,
+	}
 }
 
 // Finish fills in what depends on other flags and checks everything that can be checked without touching the disk.

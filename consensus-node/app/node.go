@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
@@ -37,7 +38,7 @@ import (
 // Dependencies are what a node gets from the process that it is part of.
 type Dependencies struct {
 	Logger *slog.Logger
-	// Tracers makes the node's tracer.
+	// Tracers makes the node's tracer; nil turns tracing off.
 	Tracers trace.TracerProvider
 	// Metrics takes the node's metrics.
 	Metrics prometheus.Registerer
@@ -84,6 +85,9 @@ type Node struct {
 
 // Open takes the data directory and builds the node. It listens nowhere. Close it, or run its Parts, which close it at their end.
 func Open(cfg *Config, deps Dependencies) (*Node, error) {
+	if deps.Tracers == nil {
+		deps.Tracers = noop.NewTracerProvider()
+	}
 	n := &Node{
 		cfg: cfg, deps: deps, failed: make(chan error, 1), members: make(chan struct{}, 1), gone: make(chan struct{}, 1),
 		registry: edge.NewRegistry(), metrics: newMetrics(),

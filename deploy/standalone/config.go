@@ -10,6 +10,7 @@ import (
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // settings are the configurations of the parts, filled from one set of flags.
@@ -18,12 +19,7 @@ type settings struct {
 	proxy *proxy.Config
 	lease *lease.Config
 
-	listenMetrics *config.URLs
-	otlpEndpoint  string
-	otlpRatio     float64
-	busListen     string
-	logLevel      *config.LogLevel
-	metrics       *config.Choice
+	busListen string
 }
 
 // feedBuffer is a quarter of what a node of the split system keeps by default: the watch-hub of the same process misses nothing while a
@@ -31,29 +27,29 @@ type settings struct {
 // database.
 const feedBuffer = 8 << 20
 
-// declare makes the flags.
-func declare(set *config.Set) *settings {
-	s := &settings{
-		node: consensus.NewConfig(), proxy: proxy.NewConfig(), lease: lease.NewConfig(),
-		listenMetrics: config.NewURLs(config.Listen), logLevel: config.NewLogLevel(), metrics: config.NewChoice("basic", "extensive"),
-	}
+func newSettings() *settings {
+	s := &settings{node: consensus.NewConfig(), proxy: proxy.NewConfig(), lease: lease.NewConfig()}
 	s.node.FeedBufferBytes = feedBuffer
+	return s
+}
+
+// processFlags keeps the shared settings in the proxy's Config.
+func (s *settings) processFlags() process.Flags {
+	p := s.proxy
+	return process.Flags{
+		Name: &s.node.Name, MetricsURLs: p.ListenMetricsURLs, OTLPEndpoint: &p.OTLPEndpoint, SampleRatio: &p.OTLPSampleRatio,
+		Profiles: &p.Profiles, LogLevel: p.LogLevel, Metrics: p.Metrics,
+	}
+}
+
+func (s *settings) declare(set *config.Set) {
 	s.node.DeclareMember(set)
 	s.proxy.DeclareClients(set)
 	set.Group("Leases", s.lease.DeclareClock)
 	set.Group("Bus", func(f *pflag.FlagSet) {
 		f.StringVar(&s.busListen, "bus-listen", "", "host:port of an embedded NATS server for outside subscribers (none: off)")
 	})
-	set.Group("Observing", func(f *pflag.FlagSet) {
-		f.Var(s.listenMetrics, "listen-metrics-urls", "further URLs that serve /metrics and /health")
-		f.StringVar(&s.otlpEndpoint, "otlp-endpoint", "", "host:port that takes traces over OTLP/gRPC (none: off)")
-		f.Float64Var(&s.otlpRatio, "otlp-sample-ratio", 1,
-			"share of the requests that are traced, from 0 to 1; a client that traces decides for its own")
-		f.BoolVar(&s.proxy.Profiles, "enable-pprof", false, "serve the Go runtime's profiles at /debug/pprof/ of the client and metrics URLs")
-		f.Var(s.logLevel, "log-level", "debug, info, warn, error, panic or fatal")
-		f.Var(s.metrics, "metrics", "basic or extensive")
-	})
-	return s
+	s.processFlags().Declare(set)
 }
 
 // finish makes one whole of the parts' configurations and checks it.
@@ -68,7 +64,7 @@ func (s *settings) finish(outcome config.Outcome) error {
 		return err
 	}
 	p := s.proxy
-	p.Name, p.AdvertiseClientURLs, p.Metrics = s.node.Name, s.node.AdvertiseClientURLs, s.metrics
+	p.Name, p.AdvertiseClientURLs = s.node.Name, s.node.AdvertiseClientURLs
 	p.ElectionMs, p.RequestBytesMax = s.node.ElectionMs, s.node.RequestBytesMax
 	if err := p.Finish(); err != nil {
 		return err

@@ -60,7 +60,8 @@ func TestFileThatListensElsewhere(t *testing.T) {
 		{Args: []string{"--config-file=c.yml"}, ReadFile: func(string) ([]byte, error) { return []byte("listen-client-urls: http://127.0.0.1:1"), nil }},
 	} {
 		set := config.NewSet(program)
-		s := declare(set)
+		s := newSettings()
+		s.declare(set)
 		outcome, err := set.Parse(source)
 		require.NoError(t, err)
 		require.Equal(t, source.ReadFile != nil, s.finish(outcome) == nil)
@@ -69,7 +70,8 @@ func TestFileThatListensElsewhere(t *testing.T) {
 
 func TestSampleFileOfEtcd(t *testing.T) {
 	set := config.NewSet(program)
-	s := declare(set)
+	s := newSettings()
+	s.declare(set)
 	outcome, err := set.Parse(config.Source{
 		Args:     []string{"--config-file", "etcd.conf.yml"},
 		ReadFile: func(string) ([]byte, error) { return []byte(sample), nil },
@@ -77,5 +79,5 @@ func TestSampleFileOfEtcd(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, s.finish(outcome))
 	require.True(t, s.proxy.Profiles)
-	require.Equal(t, "debug", s.logLevel.String())
+	require.Equal(t, "debug", s.proxy.LogLevel.String())
 }

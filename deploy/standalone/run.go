@@ -1,19 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
@@ -23,135 +20,82 @@ import (
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
 // run is the server: all four services in one group, the durable one first and the client side last.
-func run(ctx context.Context, s *settings, logger *slog.Logger, stdout io.Writer) (err error) {
-	if err := consensus.Join(ctx, s.node, component(logger, consensus.Program)); err != nil {
+func (s *settings) run(ctx context.Context, p *process.Process) error {
+	if err := consensus.Join(ctx, s.node, component(p.Logger, consensus.Program)); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}
-	if err := s.introduce(); err != nil { // anew: it may know better by now
+	if err := s.introduce(); err != nil { // again: Join may have learned other addresses
 		return err
 	}
-	l, err := listen(ctx, s, logger)
+	a := &assembly{Process: p, settings: s, inProcess: direct.New(program), buffers: &buffers.Pool{}}
+	parts, err := a.assemble(ctx)
 	if err != nil {
-		return lifecycle.StartError(ctx, err)
+		return err
 	}
-	a, err := assemble(ctx, s, logger, l)
-	if err != nil {
-		return errors.Join(err, l.close())
-	}
-	defer func() { err = errors.Join(err, a.close()) }() //nolint:contextcheck // what closes must not be cut short
-	group := lifecycle.NewGroup(logger, 0, a.parts...)
-	go a.announceReady(ctx, group.Ready(), stdout)
-	return group.Run(ctx)
-}
-
-// listeners are bound before the data directory is touched, so that a port in use leaves nothing written.
-type listeners struct{ peer, client, metrics []net.Listener }
-
-func listen(ctx context.Context, s *settings, logger *slog.Logger) (l listeners, err error) {
-	files := grpcserver.NewFiles(logger)
-	for _, bind := range []struct {
-		to        *[]net.Listener
-		listen    func(context.Context, ...string) ([]net.Listener, error)
-		addresses []string
-	}{
-		{&l.client, files.Listen, s.proxy.ListenClientURLs.HostPorts()},
-		{&l.peer, files.ListenPeers, s.node.ListenPeerURLs.HostPorts()},
-		{&l.metrics, files.Listen, s.listenMetrics.HostPorts()},
-	} {
-		if *bind.to, err = bind.listen(ctx, bind.addresses...); err != nil {
-			return l, errors.Join(err, l.close())
-		}
-	}
-	return l, nil
-}
-
-func (l listeners) close() error {
-	var errs []error
-	for _, list := range [][]net.Listener{l.peer, l.client, l.metrics} {
-		for _, listener := range list {
-			if err := listener.Close(); !errors.Is(err, net.ErrClosed) {
-				errs = append(errs, err)
-			}
-		}
-	}
-	return errors.Join(errs...)
+	return p.Run(ctx, 0, parts...)
 }
 
 // assembly is the four services joined.
 type assembly struct {
-	parts   []lifecycle.Part
-	node    *consensus.Node
-	hub     *hub.Hub
-	lease   *lease.Instance
-	proxy   *proxy.Proxy
-	closers []func() error // in the order of use
-	// tracings end after all else, and side by side: each may wait for a receiver that is away.
-	tracings []*telemetry.Telemetry
+	*process.Process
+	node  *consensus.Node
+	hub   *hub.Hub
+	lease *lease.Instance
+	proxy *proxy.Proxy
 
 	settings  *settings
-	logger    *slog.Logger
-	registry  *prometheus.Registry
 	changes   *lane
 	inProcess *direct.Conn
 	buffers   *buffers.Pool // of the node's long answers, from the proxy back to it
 	address   address
 }
 
-func (a *assembly) close() error {
-	var errs []error
-	for _, closer := range slices.Backward(a.closers) {
-		errs = append(errs, closer())
+// assemble builds the services from the durable one outwards and returns their parts. They reach
+// each other through the direct binding, and other processes reach them on the peer URLs.
+func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error) {
+	s := a.settings
+	// Bind before the data directory is touched, so that a port in use leaves nothing written.
+	clientListeners, clientErr := a.Network.Listen(ctx, s.proxy.ListenClientURLs)
+	peerListeners, peerErr := a.Network.ListenPeers(ctx, s.node.ListenPeerURLs)
+	metricsListeners, metricsErr := a.Network.Listen(ctx, s.proxy.ListenMetricsURLs)
+	if err := cmp.Or(clientErr, peerErr, metricsErr); err != nil {
+		return nil, lifecycle.StartError(ctx, err)
 	}
-	var ending sync.WaitGroup
-	for _, tracing := range a.tracings {
-		ending.Go(func() { tracing.End(context.Background(), a.logger) })
-	}
-	ending.Wait()
-	return errors.Join(errs...)
-}
-
-// assemble builds the services from the durable one outwards. Each is reached by the others through the direct binding, and by
-// those of other nodes through the server on the peer URLs.
-func assemble(ctx context.Context, s *settings, logger *slog.Logger, l listeners) (_ *assembly, err error) {
-	a := &assembly{settings: s, logger: logger, registry: telemetry.NewRegistry(program), inProcess: direct.New(program), buffers: &buffers.Pool{}}
-	defer func() { //nolint:contextcheck // as above
-		if err != nil {
-			err = errors.Join(err, a.close())
-		}
-	}()
-	if a.changes, err = newLane(s.busListen, component(logger, "bus")); err != nil {
+	if a.changes, err = newLane(s.busListen, component(a.Logger, "bus")); err != nil {
 		return nil, err
 	}
-	a.closers = append(a.closers, a.changes.close)
-	peers := grpcserver.New(grpcserver.Config{Logger: logger, RecvBytesMax: consensus.PeerBytesMax, Internal: true, Payloads: a.buffers}, l.peer...)
+	a.Defer(a.changes.close)
+	peers := a.Network.Serve(grpcserver.Config{
+		Logger: a.Logger, RecvBytesMax: consensus.PeerBytesMax, Internal: true, Payloads: a.buffers,
+	}, peerListeners...)
 	for _, build := range []func(context.Context, grpc.ServiceRegistrar) error{a.buildNode, a.buildHub, a.buildLease} {
 		if err := build(ctx, peers); err != nil {
 			return nil, err
 		}
 	}
-	if err := a.buildProxy(ctx, l.client); err != nil {
+	if err := a.buildProxy(ctx, clientListeners); err != nil {
 		return nil, err
 	}
-	further := grpcserver.New(grpcserver.Config{Logger: logger, HTTP: a.proxy.HTTP(telemetry.MetricsHandler(a.registry))}, l.metrics...)
-	a.parts = append(a.parts, a.node.Parts()...)
-	a.parts = append(a.parts, peers.Part("peer server"), further.Part("metrics server"))
-	a.parts = append(a.parts, lifecycle.Part{Name: "peer address", Run: func(ctx context.Context) error {
+	metrics := a.Network.Serve(grpcserver.Config{Logger: a.Logger, HTTP: a.proxy.HTTP(telemetry.MetricsHandler(a.Metrics))}, metricsListeners...)
+	address := lifecycle.Part{Name: "peer address", Run: func(ctx context.Context) error {
 		return a.address.follow(ctx, a.own, a.node.ReachedAt)
-	}})
-	a.parts = append(a.parts, a.hub.Parts()...)
-	a.parts = append(a.parts, a.lease.Parts()...)
-	a.parts = append(a.parts, a.proxy.Parts()...)
-	a.parts = append(a.parts, a.node.LastPart())
-	return a, nil
+	}}
+	return slices.Concat(
+		a.node.Parts(), []lifecycle.Part{peers.Part("peer server"), metrics.Part("metrics server"), address},
+		a.hub.Parts(), a.lease.Parts(), a.proxy.Parts(),
+		[]lifecycle.Part{a.node.LastPart(), {Name: "ready line", Run: a.announceReady}},
+	), nil
 }
 
 func (a *assembly) buildNode(ctx context.Context, peers grpc.ServiceRegistrar) error {
@@ -160,12 +104,13 @@ func (a *assembly) buildNode(ctx context.Context, peers grpc.ServiceRegistrar) e
 		return err
 	}
 	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // closing at a failure must not be cut short
-		Logger: component(a.logger, consensus.Program), Tracers: tracers, Metrics: a.registry, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
+		Logger: component(a.Logger, consensus.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
 	})
 	if err != nil {
 		return err
 	}
-	a.closers = append(a.closers, a.node.Close, func() error { a.inProcess.Close(); return nil })
+	a.Defer(a.node.Close)
+	a.Defer(func() error { a.inProcess.Close(); return nil })
 	a.node.Register(peers)
 	a.node.RegisterConsensus(a.inProcess)
 	return nil
@@ -180,7 +125,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 	cfg.WatchBufferBytes = max(a.settings.node.FeedBufferBytes, hub.WatchBufferBytesMin) // the very changes that the node keeps
 	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.HostPorts()[0], a.endpoints()
 	a.hub, err = hub.New(cfg, hub.Dependencies{
-		Logger: component(a.logger, hub.Program), Tracers: tracers, Metrics: a.registry, Bus: changes, Prefer: cfg.Address,
+		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address,
 		Dial: func(address string) (hub.Conn, error) { return a.dial(address) },
 	})
 	if err != nil {
@@ -198,27 +143,27 @@ func (a *assembly) buildLease(ctx context.Context, peers grpc.ServiceRegistrar) 
 	}
 	a.address.start(a.settings.node.AdvertisePeerURLs.HostPorts())
 	a.lease, err = lease.New(a.settings.lease, lease.Dependencies{
-		Logger: component(a.logger, lease.Program), Tracers: tracers, Metrics: a.registry, Bus: changes,
+		Logger: component(a.Logger, lease.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes,
 		Dial:    func(address string) (lease.Conn, error) { return a.dial(address) },
 		Address: a.address.get,
 	})
 	if err != nil {
 		return err
 	}
-	a.closers = append(a.closers, func() error { a.lease.Close(); return nil })
+	a.Defer(func() error { a.lease.Close(); return nil })
 	a.lease.Register(peers)
 	a.lease.Register(a.inProcess)
 	return nil
 }
 
 func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error {
-	tracers, err := a.tracers(ctx, proxy.Program)
+	tracers, err := a.Tracers(ctx, proxy.Program)
 	if err != nil {
 		return err
 	}
 	a.proxy, err = proxy.New(ctx, a.settings.proxy, proxy.Dependencies{
-		Logger: component(a.logger, proxy.Program), Tracers: tracers, Metrics: a.registry,
-		MetricsHandler: telemetry.MetricsHandler(a.registry), ClientListeners: clients, Buffers: a.buffers,
+		Logger: component(a.Logger, proxy.Program), Tracers: tracers, Metrics: a.Metrics,
+		MetricsHandler: telemetry.MetricsHandler(a.Metrics), Network: a.Network, ClientListeners: clients, Buffers: a.buffers,
 		Dial: func(address string) (proxy.Conn, error) { return a.dial(address) },
 	})
 	return err
@@ -226,7 +171,7 @@ func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error
 
 // common is what a part on the bus needs.
 func (a *assembly) common(ctx context.Context, name string) (trace.TracerProvider, bus.Bus, error) {
-	tracers, err := a.tracers(ctx, name)
+	tracers, err := a.Tracers(ctx, name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -238,27 +183,13 @@ func (a *assembly) common(ctx context.Context, name string) (trace.TracerProvide
 func (a *assembly) connect(name string) (bus.Bus, error) {
 	connection, err := a.changes.connect(name)
 	if err == nil {
-		a.closers = append(a.closers, connection.Close)
+		a.Defer(connection.Close)
 	}
 	return connection, err
 }
 
 // component is the logger of one of the services.
 func component(logger *slog.Logger, name string) *slog.Logger { return logger.With("component", name) }
-
-// tracers makes the traces of one of the services: all are of the service holdfast and say which part they come from. They are nil
-// while tracing is off.
-func (a *assembly) tracers(ctx context.Context, name string) (trace.TracerProvider, error) {
-	tracing, err := telemetry.Start(ctx, telemetry.Config{
-		ServiceName: program, Component: name, InstanceID: a.settings.node.Name, OTLPEndpoint: a.settings.otlpEndpoint, SampleRatio: a.settings.otlpRatio,
-		Logger: component(a.logger, name),
-	})
-	if err != nil {
-		return nil, err
-	}
-	a.tracings = append(a.tracings, tracing)
-	return tracing.TracerProvider(), nil
-}
 
 // shared is the direct binding as a connection that one of its users may close without ending it for the others. The node takes the proxy's
 // calls over it one by one.
@@ -287,7 +218,7 @@ func (a *assembly) dial(address string) (connection, error) {
 	if slices.Contains(a.own(), address) {
 		return shared{a.inProcess, a.node}, nil
 	}
-	return grpcclient.Dial(grpcclient.Config{Payloads: a.buffers}, address)
+	return a.Network.Dial(grpcclient.Config{Payloads: a.buffers}, address)
 }
 
 // own are the addresses under which others know this process.
@@ -305,26 +236,20 @@ func (a *assembly) endpoints() []string {
 }
 
 // announceReady prints the ready line, and tells systemd, once every part answers.
-func (a *assembly) announceReady(ctx context.Context, started <-chan struct{}, stdout io.Writer) {
-	for _, ready := range []<-chan struct{}{started, a.proxy.Ready()} {
-		select {
-		case <-ready:
-		case <-ctx.Done():
-			return
-		}
+func (a *assembly) announceReady(ctx context.Context) error {
+	select {
+	case <-a.proxy.Ready():
+	case <-ctx.Done():
+		return nil
 	}
-	const look = 10 * time.Millisecond
-	ticker := time.NewTicker(look)
-	defer ticker.Stop()
 	for !a.node.Listed() || !a.hub.Following() || !a.lease.Serving() {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
+		if err := clock.Pause(ctx, 10*time.Millisecond); err != nil {
+			return err
 		}
 	}
-	_, _ = fmt.Fprintf(stdout, "holdfast: ready, clients at %s\n", strings.Join(a.settings.proxy.AdvertiseClientURLs.Strings(), ","))
+	_, _ = fmt.Fprintf(a.Stdout, "holdfast: ready, clients at %s\n", strings.Join(a.settings.proxy.AdvertiseClientURLs.Strings(), ","))
 	if err := notifySystemd(ctx); err != nil {
-		a.logger.Error(err.Error())
+		a.Logger.Error(err.Error())
 	}
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // Config is what an instance is told.
@@ -64,15 +65,15 @@ func (c *Config) DeclareProcess(set *config.Set) {
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for proxies")
 		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL to tell to proxies (default: what --listen-peer-urls says)")
 		c.DeclareClock(f)
-		f.StringVar(&c.NATSURL, "nats-url", "", "NATS servers that carry the change feed, nats://host:port,... (none: direct streams only)")
 	})
-	set.Group("Observing", func(f *pflag.FlagSet) {
-		f.Var(c.ListenMetricsURLs, "listen-metrics-urls", "URLs that serve /metrics and /health")
-		f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "host:port that takes traces over OTLP/gRPC (none: off)")
-		f.Float64Var(&c.OTLPSampleRatio, "otlp-sample-ratio", 1, "share of the expiries that are traced, from 0 to 1")
-		f.BoolVar(&c.Profiles, "enable-pprof", false, "serve the Go runtime's profiles at /debug/pprof/ of the metrics URLs")
-		f.Var(c.LogLevel, "log-level", "debug, info, warn, error, panic or fatal")
-	})
+	c.processFlags().Declare(set)
+}
+
+func (c *Config) processFlags() process.Flags {
+	return process.Flags{
+		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		NATSURL: &c.NATSURL, SampleRatio: &c.OTLPSampleRatio,
+	}
 }
 
 // Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.

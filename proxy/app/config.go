@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // Config is what a proxy is told. Flags have etcd's names and defaults where the thing is etcd's.
@@ -125,15 +126,14 @@ func (c *Config) DeclareProcess(set *config.Set) {
 		f.DurationVar(&c.ConnectionGrace, "max-connection-age-grace", 0,
 			"how long its streams may stay on the old connection (0: until they end)")
 	})
-	set.Group("Observing", func(f *pflag.FlagSet) {
-		f.Var(c.ListenMetricsURLs, "listen-metrics-urls", "URLs that serve /metrics, /health and /version")
-		f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "host:port that takes traces over OTLP/gRPC (none: off)")
-		f.Float64Var(&c.OTLPSampleRatio, "otlp-sample-ratio", 1,
-			"share of the requests that are traced, from 0 to 1; a client that traces decides for its own")
-		f.BoolVar(&c.Profiles, "enable-pprof", false, "serve the Go runtime's profiles at /debug/pprof/ of the client and metrics URLs")
-		f.Var(c.LogLevel, "log-level", "debug, info, warn, error, panic or fatal")
-		f.Var(c.Metrics, "metrics", "basic or extensive")
-	})
+	c.processFlags().Declare(set)
+}
+
+func (c *Config) processFlags() process.Flags {
+	return process.Flags{
+		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		SampleRatio: &c.OTLPSampleRatio, Metrics: c.Metrics,
+	}
 }
 
 // Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.

@@ -35,6 +35,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
@@ -51,7 +52,9 @@ type Dependencies struct {
 	MetricsHandler http.Handler
 	// ClientListeners are served to clients; nil binds Config.ListenClientURLs.
 	ClientListeners []net.Listener
-	// Files bounds the connections of those that are bound here; not nil there.
+	// Network listens, serves and dials; nil uses the defaults, and then Files or ClientListeners must be set.
+	Network *network.Network
+	// Files binds Config.ListenClientURLs if Network and ClientListeners are nil.
 	Files *grpcserver.Files
 	// Dial connects to a consensus node, watch-hub or lease-service at host:port, without waiting for it; nil dials over
 	// the network. Standalone answers for its own addresses with direct bindings, whose Close may do nothing.
@@ -89,12 +92,9 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
-	listeners := deps.ClientListeners
-	if listeners == nil {
-		var err error
-		if listeners, err = deps.Files.Listen(ctx, config.ListenClientURLs.HostPorts()...); err != nil {
-			return nil, err
-		}
+	listeners, err := deps.clientListeners(ctx, config)
+	if err != nil {
+		return nil, err
 	}
 	if deps.Run == 0 {
 		deps.Run = uint64(time.Now().UnixNano())
@@ -102,7 +102,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	p := &Proxy{config: config, log: deps.Logger, lineage: lineage.NewGuard(deps.Logger), ready: make(chan struct{})}
 	metrics := p.wire(deps)
 	sent, received := metrics.Bytes()
-	p.server = grpcserver.New(grpcserver.Config{
+	p.server = deps.Network.Serve(grpcserver.Config{
 		Logger: deps.Logger, HTTP: p.HTTP(deps.MetricsHandler),
 		RecvBytesMax: int(config.RequestBytesMax) + requestOverhead, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
@@ -115,6 +115,16 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	p.edge.Register(p.server) //nolint:contextcheck // each call has its own
 	p.edge.RegisterAuth(p.server)
 	return p, nil
+}
+
+func (d Dependencies) clientListeners(ctx context.Context, config *Config) ([]net.Listener, error) {
+	switch {
+	case d.ClientListeners != nil:
+		return d.ClientListeners, nil
+	case d.Network != nil:
+		return d.Network.Listen(ctx, config.ListenClientURLs)
+	}
+	return d.Files.Listen(ctx, config.ListenClientURLs.HostPorts()...)
 }
 
 // wire joins the parts.

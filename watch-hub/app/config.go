@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // Config is what a watch-hub is told. Flags have etcd's names where the thing is etcd's.
@@ -59,17 +60,18 @@ func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Watch-hub", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "human-readable name of this hub, which no other has (default: the host's name)")
 		f.Var(c.endpoints, "consensus-endpoints", "peer URLs of consensus nodes, http://host:port,...; others are learned from them")
-		f.StringVar(&c.NATSURL, "nats-url", "", "NATS servers that carry the change feed, nats://host:port,... (none: direct streams only)")
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for proxies")
 		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL to tell to proxies (default: what --listen-peer-urls says)")
 		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer, "newest changes in bytes kept in memory for watches that catch up")
 	})
-	set.Group("Observing", func(f *pflag.FlagSet) {
-		f.Var(c.ListenMetricsURLs, "listen-metrics-urls", "URLs that serve /metrics and /health")
-		f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "host:port that takes traces over OTLP/gRPC (none: off)")
-		f.BoolVar(&c.Profiles, "enable-pprof", false, "serve the Go runtime's profiles at /debug/pprof/ of the metrics URLs")
-		f.Var(c.LogLevel, "log-level", "debug, info, warn, error, panic or fatal")
-	})
+	c.processFlags().Declare(set)
+}
+
+func (c *Config) processFlags() process.Flags {
+	return process.Flags{
+		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		NATSURL: &c.NATSURL,
+	}
 }
 
 // Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.

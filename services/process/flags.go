@@ -1,0 +1,46 @@
+package process
+
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// Flags points to the settings that all programs share. They stay in each program's own Config.
+type Flags struct {
+	// Name identifies the instance in traces and on the bus.
+	Name *string
+	// NATSURL is nil for a program that does not connect to NATS.
+	NATSURL *string
+	// SampleRatio is nil for a program that starts no traces of its own.
+	SampleRatio  *float64
+	OTLPEndpoint *string
+	Profiles     *bool
+	MetricsURLs  *config.URLs
+	LogLevel     *config.LogLevel
+	// Metrics is nil for a program that serves no client requests.
+	Metrics *config.Choice
+}
+
+// Declare adds the flags to set, except for --name, whose default differs between programs.
+func (c Flags) Declare(set *config.Set) {
+	if c.NATSURL != nil {
+		set.Group("NATS", func(f *pflag.FlagSet) {
+			f.StringVar(c.NATSURL, "nats-url", "",
+				"NATS servers that carry the change feed, as nats://host:port,... Without them, services stream changes from the nodes.")
+		})
+	}
+	set.Group("Observability", func(f *pflag.FlagSet) {
+		f.Var(c.MetricsURLs, "listen-metrics-urls", "URLs to serve /metrics and /health on.")
+		f.StringVar(c.OTLPEndpoint, "otlp-endpoint", "", "host:port of an OTLP/gRPC trace receiver. Tracing is off without it.")
+		f.BoolVar(c.Profiles, "enable-pprof", false, "Serve Go runtime profiles at /debug/pprof/ on the metrics and client URLs.")
+		f.Var(c.LogLevel, "log-level", "Lowest level that is logged.")
+		if c.SampleRatio != nil {
+			f.Float64Var(c.SampleRatio, "otlp-sample-ratio", 1,
+				"Fraction of new traces to record, from 0 to 1. A request that carries a trace context follows the client's decision.")
+		}
+		if c.Metrics != nil {
+			f.Var(c.Metrics, "metrics", "Level of detail of the metrics; extensive adds gRPC latency histograms.")
+		}
+	})
+}

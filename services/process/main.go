@@ -1,0 +1,90 @@
+// Package process is the skeleton of every Holdfast server program. It parses flags, answers --help,
+// --version and the health command, and sets up logging, tracing, metrics, the network and the bus.
+// A program supplies its flags and a function that builds and runs its parts.
+//
+// Logs, traces and metrics never block the program: output that its reader does not accept in time
+// is dropped and counted.
+package process
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"google.golang.org/grpc/grpclog"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/collector"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/version"
+)
+
+// Exec is the body of a main function. It applies the process-wide settings, calls main with the
+// real arguments and streams until SIGINT or SIGTERM, and exits with the code for main's error.
+// heapHeadroom is the argument of collector.Pace.
+func Exec(name string, heapHeadroom uint64, main func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error) {
+	collector.Pace(heapHeadroom)
+	clock.Slacken()
+	stderr := asOutput(os.Stderr)
+	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" { // by default gRPC writes its errors straight to stderr
+		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, stderr))
+	}
+	code := lifecycle.Main(name, stderr, func(ctx context.Context) error {
+		return main(ctx, config.Process(os.Args[1:]), os.Stdout, stderr)
+	})
+	stderr.flush()
+	os.Exit(code)
+}
+
+// Program describes one server program.
+type Program struct {
+	// Name appears in help, errors, logs and traces.
+	Name string
+	// Flags are the shared settings. Declare must declare them along with the program's own.
+	Flags   Flags
+	Declare func(*config.Set)
+	// Finish completes and validates the settings after parsing.
+	Finish func(config.Outcome) error
+	// HealthURLs are the client URLs that the health command queries; nil means the metrics URLs.
+	HealthURLs *config.URLs
+	// Composite marks a program of several services, each of which logs under its own component.
+	Composite bool
+	// Run builds the program's parts and passes them to Process.Run.
+	Run func(ctx context.Context, p *Process) error
+}
+
+// Main parses src and runs the program, or answers --help, --version or the health command.
+func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+	set := config.NewSet(prog.Name)
+	prog.Declare(set)
+	args, askHealth := health.Asked(src.Args)
+	src.Args = args
+	outcome, err := set.Parse(src)
+	switch {
+	case err != nil:
+		return err
+	case outcome.Help:
+		return set.WriteHelp(stdout)
+	case outcome.Version:
+		_, err := fmt.Fprint(stdout, version.Text(prog.Name))
+		return err
+	case askHealth && prog.HealthURLs != nil:
+		return health.Own(ctx, stdout, "listen-client-urls", prog.HealthURLs.HostPorts())
+	case askHealth:
+		return health.Own(ctx, stdout, "listen-metrics-urls", prog.Flags.MetricsURLs.HostPorts())
+	}
+	if err := prog.Finish(outcome); err != nil {
+		return err
+	}
+	signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
+	p := newProcess(prog, set, stdout, stderr)
+	for _, warning := range outcome.Warnings {
+		p.Logger.Warn(warning)
+	}
+	return p.close(ctx, prog.Run(ctx, p))
+}
