@@ -72,7 +72,7 @@ func alsoThere() []string {
 	}
 }
 
-// missing are etcd's metrics that do not exist here; ARCHITECTURE.md says why.
+// missing are etcd's metrics that do not exist here; docs/observability.md says why.
 func missing() []string {
 	return []string{
 		"etcd_debugging_auth_revision", "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
