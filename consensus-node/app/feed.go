@@ -18,13 +18,13 @@ import (
 )
 
 // ChangesSubject is where the changes of a cluster's keys are published.
-func ChangesSubject(clusterID uint64) string { return fmt.Sprintf("holdfast.%016x.changes", clusterID) }
+func ChangesSubject(clusterID uint64) string { return bus.ChangesSubject(clusterID) }
 
 // LeasesSubject is where the changes of its leases are published.
-func LeasesSubject(clusterID uint64) string { return fmt.Sprintf("holdfast.%016x.leases", clusterID) }
+func LeasesSubject(clusterID uint64) string { return bus.LeasesSubject(clusterID) }
 
 // WatchedSubject is where hubs say, without a payload, that somebody watches.
-func WatchedSubject(clusterID uint64) string { return fmt.Sprintf("holdfast.%016x.watched", clusterID) }
+func WatchedSubject(clusterID uint64) string { return bus.WatchedSubject(clusterID) }
 
 // publish walks the outbox for the bus. A bus that is full or gone loses messages; followers see it and fetch.
 func (n *Node) publish(ctx context.Context) error {
