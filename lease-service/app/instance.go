@@ -1,9 +1,11 @@
 package app
 
 import (
-	"io"
+	"cmp"
+	"errors"
 	"log/slog"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,14 +21,15 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 // Conn is a connection to a consensus node or another instance, over the network or direct.
-type Conn = tier.Conn
+type Conn = cluster.Conn
 
 // Dependencies are what an instance is given by its process.
 type Dependencies struct {
@@ -41,6 +44,8 @@ type Dependencies struct {
 	// Dial connects to a consensus node or another instance at host:port, without waiting for it; nil dials over the network. Standalone
 	// answers for its own address with a direct binding, whose Close may do nothing.
 	Dial func(address string) (Conn, error)
+	// Network dials if Dial is nil; nil uses the defaults.
+	Network *network.Network
 	// Address tells where proxies reach the instance now, as host:port; nil: where the configuration says. Standalone
 	// knows better: its node may be moved.
 	Address func() string
@@ -54,7 +59,6 @@ type Dependencies struct {
 // Instance is one lease-service. Make one with New.
 type Instance struct {
 	config  *Config
-	lineage *lineage.Guard
 	tier    *tier.Tier
 	service *keeper.Service
 }
@@ -63,12 +67,6 @@ type Instance struct {
 func New(config *Config, deps Dependencies) (*Instance, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
-	}
-	guard := lineage.NewGuard(deps.Logger)
-	if deps.Dial == nil {
-		deps.Dial = func(address string) (Conn, error) {
-			return grpcclient.Dial(grpcclient.Config{Options: guard.DialOptions()}, address)
-		}
 	}
 	if deps.Clock == nil {
 		deps.Clock = clock.Boottime{}
@@ -82,9 +80,9 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	if deps.Address == nil {
 		deps.Address = config.address
 	}
-	i := &Instance{config: config, lineage: guard}
-	i.tier = tier.New(tier.Config{
-		Endpoints: config.ConsensusEndpoints, Dial: deps.Dial, Clock: deps.Clock, Logger: deps.Logger,
+	i := &Instance{config: config}
+	i.tier = tier.New(cluster.Config{
+		Endpoints: config.ConsensusEndpoints, Dial: deps.Dial, Network: deps.Network, Log: deps.Logger,
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
 			Name: config.Name, Run: deps.Incarnation, Address: config.address(),
@@ -93,7 +91,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	i.service = keeper.New(keeper.Config{
 		Instance: &feedv1.Instance{Name: config.Name, Incarnation: deps.Incarnation, Address: config.address()},
 		Address:  deps.Address,
-		Tier:     i.tier, Dial: deps.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: ownership.Drift(config.DriftPercent), Logger: deps.Logger,
+		Tier:     i.tier, Dial: i.tier.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: ownership.Drift(config.DriftPercent), Logger: deps.Logger,
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: keeper.NewMetrics(deps.Metrics),
 	})
@@ -108,16 +106,11 @@ func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 // Parts are the instance's work in the order of its start. serving, which may have none, are the parts that serve what Register
 // registered: they run before the instance enters the view, and stop only after it has given its leases up.
 func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
-	parts := []lifecycle.Part{
-		i.lineage.Part(),
-		{Name: "consensus tier", Run: i.tier.Run},
-	}
-	parts = append(parts, serving...)
-	return append(parts, i.service.Parts()...)
+	return slices.Concat(i.tier.Parts(), serving, i.service.Parts())
 }
 
 // Close closes the connections. Call it after the Parts have ended.
-func (i *Instance) Close() { i.tier.Close() }
+func (i *Instance) Close() { i.tier.Pool().Close() }
 
 // Serving tells whether the instance is in the view and may acknowledge keepalives.
 func (i *Instance) Serving() bool { return i.service.Serving() }
@@ -128,14 +121,21 @@ func (i *Instance) HTTP(metrics http.Handler) http.Handler {
 	if metrics != nil {
 		mux.Handle("GET /metrics", metrics)
 	}
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		if !i.Serving() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			_, _ = io.WriteString(w, `{"health":"false","reason":"not in the view, or no heartbeat confirmed"}`)
-			return
-		}
-		_, _ = io.WriteString(w, `{"health":"true","reason":""}`)
-	})
+	mux.Handle("GET /health", health.Handler(i.check))
 	return telemetry.WithProfiles(i.config.Profiles, mux)
+}
+
+// check returns why the instance is not Serving, or nil if it is.
+func (i *Instance) check() error {
+	if i.Serving() {
+		return nil
+	}
+	state, _ := i.tier.State()
+	if err := state.Err(); err != nil {
+		return err
+	}
+	if state.Leader == 0 {
+		return errors.New("RAFT NO LEADER")
+	}
+	return cmp.Or(state.LeaderErr(), errors.New("not in the view, or no heartbeat confirmed"))
 }

@@ -332,6 +332,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		}
 		select {
 		case <-elected:
+		case <-time.After(time.Second):
 		case <-stream.Context().Done():
 			return nil
 		}

@@ -77,7 +77,7 @@ func (c *Config) processFlags() process.Flags {
 // Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.
 func (c *Config) Finish() error {
 	if len(c.ConsensusEndpoints) == 0 && c.endpoints != nil {
-		c.ConsensusEndpoints = c.endpoints.HostPorts()
+		c.ConsensusEndpoints = c.endpoints.Strings()
 	}
 	if c.Name == "" {
 		host, err := config.HostName("--name")

@@ -183,6 +183,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		}
 		select {
 		case <-changed:
+		case <-time.After(time.Second):
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}

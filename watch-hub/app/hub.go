@@ -3,11 +3,10 @@ package app
 import (
 	"context"
 	"errors"
-	"io"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,15 +16,15 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/engine"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
-	"github.com/holdfastdb/holdfast/watch-hub/internal/topology"
 )
 
 // Conn is a connection to a consensus node, over the network or direct.
@@ -46,6 +45,8 @@ type Dependencies struct {
 	// Dial connects to a consensus node at host:port, without waiting for it; nil dials over the network. Standalone
 	// answers for its own address with a direct binding, whose Close may do nothing.
 	Dial func(address string) (Conn, error)
+	// Network dials if Dial is nil; nil uses the defaults.
+	Network *network.Network
 	// Prefer is the address of the node that is asked first for what was missed; empty: any.
 	Prefer string
 	// Run changes at each start of the process; 0 takes the time.
@@ -54,12 +55,10 @@ type Dependencies struct {
 
 // Hub is one watch-hub. Make one with New.
 type Hub struct {
-	config   *Config
-	deps     Dependencies
-	pool     *pool
-	lineage  *lineage.Guard
-	topology *topology.Follower
-	engine   *engine.Engine
+	config  *Config
+	deps    Dependencies
+	cluster *cluster.Client
+	engine  *engine.Engine
 }
 
 // New makes a hub; it listens nowhere and nothing runs yet. The error is of kind failure.Config.
@@ -67,37 +66,40 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
-	guard := lineage.NewGuard(deps.Logger)
-	if deps.Dial == nil {
-		deps.Dial = func(address string) (Conn, error) {
-			return grpcclient.Dial(grpcclient.Config{Options: guard.DialOptions()}, address)
-		}
-	}
 	if deps.Run == 0 {
 		deps.Run = uint64(time.Now().UnixNano())
 	}
-	h := &Hub{config: config, deps: deps, lineage: guard}
-	h.pool = &pool{dial: deps.Dial, conns: map[string]Conn{}, listed: func(address string) bool {
-		state, _ := h.topology.State()
-		return slices.Contains(state.Nodes, address)
-	}}
-	h.topology = topology.New(topology.Config{
-		Endpoints: config.ConsensusEndpoints,
+	h := &Hub{config: config, deps: deps}
+	nodes := cluster.Config{
+		Endpoints: config.ConsensusEndpoints, Network: deps.Network, Log: deps.Logger,
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address,
 		},
-		Dial: h.pool.get, Release: h.pool.release, Log: deps.Logger,
-	})
+	}
+	if deps.Dial != nil {
+		nodes.Dial = func(address string) (cluster.Conn, error) { return deps.Dial(address) }
+	}
+	h.cluster = cluster.New(nodes)
 	var tracer trace.Tracer
 	if deps.Tracers != nil {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/watch-hub")
 	}
 	h.engine = engine.New(engine.Config{
 		Name: config.Name, WindowBytes: int(config.WatchBufferBytes), Limits: hub.DefaultLimits(), Egress: egress.DefaultLimits(),
-		Bus: deps.Bus, Nodes: source.NewNodes(h.topology, h.pool.get, deps.Prefer), Topology: h.topology,
+		Bus: deps.Bus, Nodes: source.NewNodes(h.cluster, h.connect, deps.Prefer), Topology: h.cluster,
 		Metrics: engine.NewMetrics(deps.Metrics), Tracer: tracer, Log: deps.Logger,
 	})
 	return h, nil
+}
+
+// connect returns the connection to a node. It does not reopen one to a member that has been removed
+// since the caller read the member list.
+func (h *Hub) connect(address string) (grpc.ClientConnInterface, error) {
+	state, _ := h.cluster.State()
+	if !slices.ContainsFunc(state.Endpoints, func(e cluster.Endpoint) bool { return e.Address == address }) {
+		return nil, fmt.Errorf("%s is no longer a member", address)
+	}
+	return h.cluster.Pool().Get(address)
 }
 
 // Register puts the hub's service on a server or a direct binding. Call it before that serves; it may be called for several.
@@ -110,12 +112,11 @@ func (h *Hub) Following() bool { return h.engine.Following() }
 
 // Parts are the hub's parts in the order of their start; they stop in the reverse order.
 func (h *Hub) Parts() []lifecycle.Part {
-	return []lifecycle.Part{
-		{Name: "watch-hub connections", Stop: func(context.Context) error { return h.pool.close() }},
-		h.lineage.Part(),
-		{Name: "watch-hub topology", Run: func(ctx context.Context) error { h.topology.Run(ctx); return nil }},
-		{Name: "watch-hub", Run: h.engine.Run, Stop: h.leave},
+	parts := []lifecycle.Part{
+		{Name: "watch-hub connections", Stop: func(context.Context) error { h.cluster.Pool().Close(); return nil }},
 	}
+	parts = append(parts, h.cluster.Parts()...)
+	return append(parts, lifecycle.Part{Name: "watch-hub", Run: h.engine.Run, Stop: h.leave})
 }
 
 // leaveMax bounds how long a hub that stops waits for its proxies to move to another: where there is none they stay.
@@ -123,7 +124,7 @@ const leaveMax = time.Second
 
 // leave tells everybody that the hub goes, and gives proxies a moment to move.
 func (h *Hub) leave(ctx context.Context) error {
-	h.topology.Drain()
+	h.cluster.Drain()
 	ctx, cancel := context.WithTimeout(ctx, leaveMax)
 	defer cancel()
 	h.engine.Drain(ctx)
@@ -135,78 +136,19 @@ func (h *Hub) Run(ctx context.Context) error {
 	return lifecycle.NewGroup(h.deps.Logger, 0, h.Parts()...).Run(ctx)
 }
 
-// HTTP serves /metrics and /health. A hub is healthy once it follows the changes of a cluster.
+// HTTP serves /metrics and /health. A hub is healthy while it reaches a consensus node and follows the changes.
 func (h *Hub) HTTP(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		if !h.Following() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			_, _ = io.WriteString(w, `{"health":"false","reason":"no consensus node reached"}`)
-			return
-		}
-		_, _ = io.WriteString(w, `{"health":"true","reason":""}`)
-	})
+	mux.Handle("GET /health", health.Handler(h.check))
 	return telemetry.WithProfiles(h.config.Profiles, mux)
 }
 
-// pool keeps one connection to each node.
-type pool struct {
-	dial func(address string) (Conn, error)
-	// listed tells whether an address is one of the cluster.
-	listed func(address string) bool
-
-	mu     sync.Mutex
-	conns  map[string]Conn
-	closed bool
-}
-
-var (
-	errClosed = errors.New("app: the hub has stopped")
-	errLeft   = errors.New("app: the node is no member any more")
-)
-
-func (p *pool) get(address string) (grpc.ClientConnInterface, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		return nil, errClosed
+// check returns why /health fails, or nil.
+func (h *Hub) check() error {
+	state, _ := h.cluster.State()
+	if err := state.Err(); err != nil || h.Following() {
+		return err
 	}
-	if conn, ok := p.conns[address]; ok {
-		return conn, nil
-	}
-	// Whoever goes through a list from before the node was removed must not connect to it after its release: gRPC would dial for ever.
-	if !p.listed(address) {
-		return nil, errLeft
-	}
-	conn, err := p.dial(address)
-	if err != nil {
-		return nil, err
-	}
-	p.conns[address] = conn
-	return conn, nil
-}
-
-// release closes the connection to a node that is no longer a member; streams on it break.
-func (p *pool) release(address string) {
-	p.mu.Lock()
-	conn := p.conns[address]
-	delete(p.conns, address)
-	p.mu.Unlock()
-	if conn != nil {
-		_ = conn.Close() // nothing is left to lose on it
-	}
-}
-
-func (p *pool) close() error {
-	p.mu.Lock()
-	conns := p.conns
-	p.conns, p.closed = map[string]Conn{}, true
-	p.mu.Unlock()
-	var errs []error
-	for _, conn := range conns {
-		errs = append(errs, conn.Close())
-	}
-	return errors.Join(errs...)
+	return errors.New("not following the change feed yet")
 }

@@ -12,11 +12,6 @@ import (
 // eventVersion is the format version of the events.
 const eventVersion = 1
 
-// EventsSubject is where the lease events of a cluster are announced.
-func EventsSubject(clusterID uint64) string {
-	return fmt.Sprintf("holdfast.%016x.lease.events", clusterID)
-}
-
 // announceLocked publishes events. The bus never waits, so the order of the events is that of the core. The caller holds the
 // lock.
 func (s *Service) announceLocked(events []owner.Event) {
@@ -24,7 +19,7 @@ func (s *Service) announceLocked(events []owner.Event) {
 		return
 	}
 	cluster, _ := s.cfg.Tier.Cluster()
-	subject := EventsSubject(cluster)
+	subject := bus.LeaseEventsSubject(cluster)
 	counter := s.cfg.Metrics.events.WithLabelValues(kindLabel(events[0].Kind))
 	for i := range events {
 		event := &events[i]

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // beats is a node that confirms every heartbeat and tells of each.
@@ -33,9 +34,9 @@ func TestHeartbeatsDoNotWaitForTheLeases(t *testing.T) {
 	s := New(Config{
 		Instance: &feedv1.Instance{Name: "a", Incarnation: 1}, Address: func() string { return "" }, Clock: clock.Boottime{}, Drift: ownership.DriftDefault,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
-		Tier: tier.New(tier.Config{
-			Endpoints: []string{"http://a:1"}, Dial: func(string) (tier.Conn, error) { return beats{heard: heard}, nil },
-			Clock: clock.Boottime{}, Logger: slog.New(slog.DiscardHandler),
+		Tier: tier.New(cluster.Config{
+			Endpoints: []string{"http://a:1"}, Dial: func(string) (cluster.Conn, error) { return beats{heard: heard}, nil },
+			Log: slog.New(slog.DiscardHandler),
 		}),
 	})
 	close(s.loaded)

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // passages are the connections over which calls are passed on to other instances, by address. Each is closed with the last call on it.
@@ -22,7 +22,7 @@ type passages struct {
 }
 
 type passage struct {
-	conn  tier.Conn
+	conn  cluster.Conn
 	calls int
 }
 

@@ -17,6 +17,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
@@ -28,7 +29,7 @@ type Config struct {
 	Address func() string
 	Tier    *tier.Tier
 	// Dial connects to another instance at host:port, without waiting for it.
-	Dial func(address string) (tier.Conn, error)
+	Dial func(address string) (cluster.Conn, error)
 	// Bus carries the feed and takes the lease events; nil: direct streams alone, and no events.
 	Bus   bus.Bus
 	Clock clock.Clock

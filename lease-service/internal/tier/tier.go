@@ -3,68 +3,33 @@ package tier
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-)
-
-// Waits between attempts to join a node that cannot be reached.
-const (
-	rejoinFirst = 50 * time.Millisecond
-	rejoinMost  = time.Second
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // ErrNoNode says that no consensus node is known or that none can be dialled.
 var ErrNoNode = errors.New("tier: no consensus node can be reached")
 
-// Conn is a connection to a node; Close is called once.
-type Conn interface {
-	grpc.ClientConnInterface
-	Close() error
-}
-
-// Config is what a Tier needs.
-type Config struct {
-	// Endpoints are peer URLs of nodes; further members are learned from them.
-	Endpoints []string
-	// Announcement is what the nodes are told of the instance.
-	Announcement *consensusv1.Announcement
-	// Dial connects to host:port without waiting for it.
-	Dial   func(address string) (Conn, error)
-	Clock  clock.Clock
-	Logger *slog.Logger
-}
-
-// Tier holds the connections. Its methods may be called from any goroutine.
+// Tier is a cluster.Client with a preferred node. It is safe for concurrent use.
 type Tier struct {
-	config Config
+	*cluster.Client
 
-	mu    sync.Mutex
-	conns map[string]Conn
-	// addresses are those to try, those of the configuration first.
-	addresses []string
-	// live are the addresses with a Join stream, and the members behind them.
-	live map[string]uint64
-	// members is the topology with the newest member list.
-	members   *consensusv1.Topology
-	joined    map[string]context.CancelFunc
+	mu        sync.Mutex
+	endpoints []cluster.Endpoint
 	preferred string
-	cluster   uint64
-	leader    uint64
-	term      uint64
-	changed   chan struct{}
-	resync    chan struct{}
-	closed    bool
-	// asked are the calls under way, each with what ends it.
+	// leader is the last one that was reported, with its term and address.
+	leader leader
+	// asked are the calls in progress.
 	asked map[*call]bool
+}
+
+type leader struct {
+	id, term uint64
+	address  string
 }
 
 // call is one of Ask.
@@ -73,25 +38,32 @@ type call struct {
 	cancel  context.CancelFunc
 }
 
-// New makes a Tier that knows the endpoints alone.
-func New(config Config) *Tier {
-	t := &Tier{
-		config: config, conns: map[string]Conn{}, joined: map[string]context.CancelFunc{}, live: map[string]uint64{},
-		changed: make(chan struct{}), resync: make(chan struct{}, 1), asked: map[*call]bool{},
-	}
-	t.settle()
-	if len(t.addresses) > 0 {
-		t.preferred = t.addresses[0]
-	}
+// New returns a Tier that prefers the first endpoint. It sets config.OnChange.
+func New(config cluster.Config) *Tier {
+	t := &Tier{asked: map[*call]bool{}}
+	config.OnChange = t.follow
+	t.Client = cluster.New(config)
+	state, _ := t.State()
+	t.follow(state)
 	return t
 }
 
-// address is the host:port of a peer URL.
-func address(peerURL string) string {
-	if u, err := url.Parse(peerURL); err == nil && u.Host != "" {
-		return u.Host
+// follow prefers a newly reported leader. A repeated report does not undo Blame.
+func (t *Tier) follow(state *cluster.State) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.endpoints = state.Endpoints
+	if now := (leader{state.Leader, state.Term, state.Member(state.Leader).Address}); now != t.leader && now.address != "" {
+		t.leader, t.preferred = now, now.address
+		for asking := range t.asked {
+			if asking.address != t.preferred {
+				asking.cancel()
+			}
+		}
 	}
-	return peerURL
+	if t.position() < 0 {
+		t.next()
+	}
 }
 
 // Node is one consensus node.
@@ -104,8 +76,8 @@ type Node struct {
 func (t *Tier) Node() (Node, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for range len(t.addresses) + 1 {
-		if conn, err := t.conn(t.preferred); err == nil {
+	for range t.endpoints {
+		if conn, err := t.Pool().Get(t.preferred); err == nil {
 			return Node{consensusv1.NewConsensusClient(conn), t.preferred}, nil
 		}
 		t.next()
@@ -140,41 +112,19 @@ func (t *Tier) Blame(node Node) {
 
 // next prefers the address after the preferred one; the caller holds the lock.
 func (t *Tier) next() {
-	if len(t.addresses) > 0 {
-		t.preferred = t.addresses[(slices.Index(t.addresses, t.preferred)+1)%len(t.addresses)]
+	if len(t.endpoints) > 0 {
+		t.preferred = t.endpoints[(t.position()+1)%len(t.endpoints)].Address
 	}
 }
 
-// conn gives the connection to an address and opens it at the first call; the caller holds the lock.
-func (t *Tier) conn(address string) (Conn, error) {
-	if t.closed || address == "" {
-		return nil, ErrNoNode
-	}
-	if conn, ok := t.conns[address]; ok {
-		return conn, nil
-	}
-	conn, err := t.config.Dial(address)
-	if err != nil {
-		return nil, fmt.Errorf("tier: dial %s: %w", address, err)
-	}
-	t.conns[address] = conn
-	return conn, nil
+// position returns the index of the preferred endpoint, or -1. The caller holds the lock.
+func (t *Tier) position() int {
+	return slices.IndexFunc(t.endpoints, func(e cluster.Endpoint) bool { return e.Address == t.preferred })
 }
 
-// Cluster is the id of the cluster, 0 until a node told it, and a channel that is closed at the next change of the topology.
+// Cluster returns the cluster's ID, 0 until a node has reported it, and a channel that is closed at
+// the next change of the topology.
 func (t *Tier) Cluster() (id uint64, changed <-chan struct{}) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.cluster, t.changed
-}
-
-// Close closes every connection.
-func (t *Tier) Close() {
-	t.mu.Lock()
-	conns := t.conns
-	t.conns, t.closed = nil, true
-	t.mu.Unlock()
-	for _, conn := range conns {
-		_ = conn.Close() // nothing is left to lose on it
-	}
+	state, changed := t.State()
+	return state.ClusterID, changed
 }

@@ -15,10 +15,10 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
-	"github.com/holdfastdb/holdfast/watch-hub/internal/topology"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
@@ -30,7 +30,7 @@ type Config struct {
 	Egress      egress.Limits
 	Bus         bus.Bus // may be nil
 	Nodes       *source.Nodes
-	Topology    *topology.Follower
+	Topology    *cluster.Client
 	Metrics     *Metrics
 	// Tracer may be nil: no spans are made then.
 	Tracer trace.Tracer
@@ -95,7 +95,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	if clusterID == 0 {
 		return nil
 	}
-	e.watched = source.WatchedSubject(clusterID)
+	e.watched = bus.WatchedSubject(clusterID)
 	e.core = hub.New(hub.Config{
 		ClusterID: clusterID, WindowBytes: e.config.WindowBytes, Limits: e.config.Limits, Follower: window.DefaultLimits(),
 	})

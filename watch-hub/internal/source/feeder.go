@@ -14,7 +14,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/watch-hub/internal/topology"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 const (
@@ -30,13 +30,6 @@ const (
 	tellEvery = time.Minute
 )
 
-// ChangesSubject is where the changes of a cluster are published.
-func ChangesSubject(clusterID uint64) string { return fmt.Sprintf("holdfast.%016x.changes", clusterID) }
-
-// WatchedSubject is where hubs say, without a payload, that somebody watches: while none does, nodes gather changes for some
-// milliseconds before they publish them.
-func WatchedSubject(clusterID uint64) string { return fmt.Sprintf("holdfast.%016x.watched", clusterID) }
-
 // FeederConfig is what a Feeder needs.
 type FeederConfig struct {
 	Name      string
@@ -44,7 +37,7 @@ type FeederConfig struct {
 	// Bus may be nil.
 	Bus      bus.Bus
 	Nodes    *Nodes
-	Topology *topology.Follower
+	Topology *cluster.Client
 	// Receive takes in a message of whatever source; header is the bus's, or nil. It may block.
 	Receive func(m *feedv1.Message, header bus.Header)
 	// Know takes in a revision that a node has applied. It may block.
@@ -82,7 +75,7 @@ func NewFeeder(config FeederConfig) *Feeder {
 // Run follows until the context ends.
 func (f *Feeder) Run(ctx context.Context) error {
 	if f.config.Bus != nil {
-		subscription, err := f.config.Bus.Subscribe(ChangesSubject(f.config.ClusterID), f.fromBus, f.busGap)
+		subscription, err := f.config.Bus.Subscribe(bus.ChangesSubject(f.config.ClusterID), f.fromBus, f.busGap)
 		if err != nil {
 			return fmt.Errorf("source: %w", err)
 		}
@@ -186,11 +179,11 @@ func (f *Feeder) direct(ctx context.Context) {
 // candidates are the nodes to follow, the leader first and one that lagged last.
 func (f *Feeder) candidates(lagged string) []string {
 	state, _ := f.config.Topology.State()
-	order := f.config.Nodes.order()
-	if at := slices.Index(order, state.Leader); at > 0 {
-		order = slices.Insert(slices.Delete(order, at, at+1), 0, state.Leader)
+	order, leader := f.config.Nodes.order(), state.Member(state.Leader).Address
+	if at := slices.Index(order, leader); at > 0 {
+		order = slices.Insert(slices.Delete(order, at, at+1), 0, leader)
 	}
-	if at := slices.Index(order, lagged); at >= 0 && lagged != state.Leader {
+	if at := slices.Index(order, lagged); at >= 0 && lagged != leader {
 		order = append(slices.Delete(order, at, at+1), lagged)
 	}
 	return order

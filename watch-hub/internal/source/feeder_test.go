@@ -16,8 +16,8 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/watch-hub/internal/topology"
 )
 
 // speaker is a node whose feed says one word, or nothing.
@@ -43,7 +43,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 		consensusv1.RegisterConsensusServer(nodes["a:1"], speaker{silent: true})
 		consensusv1.RegisterConsensusServer(nodes["b:1"], speaker{})
 		log := slog.New(slog.DiscardHandler)
-		members := topology.New(topology.Config{Endpoints: []string{"a:1", "b:1"}, Log: log})
+		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: log})
 		dial := func(address string) (grpc.ClientConnInterface, error) { return nodes[address], nil }
 		ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
 		defer cancel()
@@ -63,7 +63,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 func TestNodesThatCannotBeReachedAreToldOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told bytes.Buffer
-		members := topology.New(topology.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
+		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		dial := func(string) (grpc.ClientConnInterface, error) { return nil, errors.New("refused") }
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+30*time.Second)
 		defer cancel()

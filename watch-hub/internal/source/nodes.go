@@ -10,13 +10,14 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/watch-hub/internal/topology"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // ErrCompacted says that no node that could be reached has the history any more.
@@ -31,18 +32,21 @@ const (
 	roundLongest = time.Second
 )
 
+// dialer returns the shared connection to the node at host:port.
+type dialer = func(address string) (grpc.ClientConnInterface, error)
+
 // Nodes asks consensus nodes for what a hub misses. Whichever answers is asked first the next time; its methods may be
 // called from any goroutine.
 type Nodes struct {
-	topology *topology.Follower
-	dial     topology.Dialer
+	topology *cluster.Client
+	dial     dialer
 
 	mu    sync.Mutex
 	first string
 }
 
 // NewNodes makes a Nodes that asks prefer first, if it is not empty.
-func NewNodes(follower *topology.Follower, dial topology.Dialer, prefer string) *Nodes {
+func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
 	return &Nodes{topology: follower, dial: dial, first: prefer}
 }
 
@@ -52,13 +56,16 @@ func (n *Nodes) order() []string {
 	n.mu.Lock()
 	first := n.first
 	n.mu.Unlock()
-	order := slices.Clone(state.Joined)
-	rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
-	for _, node := range state.Nodes {
-		if !slices.Contains(order, node) {
-			order = append(order, node)
+	var order, unreachable []string
+	for _, node := range state.Endpoints {
+		if state.Reports[node.Address] != nil {
+			order = append(order, node.Address)
+		} else {
+			unreachable = append(unreachable, node.Address)
 		}
 	}
+	rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	order = append(order, unreachable...)
 	if at := slices.Index(order, first); at > 0 {
 		order = slices.Insert(slices.Delete(order, at, at+1), 0, first)
 	}

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/watch-hub/internal/topology"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // What one node no longer has another may still hold, which cannot be reached at the moment. It is waited for, but not for ever.
@@ -42,7 +42,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				members := topology.New(topology.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
+				members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 				begun := time.Now()
 				err := NewNodes(members, nil, "").rounds(t.Context(), func(node string, _ time.Duration) error {
 					return c.answer(node, time.Since(begun))
@@ -58,7 +58,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 // nobody more patient with one that is silent.
 func TestPatienceGrowsWithSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		members := topology.New(topology.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
+		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		nodes, begun := NewNodes(members, nil, ""), time.Now()
 		const takes = 5 * time.Second
 		require.NoError(t, nodes.rounds(t.Context(), func(_ string, patience time.Duration) error {

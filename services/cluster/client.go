@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/network"
+)
+
+// Config configures a Client. Log is required.
+type Config struct {
+	// Endpoints are peer URLs or host:port of consensus nodes, in order of preference.
+	Endpoints []string
+	// Own is the address of the node in this process, or empty.
+	Own string
+	// Announcement identifies the service to the nodes.
+	Announcement *consensusv1.Announcement
+	// Dial connects to host:port without waiting. If nil, the Client dials through Network, checks the
+	// cluster generation of nodes, and receives long messages into Buffers. Both may be nil.
+	Dial    func(address string) (Conn, error)
+	Network *network.Network
+	Buffers *buffers.Pool
+	// Keep, if set, reports whether the service uses an address that is not a node's. The Client
+	// closes other connections in its Pool once they fail; gRPC would redial them forever.
+	Keep func(address string) bool
+	// OnChange, if set, is called with each new State, in order and one call at a time. It must not
+	// block.
+	OnChange func(*State)
+	Log      *slog.Logger
+}
+
+// Client follows the consensus tier. It is safe for concurrent use.
+type Client struct {
+	config    Config
+	pool      *Pool
+	guard     *lineage.Guard
+	announcer *announcer
+
+	mu    sync.Mutex // serializes updates of state
+	state latest[State]
+}
+
+// New returns a Client that joins no node until it runs.
+func New(config Config) *Client {
+	c := &Client{config: config, guard: lineage.NewGuard(config.Log), announcer: newAnnouncer(config.Announcement)}
+	c.pool = NewPool(c.Dial)
+	c.state.set(NewState(config.Endpoints, config.Own))
+	return c
+}
+
+// State returns the current State and a channel that is closed when it is replaced. It never blocks.
+func (c *Client) State() (*State, <-chan struct{}) { return c.state.get() }
+
+// Pool returns the connections that the Client shares with its service. Close it after the Client
+// has stopped.
+func (c *Client) Pool() *Pool { return c.pool }
+
+// Dial opens a connection outside the Pool, without waiting. The caller closes it.
+func (c *Client) Dial(address string) (Conn, error) {
+	if c.config.Dial != nil {
+		return c.config.Dial(address)
+	}
+	state, _ := c.State()
+	options := grpcclient.Config{Payloads: c.config.Buffers, Options: c.guard.DialOptions()}
+	return c.config.Network.Dial(options, find(state.Endpoints, address).Scheme+"://"+address)
+}
+
+// Drain announces that the service takes no new work and is shutting down. It does not wait.
+func (c *Client) Drain() {
+	c.announcer.update(func(a *consensusv1.Announcement) { a.Draining = true })
+}
+
+// Parts returns the parts that run the Client. They fail if the cluster generation changes, and
+// announce a clean shutdown when they stop.
+func (c *Client) Parts() []lifecycle.Part {
+	return []lifecycle.Part{
+		c.guard.Part(),
+		{Name: "consensus tier", Run: func(ctx context.Context) error { c.Run(ctx); return nil }, Stop: c.leave},
+	}
+}
+
+// Run joins the nodes and follows the member list until ctx ends. Services run it through Parts.
+func (c *Client) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	sessions := map[string]*session{}
+	for ctx.Err() == nil {
+		state, changed := c.State()
+		for _, e := range state.Endpoints {
+			if sessions[e.Address] == nil {
+				s := c.newSession(e, index(state.configured, e.Address) >= 0)
+				following, cancel := context.WithCancel(ctx)
+				s.cancel, sessions[e.Address] = cancel, s
+				running.Go(func() { s.run(following) })
+			}
+		}
+		for address, s := range sessions {
+			if index(state.Endpoints, address) < 0 && !s.unverified.Load() {
+				s.close()
+				delete(sessions, address)
+			}
+		}
+		c.pool.evict(func(address string, connecting bool) bool {
+			return connecting && sessions[address] == nil && !c.uses(address)
+		})
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *Client) uses(address string) bool {
+	state, _ := c.State()
+	return index(state.Endpoints, address) >= 0 || c.config.Keep != nil && c.config.Keep(address)
+}
+
+// update publishes the State that change returns, if it is a new one.
+func (c *Client) update(change func(*State) *State) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before, _ := c.State()
+	after := change(before)
+	if after == before {
+		return
+	}
+	c.state.set(after)
+	if c.config.OnChange != nil {
+		c.config.OnChange(after)
+	}
+}
+
+// latest holds a value that readers load without locking and can wait on. Writers must take turns.
+type latest[T any] struct{ current atomic.Pointer[versioned[T]] }
+
+type versioned[T any] struct {
+	value    *T
+	replaced chan struct{}
+}
+
+func (l *latest[T]) get() (*T, <-chan struct{}) {
+	v := l.current.Load()
+	return v.value, v.replaced
+}
+
+func (l *latest[T]) set(value *T) {
+	if old := l.current.Swap(&versioned[T]{value, make(chan struct{})}); old != nil {
+		close(old.replaced)
+	}
+}

@@ -1,0 +1,11 @@
+// Package cluster is the client of the consensus tier that the proxy, the watch-hub and the
+// lease-service share.
+//
+// A Client holds one Join stream to each member. It announces its service and that service's health
+// on the streams, and merges what the nodes report into an immutable State: the newest member list,
+// the reported leader, and why each unreachable node is unreachable. It follows membership changes
+// without a restart, even after every configured endpoint has been replaced. It rejects nodes of
+// another cluster or of an earlier cluster generation (see package lineage).
+//
+// The package does not choose the node for a request. Each service does that from the State.
+package cluster

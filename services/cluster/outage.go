@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// warnEvery is the interval between warnings about one outage.
+	warnEvery = 30 * time.Second
+	// warnGapMin limits the warnings about a peer that keeps failing and recovering.
+	warnGapMin = 3 * time.Second
+)
+
+// OutageLog logs rate-limited warnings while one peer is unreachable, and one line when it recovers.
+// It is not safe for concurrent use.
+type OutageLog struct {
+	// Log carries the attributes that identify the peer.
+	Log *slog.Logger
+	// Peer is the subject of the messages, such as "consensus node".
+	Peer string
+
+	warned time.Time
+	open   bool // the last line was a warning
+}
+
+// Observe records the result of an attempt to reach the peer; nil is success.
+func (o *OutageLog) Observe(err error) {
+	switch since := time.Since(o.warned); {
+	case err == nil && o.open:
+		o.open = false
+		o.Log.Info(o.Peer + " is reachable again")
+	case err != nil && (since >= warnEvery || !o.open && since >= warnGapMin):
+		o.open, o.warned = true, time.Now()
+		o.Log.Warn(o.Peer+" is unreachable", "error", err)
+	}
+}
+
+// Cause returns a non-nil error of a gRPC call without gRPC's wrapping, for messages to operators.
+func Cause(err error) error {
+	text := status.Convert(err).Message()
+	if quoted, ok := strings.CutPrefix(text, "connection error: desc = "); ok {
+		if plain, err := strconv.Unquote(quoted); err == nil {
+			text = strings.TrimPrefix(plain, "transport: Error while dialing: ")
+		}
+	}
+	if detail, ok := strings.CutPrefix(text, "error reading server preface: "); ok {
+		switch {
+		case strings.HasSuffix(detail, net.ErrClosed.Error()): // gRPC closed it at the connect timeout
+			text = "connected, but no response to the gRPC handshake"
+		case strings.HasPrefix(detail, "http2: "):
+			text = "not a gRPC server: " + detail
+		}
+	}
+	return errors.New(text)
+}

@@ -1,0 +1,141 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+const (
+	// backoffMin and backoffMax bound the wait between attempts to join a node.
+	backoffMin = 50 * time.Millisecond
+	backoffMax = time.Second
+	// silenceTimeout is how long a node may send nothing before it counts as unreachable. Nodes report
+	// every second. Dropped packets end no stream, and gRPC's keepalive takes 13 s to notice them.
+	silenceTimeout = 3 * time.Second
+)
+
+var errSilent = fmt.Errorf("no response for %v", silenceTimeout)
+
+// session keeps a Join stream open to one endpoint.
+type session struct {
+	client   *Client
+	endpoint Endpoint
+	outage   OutageLog
+	cancel   context.CancelFunc
+	// unverified is true for a configured endpoint until its first attempt has a result. The session
+	// is kept that long even if the member list does not name it, so that a wrong endpoint is logged.
+	unverified atomic.Bool
+}
+
+func (c *Client) newSession(endpoint Endpoint, configured bool) *session {
+	s := &session{client: c, endpoint: endpoint}
+	s.outage = OutageLog{Log: c.config.Log.With("endpoint", endpoint.Address), Peer: "consensus node"}
+	s.unverified.Store(configured)
+	return s
+}
+
+// close ends the session and every other stream to its endpoint.
+func (s *session) close() {
+	s.cancel()
+	s.outage.Log.Debug("left a consensus endpoint")
+	s.client.update(func(state *State) *State { return state.Lost(s.endpoint.Address, nil) })
+	s.client.pool.evict(func(address string, _ bool) bool { return address == s.endpoint.Address })
+}
+
+// run rejoins with jittered exponential backoff until ctx ends.
+func (s *session) run(ctx context.Context) {
+	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
+		started := time.Now()
+		joined, err := s.join(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		// After a broken stream, the next attempt follows at once and has the more useful error.
+		if !joined || errors.Is(err, errSilent) {
+			s.outage.Observe(err)
+		}
+		s.update(ctx, func(state *State) *State {
+			if last := state.failures[s.endpoint.Address]; last != nil && last.Error() == err.Error() {
+				return state
+			}
+			return state.Lost(s.endpoint.Address, err)
+		})
+		if joined && time.Since(started) > backoffMax {
+			backoff = backoffMin
+		}
+		if clock.Pause(ctx, backoff/2+rand.N(backoff/2)) != nil {
+			return
+		}
+	}
+}
+
+// update changes the Client's State, unless the session has been closed.
+func (s *session) update(ctx context.Context, change func(*State) *State) {
+	s.client.update(func(state *State) *State {
+		if ctx.Err() != nil {
+			return state
+		}
+		s.unverified.Store(false)
+		return change(state)
+	})
+}
+
+// join reads one stream to its end. joined is true if a report was accepted; err is never nil.
+func (s *session) join(ctx context.Context) (joined bool, err error) {
+	conn, err := s.client.pool.Get(s.endpoint.Address)
+	if err != nil {
+		return false, err
+	}
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(silenceTimeout, func() { cancel(errSilent) })
+	defer silence.Stop()
+	stream, err := consensusv1.NewConsensusClient(conn).Join(ctx)
+	if err != nil {
+		return false, explain(ctx, err)
+	}
+	sending.Go(func() { s.client.announcer.send(ctx, stream) })
+	for {
+		report, err := stream.Recv()
+		if err != nil {
+			return joined, explain(ctx, err)
+		}
+		silence.Reset(silenceTimeout)
+		s.update(ctx, func(state *State) *State {
+			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {
+				state, err = state.Joined(s.endpoint.Address, report)
+			}
+			return state
+		})
+		if err != nil {
+			return joined, err
+		}
+		joined = true
+		s.outage.Observe(nil)
+	}
+}
+
+// explain turns the error of a Join stream into one that an operator can act on.
+func explain(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(context.Cause(ctx), errSilent):
+		return errSilent
+	case status.Code(err) == codes.Unimplemented:
+		return fmt.Errorf("not the peer port of a Holdfast node: %w", Cause(err))
+	}
+	return Cause(err)
+}

@@ -1,0 +1,238 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// errConnecting stands for the result of a first attempt that has not ended yet.
+var errConnecting = errors.New("connecting")
+
+// State is what is known of the consensus tier at one moment. It is immutable: Joined and Lost
+// return a new State. It does no I/O and reads no clock.
+type State struct {
+	// ClusterID is 0 until a node has reported.
+	ClusterID uint64
+	// Term is the highest term ever reported. Leader is the member that a reachable node reports as
+	// the leader of that term, or 0.
+	Term, Leader uint64
+	// Members is the newest member list in order of preference: as configured, then by ID. It is kept
+	// while no node is reachable.
+	Members []Member
+	// Endpoints are those to join, in order of preference. They include the configured ones while no
+	// node is reachable, because the member list may be out of date.
+	Endpoints []Endpoint
+	// Reports has the latest report of each reachable node, by address.
+	Reports map[string]*consensusv1.Topology
+
+	configured []Endpoint
+	own        string
+	ownID      uint64
+	list       *consensusv1.Topology // the report that Members comes from
+	failures   map[string]error
+}
+
+// Member is one entry of the member list.
+type Member struct {
+	ID      uint64
+	Name    string
+	Learner bool
+	Endpoint
+	// Err is why the member is unreachable. It is nil while the member is reachable, and until the
+	// first attempt to join it has ended.
+	Err error
+}
+
+// NewState returns the State before any node has reported. own is the address of the node in the
+// caller's process, or empty; that member keeps this address even if its peer URLs change.
+func NewState(endpoints []string, own string) *State {
+	s := &State{own: own, Reports: map[string]*consensusv1.Topology{}, failures: map[string]error{}}
+	for _, text := range endpoints {
+		s.configured = appendNew(s.configured, ParseEndpoint(text))
+	}
+	s.Endpoints = s.configured
+	return s
+}
+
+// Joined returns the State after a report from the node at address. It fails if that node belongs to
+// another cluster than the first one that reported.
+func (s *State) Joined(address string, report *consensusv1.Topology) (*State, error) {
+	if s.ClusterID != 0 && report.GetClusterId() != s.ClusterID {
+		return s, fmt.Errorf("node belongs to cluster %016x, expected %016x: check --consensus-endpoints",
+			report.GetClusterId(), s.ClusterID)
+	}
+	next := s.clone()
+	next.ClusterID, next.Term = report.GetClusterId(), max(s.Term, report.GetTerm())
+	next.Reports[address] = report
+	delete(next.failures, address)
+	if address == s.own {
+		next.ownID = report.GetMemberId()
+	}
+	next.findLeader()
+	if next.newer(report) {
+		next.list = report
+	}
+	next.resolve()
+	return next, nil
+}
+
+// Lost returns the State after the node at address has become unreachable. cause is nil if the
+// caller left the node.
+func (s *State) Lost(address string, cause error) *State {
+	next := s.clone()
+	delete(next.Reports, address)
+	delete(next.failures, address)
+	if cause != nil {
+		next.failures[address] = cause
+	}
+	next.findLeader()
+	next.resolve()
+	return next
+}
+
+// Err returns nil if any node is reachable, and otherwise an error with the cause for each endpoint.
+func (s *State) Err() error {
+	if len(s.Reports) > 0 {
+		return nil
+	}
+	causes := make([]string, len(s.Endpoints))
+	for i, e := range s.Endpoints {
+		causes[i] = fmt.Sprintf("%s: %v", e.Address, cmp.Or(s.failures[e.Address], errConnecting))
+	}
+	return errors.New("no consensus node reached: " + strings.Join(causes, "; "))
+}
+
+// LeaderErr returns an error if a leader is reported and this process cannot reach it.
+func (s *State) LeaderErr() error {
+	if leader := s.Member(s.Leader); leader.Err != nil {
+		return fmt.Errorf("leader %q at %s is unreachable: %w", leader.Name, leader.Address, leader.Err)
+	}
+	return nil
+}
+
+// Member returns the member with the ID, or the zero Member if the list has none.
+func (s *State) Member(id uint64) Member {
+	if i := slices.IndexFunc(s.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
+		return s.Members[i]
+	}
+	return Member{}
+}
+
+func (s *State) clone() *State {
+	next := *s
+	next.Reports, next.failures = maps.Clone(s.Reports), maps.Clone(s.failures)
+	return &next
+}
+
+func (s *State) findLeader() {
+	s.Leader = 0
+	for _, report := range s.Reports {
+		if report.GetTerm() == s.Term && report.GetLeader() != 0 {
+			s.Leader = report.GetLeader()
+		}
+	}
+}
+
+// newer reports whether the report's member list replaces the known one. A lagging node, such as one
+// that has just joined, reports old lists even in the current term, so the version decides first.
+// Lists of one version may differ in names and URLs; there the leader decides while it is reachable.
+func (s *State) newer(report *consensusv1.Topology) bool {
+	switch {
+	case len(report.GetMembers()) == 0:
+		return false
+	case s.list == nil:
+		return true
+	case report.GetMembersVersion() != s.list.GetMembersVersion():
+		return report.GetMembersVersion() > s.list.GetMembersVersion()
+	case report.GetTerm() > s.list.GetTerm(), s.Leader == 0, report.GetMemberId() == s.Leader:
+		return true
+	}
+	for _, other := range s.Reports {
+		if other.GetMemberId() == s.Leader {
+			return false
+		}
+	}
+	return true
+}
+
+// resolve derives Members and Endpoints from the member list and the reports.
+func (s *State) resolve() {
+	var members []Member
+	var endpoints []Endpoint
+	if len(s.Reports) == 0 || s.list == nil {
+		endpoints = slices.Clone(s.configured)
+	}
+	for _, m := range s.list.GetMembers() {
+		member := Member{ID: m.GetId(), Name: m.GetName(), Learner: m.GetLearner()}
+		candidates := s.candidates(m)
+		if len(candidates) > 0 {
+			member.Endpoint, member.Err = candidates[0], s.failures[candidates[0].Address]
+		}
+		members = append(members, member)
+		endpoints = appendNew(endpoints, candidates...)
+	}
+	slices.SortStableFunc(members, func(a, b Member) int {
+		return cmp.Or(s.compare(a.Endpoint, b.Endpoint), cmp.Compare(a.ID, b.ID))
+	})
+	slices.SortStableFunc(endpoints, s.compare)
+	s.Members, s.Endpoints = members, endpoints
+}
+
+// candidates returns the endpoint at which a member is joined, or all of its peer URLs if it is not.
+func (s *State) candidates(m *consensusv1.Member) []Endpoint {
+	var listed []Endpoint
+	for _, url := range m.GetPeerUrls() {
+		listed = appendNew(listed, ParseEndpoint(url))
+	}
+	slices.SortStableFunc(listed, s.compare)
+	// A configured endpoint may be an alias of the member, and an endpoint that was joined before the
+	// member's URLs changed stays in use until it fails.
+	known := slices.Concat(s.configured, listed, s.Endpoints)
+	if s.ownID != 0 && m.GetId() == s.ownID {
+		return []Endpoint{find(known, s.own)}
+	}
+	for _, e := range known {
+		if report := s.Reports[e.Address]; report != nil && report.GetMemberId() == m.GetId() {
+			return []Endpoint{e}
+		}
+	}
+	return listed
+}
+
+// compare orders configured endpoints as configured, and before all others.
+func (s *State) compare(a, b Endpoint) int {
+	rank := func(e Endpoint) int {
+		if i := index(s.configured, e.Address); i >= 0 {
+			return i
+		}
+		return len(s.configured)
+	}
+	return cmp.Compare(rank(a), rank(b))
+}
+
+func index(endpoints []Endpoint, address string) int {
+	return slices.IndexFunc(endpoints, func(e Endpoint) bool { return e.Address == address })
+}
+
+// find returns the endpoint with the address, with the default scheme if there is none.
+func find(endpoints []Endpoint, address string) Endpoint {
+	if i := index(endpoints, address); i >= 0 {
+		return endpoints[i]
+	}
+	return ParseEndpoint(address)
+}
+
+func appendNew(endpoints []Endpoint, more ...Endpoint) []Endpoint {
+	for _, e := range more {
+		if e.Address != "" && index(endpoints, e.Address) < 0 {
+			endpoints = append(endpoints, e)
+		}
+	}
+	return endpoints
+}

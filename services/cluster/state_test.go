@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// report returns the report of member me. Member "a" has ID 1 and the URL http://a:1, and so on.
+func report(me, leader, term, version uint64, members ...string) *consensusv1.Topology {
+	t := &consensusv1.Topology{ClusterId: 9, MemberId: me, Leader: leader, Term: term, MembersVersion: version}
+	for _, name := range members {
+		t.Members = append(t.Members, &consensusv1.Member{Id: uint64(name[0] - 'a' + 1), Name: name, PeerUrls: []string{"http://" + name + ":1"}})
+	}
+	return t
+}
+
+// tracker applies events to a State.
+type tracker struct {
+	*State
+	t *testing.T
+}
+
+func track(t *testing.T, own string, endpoints ...string) *tracker {
+	t.Helper()
+	return &tracker{NewState(endpoints, own), t}
+}
+
+func (s *tracker) joined(address string, report *consensusv1.Topology) {
+	s.t.Helper()
+	var err error
+	s.State, err = s.Joined(address, report)
+	require.NoError(s.t, err)
+}
+
+func (s *tracker) lost(address string) { s.State = s.Lost(address, errors.New("refused")) }
+
+func (s *tracker) leader() string { return s.Member(s.Leader).Address }
+
+func (s *tracker) addresses() (all []string) {
+	for _, e := range s.Endpoints {
+		all = append(all, e.Address)
+	}
+	return all
+}
+
+func TestParseEndpoint(t *testing.T) {
+	for text, want := range map[string]Endpoint{
+		"http://a:1": {"http", "a:1"}, " https://a:1/ ": {"https", "a:1"}, "a:1": {"http", "a:1"},
+		"10.0.0.1:2380": {"http", "10.0.0.1:2380"}, "https://[::1]:2380": {"https", "[::1]:2380"}, "": {"http", ""},
+	} {
+		require.Equal(t, want, ParseEndpoint(text), text)
+	}
+}
+
+func TestMembersAreReplaced(t *testing.T) {
+	s := track(t, "", "http://b:1", "a:1")
+	require.Equal(t, []string{"b:1", "a:1"}, s.addresses())
+	s.joined("a:1", report(1, 0, 1, 0))
+	require.Equal(t, []string{"b:1", "a:1"}, s.addresses(), "a node that has not started knows no members")
+	s.joined("a:1", report(1, 1, 2, 2, "a", "b"))
+	s.joined("b:1", report(2, 1, 2, 3, "a", "b", "c"))
+	require.Equal(t, []string{"b:1", "a:1", "c:1"}, s.addresses(), "configured ones first")
+	s.joined("c:1", report(3, 1, 2, 1, "a"))
+	s.joined("a:1", report(1, 3, 3, 3, "a", "b", "c"))
+	require.Equal(t, []string{"b:1", "a:1", "c:1"}, s.addresses())
+	require.Equal(t, "c:1", s.leader())
+
+	s.joined("c:1", report(3, 3, 3, 6, "c", "d"))
+	require.Equal(t, []string{"c:1", "d:1"}, s.addresses(), "no configured member is left")
+	s.lost("a:1")
+	s.lost("b:1")
+	s.joined("d:1", report(4, 0, 4, 1, "a"))
+	require.Equal(t, []string{"c:1", "d:1"}, s.addresses(), "a new member replays an old list")
+	s.lost("d:1")
+	s.lost("c:1")
+	require.Equal(t, []string{"b:1", "a:1", "c:1", "d:1"}, s.addresses(), "the list may be out of date")
+}
+
+// A follower that is cut off from the leader knows of none, which does not depose the leader.
+func TestLeaderIsNotForgotten(t *testing.T) {
+	s := track(t, "", "a:1", "b:1")
+	s.joined("a:1", report(1, 1, 2, 2, "a", "b"))
+	s.joined("b:1", report(2, 0, 2, 2, "a", "b"))
+	require.Equal(t, "a:1", s.leader())
+	s.joined("a:1", report(1, 0, 2, 2, "a", "b"))
+	require.Empty(t, s.leader())
+	s.joined("a:1", report(1, 1, 3, 2, "a", "b"))
+	s.joined("b:1", report(2, 0, 4, 2, "a", "b"))
+	require.Empty(t, s.leader(), "an election is in progress")
+}
+
+func TestAnEndpointMayBeAnAlias(t *testing.T) {
+	s := track(t, "", "https://alias:1")
+	s.joined("alias:1", report(1, 1, 2, 2, "a", "b"))
+	require.Equal(t, []Endpoint{{"https", "alias:1"}, {"http", "b:1"}}, s.Endpoints)
+	require.Equal(t, "alias:1", s.leader())
+}
+
+func TestEveryPeerURLIsTried(t *testing.T) {
+	s := track(t, "", "a:1")
+	list := report(1, 1, 2, 2, "a", "b")
+	list.Members[1].PeerUrls = []string{"http://b:1", "http://b:2"}
+	s.joined("a:1", list)
+	require.Equal(t, []string{"a:1", "b:1", "b:2"}, s.addresses())
+	s.lost("b:1")
+	s.joined("b:2", report(2, 1, 2, 2, "a", "b"))
+	require.Equal(t, []string{"a:1", "b:2"}, s.addresses())
+	require.NoError(t, s.Member(2).Err)
+}
+
+// A process that was paused finds its own node silent too, and that member's URL may have changed.
+func TestTheOwnNodeKeepsItsEndpoint(t *testing.T) {
+	s := track(t, "own:2", "own:2", "a:1")
+	s.joined("own:2", report(2, 0, 0, 0, "a", "b"))
+	s.joined("a:1", report(1, 0, 0, 0, "a", "b"))
+	s.lost("own:2")
+	require.Equal(t, []string{"own:2", "a:1"}, s.addresses())
+}
+
+func TestErrorsNameTheCause(t *testing.T) {
+	s := track(t, "", "a:1", "b:1")
+	s.lost("a:1")
+	require.EqualError(t, s.Err(), "no consensus node reached: a:1: refused; b:1: connecting")
+	s.joined("b:1", report(2, 1, 2, 2, "a", "b"))
+	require.NoError(t, s.Err())
+	require.EqualError(t, s.LeaderErr(), `leader "a" at a:1 is unreachable: refused`)
+	s.joined("a:1", report(1, 1, 2, 2, "a", "b"))
+	require.NoError(t, s.LeaderErr())
+}
