@@ -414,7 +414,9 @@ type Call struct {
 	// Fail at once with "no leader" where the node knows none.
 	RequireLeader bool `protobuf:"varint,7,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
 	// With METHOD_CHECK: the method that the request is of.
-	Checked       Method `protobuf:"varint,8,opt,name=checked,proto3,enum=holdfast.consensus.v1.Method" json:"checked,omitempty"`
+	Checked Method `protobuf:"varint,8,opt,name=checked,proto3,enum=holdfast.consensus.v1.Method" json:"checked,omitempty"`
+	// With METHOD_FENCE and METHOD_LEASE_LEASES: answer from this member's state, without a read index. Older nodes ignore it.
+	Local         bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -503,6 +505,13 @@ func (x *Call) GetChecked() Method {
 		return x.Checked
 	}
 	return Method_METHOD_UNSPECIFIED
+}
+
+func (x *Call) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
 }
 
 // LeaseRevoke is etcdserverpb.LeaseRevokeRequest with one field more.
@@ -1577,7 +1586,9 @@ type LeaseTableRequest struct {
 	AfterId int64  `protobuf:"varint,1,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
 	Limit   uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The node answers only when it has applied at least this lease sequence (bounded by the deadline).
-	MinSequence   uint64 `protobuf:"varint,3,opt,name=min_sequence,json=minSequence,proto3" json:"min_sequence,omitempty"`
+	MinSequence uint64 `protobuf:"varint,3,opt,name=min_sequence,json=minSequence,proto3" json:"min_sequence,omitempty"`
+	// Fail with FailedPrecondition unless the node leads. A member that has just restarted does not know the ages of checkpoints.
+	LeaderOnly    bool `protobuf:"varint,4,opt,name=leader_only,json=leaderOnly,proto3" json:"leader_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1633,12 +1644,21 @@ func (x *LeaseTableRequest) GetMinSequence() uint64 {
 	return 0
 }
 
+func (x *LeaseTableRequest) GetLeaderOnly() bool {
+	if x != nil {
+		return x.LeaderOnly
+	}
+	return false
+}
+
 type LeaseTableResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	View          *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	Leases        []*LeaseEntry          `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`
-	More          bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
+	Leases   []*LeaseEntry          `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`
+	More     bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	// Upper bound on how much longer an owner under an earlier view may acknowledge keepalives, in milliseconds. Older nodes omit it.
+	SettledInMs   *uint32 `protobuf:"varint,5,opt,name=settled_in_ms,json=settledInMs,proto3,oneof" json:"settled_in_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1701,6 +1721,13 @@ func (x *LeaseTableResponse) GetMore() bool {
 	return false
 }
 
+func (x *LeaseTableResponse) GetSettledInMs() uint32 {
+	if x != nil && x.SettledInMs != nil {
+		return *x.SettledInMs
+	}
+	return 0
+}
+
 type LeaseEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1710,6 +1737,9 @@ type LeaseEntry struct {
 	// Lease sequence of the grant: it tells a lease from a later one of the same id. 0: granted before that was recorded; every
 	// grant since then has one.
 	GrantedSequence uint64 `protobuf:"varint,4,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
+	// With a checkpoint: lower bound on how much of remaining_ttl_s has elapsed, in milliseconds. It is negative if the countdown has yet to
+	// start. Older nodes omit it.
+	CheckpointAgeMs *int64 `protobuf:"zigzag64,5,opt,name=checkpoint_age_ms,json=checkpointAgeMs,proto3,oneof" json:"checkpoint_age_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1768,6 +1798,13 @@ func (x *LeaseEntry) GetRemainingTtlS() int64 {
 func (x *LeaseEntry) GetGrantedSequence() uint64 {
 	if x != nil {
 		return x.GrantedSequence
+	}
+	return 0
+}
+
+func (x *LeaseEntry) GetCheckpointAgeMs() int64 {
+	if x != nil && x.CheckpointAgeMs != nil {
+		return *x.CheckpointAgeMs
 	}
 	return 0
 }
@@ -2252,7 +2289,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
-	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xac\x02\n" +
+	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xc2\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -2262,7 +2299,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"timeout_ms\x18\x05 \x01(\rR\ttimeoutMs\x12!\n" +
 	"\fmin_revision\x18\x06 \x01(\x03R\vminRevision\x12%\n" +
 	"\x0erequire_leader\x18\a \x01(\bR\rrequireLeader\x127\n" +
-	"\achecked\x18\b \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\achecked\"H\n" +
+	"\achecked\x18\b \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\achecked\x12\x14\n" +
+	"\x05local\x18\t \x01(\bR\x05local\"H\n" +
 	"\vLeaseRevoke\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12)\n" +
 	"\x10granted_sequence\x18d \x01(\x04R\x0fgrantedSequence\"\x90\x01\n" +
@@ -2340,22 +2378,28 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12!\n" +
 	"\fmod_revision\x18\x02 \x01(\x03R\vmodRevision\"*\n" +
 	"\x16PreviousValuesResponse\x12\x10\n" +
-	"\x03kvs\x18\x01 \x03(\fR\x03kvs\"g\n" +
+	"\x03kvs\x18\x01 \x03(\fR\x03kvs\"\x88\x01\n" +
 	"\x11LeaseTableRequest\x12\x19\n" +
 	"\bafter_id\x18\x01 \x01(\x03R\aafterId\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12!\n" +
-	"\fmin_sequence\x18\x03 \x01(\x04R\vminSequence\"\xab\x01\n" +
+	"\fmin_sequence\x18\x03 \x01(\x04R\vminSequence\x12\x1f\n" +
+	"\vleader_only\x18\x04 \x01(\bR\n" +
+	"leaderOnly\"\xe6\x01\n" +
 	"\x12LeaseTableResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x04view\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x129\n" +
 	"\x06leases\x18\x03 \x03(\v2!.holdfast.consensus.v1.LeaseEntryR\x06leases\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\x84\x01\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\x12'\n" +
+	"\rsettled_in_ms\x18\x05 \x01(\rH\x00R\vsettledInMs\x88\x01\x01B\x10\n" +
+	"\x0e_settled_in_ms\"\xcb\x01\n" +
 	"\n" +
 	"LeaseEntry\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x13\n" +
 	"\x05ttl_s\x18\x02 \x01(\x03R\x04ttlS\x12&\n" +
 	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\x12)\n" +
-	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\"e\n" +
+	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\x12/\n" +
+	"\x11checkpoint_age_ms\x18\x05 \x01(\x12H\x00R\x0fcheckpointAgeMs\x88\x01\x01B\x14\n" +
+	"\x12_checkpoint_age_ms\"e\n" +
 	"\x15LeaseHeartbeatRequest\x126\n" +
 	"\binstance\x18\x01 \x01(\v2\x1a.holdfast.feed.v1.InstanceR\binstance\x12\x14\n" +
 	"\x05leave\x18\x02 \x01(\bR\x05leave\"\x7f\n" +
@@ -2556,6 +2600,8 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 		return
 	}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[14].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[21].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

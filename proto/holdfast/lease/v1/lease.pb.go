@@ -195,6 +195,87 @@ func (Kind) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{2}
 }
 
+type PrepareRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the joining instance.
+	Instance      string `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareRequest) Reset() {
+	*x = PrepareRequest{}
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareRequest) ProtoMessage() {}
+
+func (x *PrepareRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareRequest.ProtoReflect.Descriptor instead.
+func (*PrepareRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *PrepareRequest) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+type PrepareResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareResponse) Reset() {
+	*x = PrepareResponse{}
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareResponse) ProtoMessage() {}
+
+func (x *PrepareResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareResponse.ProtoReflect.Descriptor instead.
+func (*PrepareResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{1}
+}
+
 type KeepAliveBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many answers the caller has taken so far.
@@ -208,7 +289,7 @@ type KeepAliveBatch struct {
 
 func (x *KeepAliveBatch) Reset() {
 	*x = KeepAliveBatch{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[0]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -220,7 +301,7 @@ func (x *KeepAliveBatch) String() string {
 func (*KeepAliveBatch) ProtoMessage() {}
 
 func (x *KeepAliveBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[0]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -233,7 +314,7 @@ func (x *KeepAliveBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveBatch.ProtoReflect.Descriptor instead.
 func (*KeepAliveBatch) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{0}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *KeepAliveBatch) GetTaken() uint64 {
@@ -275,7 +356,7 @@ type KeepAlive struct {
 
 func (x *KeepAlive) Reset() {
 	*x = KeepAlive{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[1]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -287,7 +368,7 @@ func (x *KeepAlive) String() string {
 func (*KeepAlive) ProtoMessage() {}
 
 func (x *KeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[1]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -300,7 +381,7 @@ func (x *KeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlive.ProtoReflect.Descriptor instead.
 func (*KeepAlive) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *KeepAlive) GetId() uint64 {
@@ -355,7 +436,7 @@ type KeepAliveAnswers struct {
 
 func (x *KeepAliveAnswers) Reset() {
 	*x = KeepAliveAnswers{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[2]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +448,7 @@ func (x *KeepAliveAnswers) String() string {
 func (*KeepAliveAnswers) ProtoMessage() {}
 
 func (x *KeepAliveAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[2]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +461,7 @@ func (x *KeepAliveAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveAnswers.ProtoReflect.Descriptor instead.
 func (*KeepAliveAnswers) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeepAliveAnswers) GetTaken() uint64 {
@@ -418,7 +499,7 @@ type KeepAliveAnswer struct {
 
 func (x *KeepAliveAnswer) Reset() {
 	*x = KeepAliveAnswer{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[3]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +511,7 @@ func (x *KeepAliveAnswer) String() string {
 func (*KeepAliveAnswer) ProtoMessage() {}
 
 func (x *KeepAliveAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[3]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +524,7 @@ func (x *KeepAliveAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveAnswer.ProtoReflect.Descriptor instead.
 func (*KeepAliveAnswer) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KeepAliveAnswer) GetId() uint64 {
@@ -506,7 +587,7 @@ type RemainingRequest struct {
 
 func (x *RemainingRequest) Reset() {
 	*x = RemainingRequest{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[4]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +599,7 @@ func (x *RemainingRequest) String() string {
 func (*RemainingRequest) ProtoMessage() {}
 
 func (x *RemainingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[4]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +612,7 @@ func (x *RemainingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingRequest.ProtoReflect.Descriptor instead.
 func (*RemainingRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RemainingRequest) GetLeases() []int64 {
@@ -557,7 +638,7 @@ type RemainingResponse struct {
 
 func (x *RemainingResponse) Reset() {
 	*x = RemainingResponse{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[5]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -569,7 +650,7 @@ func (x *RemainingResponse) String() string {
 func (*RemainingResponse) ProtoMessage() {}
 
 func (x *RemainingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[5]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -582,7 +663,7 @@ func (x *RemainingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingResponse.ProtoReflect.Descriptor instead.
 func (*RemainingResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemainingResponse) GetRemaining() []*Remaining {
@@ -604,7 +685,7 @@ type Remaining struct {
 
 func (x *Remaining) Reset() {
 	*x = Remaining{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[6]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +697,7 @@ func (x *Remaining) String() string {
 func (*Remaining) ProtoMessage() {}
 
 func (x *Remaining) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[6]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +710,7 @@ func (x *Remaining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remaining.ProtoReflect.Descriptor instead.
 func (*Remaining) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Remaining) GetLease() int64 {
@@ -672,7 +753,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[7]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -684,7 +765,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[7]
+	mi := &file_holdfast_lease_v1_lease_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -697,7 +778,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_lease_v1_lease_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Event) GetVersion() uint32 {
@@ -767,7 +848,10 @@ var File_holdfast_lease_v1_lease_proto protoreflect.FileDescriptor
 
 const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/lease/v1/lease.proto\x12\x11holdfast.lease.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\x81\x01\n" +
+	"\x1dholdfast/lease/v1/lease.proto\x12\x11holdfast.lease.v1\x1a\x1bholdfast/feed/v1/feed.proto\",\n" +
+	"\x0ePrepareRequest\x12\x1a\n" +
+	"\binstance\x18\x01 \x01(\tR\binstance\"\x11\n" +
+	"\x0fPrepareResponse\"\x81\x01\n" +
 	"\x0eKeepAliveBatch\x12\x14\n" +
 	"\x05taken\x18\x01 \x01(\x04R\x05taken\x12=\n" +
 	"\vkeep_alives\x18\x02 \x03(\v2\x1c.holdfast.lease.v1.KeepAliveR\n" +
@@ -834,7 +918,9 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"KeepAlives\x12!.holdfast.lease.v1.KeepAliveBatch\x1a#.holdfast.lease.v1.KeepAliveAnswers(\x010\x01\x12V\n" +
 	"\tRemaining\x12#.holdfast.lease.v1.RemainingRequest\x1a$.holdfast.lease.v1.RemainingResponse\x12\\\n" +
 	"\x0ePassKeepAlives\x12!.holdfast.lease.v1.KeepAliveBatch\x1a#.holdfast.lease.v1.KeepAliveAnswers(\x010\x01\x12Z\n" +
-	"\rPassRemaining\x12#.holdfast.lease.v1.RemainingRequest\x1a$.holdfast.lease.v1.RemainingResponseB@Z>github.com/holdfastdb/holdfast/proto/holdfast/lease/v1;leasev1b\x06proto3"
+	"\rPassRemaining\x12#.holdfast.lease.v1.RemainingRequest\x1a$.holdfast.lease.v1.RemainingResponse2\\\n" +
+	"\bHandover\x12P\n" +
+	"\aPrepare\x12!.holdfast.lease.v1.PrepareRequest\x1a\".holdfast.lease.v1.PrepareResponseB@Z>github.com/holdfastdb/holdfast/proto/holdfast/lease/v1;leasev1b\x06proto3"
 
 var (
 	file_holdfast_lease_v1_lease_proto_rawDescOnce sync.Once
@@ -849,40 +935,44 @@ func file_holdfast_lease_v1_lease_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_lease_v1_lease_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_lease_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_holdfast_lease_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_holdfast_lease_v1_lease_proto_goTypes = []any{
 	(Ask)(0),                  // 0: holdfast.lease.v1.Ask
 	(Outcome)(0),              // 1: holdfast.lease.v1.Outcome
 	(Kind)(0),                 // 2: holdfast.lease.v1.Kind
-	(*KeepAliveBatch)(nil),    // 3: holdfast.lease.v1.KeepAliveBatch
-	(*KeepAlive)(nil),         // 4: holdfast.lease.v1.KeepAlive
-	(*KeepAliveAnswers)(nil),  // 5: holdfast.lease.v1.KeepAliveAnswers
-	(*KeepAliveAnswer)(nil),   // 6: holdfast.lease.v1.KeepAliveAnswer
-	(*RemainingRequest)(nil),  // 7: holdfast.lease.v1.RemainingRequest
-	(*RemainingResponse)(nil), // 8: holdfast.lease.v1.RemainingResponse
-	(*Remaining)(nil),         // 9: holdfast.lease.v1.Remaining
-	(*Event)(nil),             // 10: holdfast.lease.v1.Event
-	(*v1.View)(nil),           // 11: holdfast.feed.v1.View
+	(*PrepareRequest)(nil),    // 3: holdfast.lease.v1.PrepareRequest
+	(*PrepareResponse)(nil),   // 4: holdfast.lease.v1.PrepareResponse
+	(*KeepAliveBatch)(nil),    // 5: holdfast.lease.v1.KeepAliveBatch
+	(*KeepAlive)(nil),         // 6: holdfast.lease.v1.KeepAlive
+	(*KeepAliveAnswers)(nil),  // 7: holdfast.lease.v1.KeepAliveAnswers
+	(*KeepAliveAnswer)(nil),   // 8: holdfast.lease.v1.KeepAliveAnswer
+	(*RemainingRequest)(nil),  // 9: holdfast.lease.v1.RemainingRequest
+	(*RemainingResponse)(nil), // 10: holdfast.lease.v1.RemainingResponse
+	(*Remaining)(nil),         // 11: holdfast.lease.v1.Remaining
+	(*Event)(nil),             // 12: holdfast.lease.v1.Event
+	(*v1.View)(nil),           // 13: holdfast.feed.v1.View
 }
 var file_holdfast_lease_v1_lease_proto_depIdxs = []int32{
-	4,  // 0: holdfast.lease.v1.KeepAliveBatch.keep_alives:type_name -> holdfast.lease.v1.KeepAlive
+	6,  // 0: holdfast.lease.v1.KeepAliveBatch.keep_alives:type_name -> holdfast.lease.v1.KeepAlive
 	0,  // 1: holdfast.lease.v1.KeepAlive.ask:type_name -> holdfast.lease.v1.Ask
-	6,  // 2: holdfast.lease.v1.KeepAliveAnswers.answers:type_name -> holdfast.lease.v1.KeepAliveAnswer
+	8,  // 2: holdfast.lease.v1.KeepAliveAnswers.answers:type_name -> holdfast.lease.v1.KeepAliveAnswer
 	1,  // 3: holdfast.lease.v1.KeepAliveAnswer.outcome:type_name -> holdfast.lease.v1.Outcome
-	11, // 4: holdfast.lease.v1.KeepAliveAnswer.view:type_name -> holdfast.feed.v1.View
-	9,  // 5: holdfast.lease.v1.RemainingResponse.remaining:type_name -> holdfast.lease.v1.Remaining
+	13, // 4: holdfast.lease.v1.KeepAliveAnswer.view:type_name -> holdfast.feed.v1.View
+	11, // 5: holdfast.lease.v1.RemainingResponse.remaining:type_name -> holdfast.lease.v1.Remaining
 	1,  // 6: holdfast.lease.v1.Remaining.outcome:type_name -> holdfast.lease.v1.Outcome
 	2,  // 7: holdfast.lease.v1.Event.kind:type_name -> holdfast.lease.v1.Kind
-	3,  // 8: holdfast.lease.v1.Keeper.KeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
-	7,  // 9: holdfast.lease.v1.Keeper.Remaining:input_type -> holdfast.lease.v1.RemainingRequest
-	3,  // 10: holdfast.lease.v1.Keeper.PassKeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
-	7,  // 11: holdfast.lease.v1.Keeper.PassRemaining:input_type -> holdfast.lease.v1.RemainingRequest
-	5,  // 12: holdfast.lease.v1.Keeper.KeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
-	8,  // 13: holdfast.lease.v1.Keeper.Remaining:output_type -> holdfast.lease.v1.RemainingResponse
-	5,  // 14: holdfast.lease.v1.Keeper.PassKeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
-	8,  // 15: holdfast.lease.v1.Keeper.PassRemaining:output_type -> holdfast.lease.v1.RemainingResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
+	5,  // 8: holdfast.lease.v1.Keeper.KeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
+	9,  // 9: holdfast.lease.v1.Keeper.Remaining:input_type -> holdfast.lease.v1.RemainingRequest
+	5,  // 10: holdfast.lease.v1.Keeper.PassKeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
+	9,  // 11: holdfast.lease.v1.Keeper.PassRemaining:input_type -> holdfast.lease.v1.RemainingRequest
+	3,  // 12: holdfast.lease.v1.Handover.Prepare:input_type -> holdfast.lease.v1.PrepareRequest
+	7,  // 13: holdfast.lease.v1.Keeper.KeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
+	10, // 14: holdfast.lease.v1.Keeper.Remaining:output_type -> holdfast.lease.v1.RemainingResponse
+	7,  // 15: holdfast.lease.v1.Keeper.PassKeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
+	10, // 16: holdfast.lease.v1.Keeper.PassRemaining:output_type -> holdfast.lease.v1.RemainingResponse
+	4,  // 17: holdfast.lease.v1.Handover.Prepare:output_type -> holdfast.lease.v1.PrepareResponse
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
 	8,  // [8:8] is the sub-list for extension extendee
 	0,  // [0:8] is the sub-list for field type_name
@@ -899,9 +989,9 @@ func file_holdfast_lease_v1_lease_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_lease_v1_lease_proto_rawDesc), len(file_holdfast_lease_v1_lease_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_holdfast_lease_v1_lease_proto_goTypes,
 		DependencyIndexes: file_holdfast_lease_v1_lease_proto_depIdxs,

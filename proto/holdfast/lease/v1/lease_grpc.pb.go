@@ -234,3 +234,113 @@ var Keeper_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "holdfast/lease/v1/lease.proto",
 }
+
+const (
+	Handover_Prepare_FullMethodName = "/holdfast.lease.v1.Handover/Prepare"
+)
+
+// HandoverClient is the client API for Handover service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Handover is called by an instance on its peers before it joins the view.
+type HandoverClient interface {
+	// Prepare checkpoints the leases that will move to the caller and briefly delays their keepalives. It returns when the checkpoints are
+	// committed. The caller joins even if it fails.
+	Prepare(ctx context.Context, in *PrepareRequest, opts ...grpc.CallOption) (*PrepareResponse, error)
+}
+
+type handoverClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewHandoverClient(cc grpc.ClientConnInterface) HandoverClient {
+	return &handoverClient{cc}
+}
+
+func (c *handoverClient) Prepare(ctx context.Context, in *PrepareRequest, opts ...grpc.CallOption) (*PrepareResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PrepareResponse)
+	err := c.cc.Invoke(ctx, Handover_Prepare_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// HandoverServer is the server API for Handover service.
+// All implementations must embed UnimplementedHandoverServer
+// for forward compatibility.
+//
+// Handover is called by an instance on its peers before it joins the view.
+type HandoverServer interface {
+	// Prepare checkpoints the leases that will move to the caller and briefly delays their keepalives. It returns when the checkpoints are
+	// committed. The caller joins even if it fails.
+	Prepare(context.Context, *PrepareRequest) (*PrepareResponse, error)
+	mustEmbedUnimplementedHandoverServer()
+}
+
+// UnimplementedHandoverServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedHandoverServer struct{}
+
+func (UnimplementedHandoverServer) Prepare(context.Context, *PrepareRequest) (*PrepareResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Prepare not implemented")
+}
+func (UnimplementedHandoverServer) mustEmbedUnimplementedHandoverServer() {}
+func (UnimplementedHandoverServer) testEmbeddedByValue()                  {}
+
+// UnsafeHandoverServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to HandoverServer will
+// result in compilation errors.
+type UnsafeHandoverServer interface {
+	mustEmbedUnimplementedHandoverServer()
+}
+
+func RegisterHandoverServer(s grpc.ServiceRegistrar, srv HandoverServer) {
+	// If the following call panics, it indicates UnimplementedHandoverServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Handover_ServiceDesc, srv)
+}
+
+func _Handover_Prepare_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrepareRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HandoverServer).Prepare(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Handover_Prepare_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HandoverServer).Prepare(ctx, req.(*PrepareRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Handover_ServiceDesc is the grpc.ServiceDesc for Handover service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Handover_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "holdfast.lease.v1.Handover",
+	HandlerType: (*HandoverServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Prepare",
+			Handler:    _Handover_Prepare_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "holdfast/lease/v1/lease.proto",
+}
