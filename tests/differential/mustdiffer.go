@@ -92,7 +92,7 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"RangeStream with a sort target and no order"}, instead: noUnorderedTarget,
-			Reason: "etcd sorts each chunk for itself and goes on behind its last key, so that keys come twice or never; Holdfast refuses it",
+			Reason: "etcd sorts each chunk for itself and goes on behind its last key, so that keys come twice or never; Holdfast returns what Range returns",
 		},
 		{
 			What: []string{"Txn that deletes, and puts with ignore_value or ignore_lease"}, instead: noIgnoreBesideDelete,

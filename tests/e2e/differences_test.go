@@ -1,7 +1,5 @@
 package e2e
 
-import "google.golang.org/grpc/codes"
-
 // What Holdfast answers otherwise than the etcd beside it, all in one place. Everything else must be the same.
 
 // version is what Status and /version say. Holdfast tells the version of the API that it speaks, etcd its own.
@@ -26,14 +24,9 @@ func (s *system) ownMetrics() []string {
 	return []string{"holdfast_build_info"}
 }
 
-// sortTargetInStream is what becomes of a RangeStream with a sort target and no order. etcd sorts each chunk for itself and goes on
-// behind its last key, so that keys come twice or never; Holdfast refuses it like any other sort.
-func (s *system) sortTargetInStream() codes.Code {
-	if s.oracle {
-		return codes.OK
-	}
-	return codes.Unimplemented
-}
+// sortsWholeStream reports whether a RangeStream with a sort target and no order returns what Range
+// returns. etcd sorts each chunk separately and resumes after its last key, so keys repeat or are lost.
+func (s *system) sortsWholeStream() bool { return !s.oracle }
 
 // writesWhatItRefuses: where etcd's apply is the first to see that the quota is used up, it writes the put and answers that there is no
 // space. Holdfast decides before the proposal alone.

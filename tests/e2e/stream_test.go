@@ -28,6 +28,7 @@ import (
 func streamCases() []testCase {
 	return []testCase{
 		{name: "range stream", run: rangeStream},
+		{name: "range stream with a sort target", run: rangeStreamSorted},
 		{name: "range stream errors", run: rangeStreamErrors},
 		{name: "range stream of one revision", run: rangeStreamPinned},
 		{name: "range stream overtaken by compaction", run: rangeStreamCompacted},
@@ -156,9 +157,36 @@ func rangeStreamErrors(t *testing.T, s *system) {
 		require.Equal(t, tc.code, status.Code(err), tc.request)
 		require.Equal(t, tc.text, status.Convert(err).Message(), tc.request)
 	}
-	// A target without an order: see differences_test.go.
-	_, err := pages(t, kv, &pb.RangeRequest{Key: k, SortTarget: pb.RangeRequest_MOD})
-	require.Equal(t, s.sortTargetInStream(), status.Code(err))
+}
+
+func rangeStreamSorted(t *testing.T, s *system) {
+	prefix, kv := key(t, ""), s.kv(t)
+	keys := 9 // one chunk
+	if s.sortsWholeStream() {
+		keys = 40
+	}
+	for i := range keys + 5 { // keys, values, versions and revisions all in different orders
+		value := strings.Repeat(string(rune('a'+i*11%26)), 100<<10)
+		_, err := s.client.Put(bounded(t), fmt.Sprintf("%s%02d", prefix, i*7%keys), value)
+		require.NoError(t, err)
+	}
+	for _, target := range []pb.RangeRequest_SortTarget{pb.RangeRequest_VERSION, pb.RangeRequest_CREATE, pb.RangeRequest_MOD, pb.RangeRequest_VALUE} {
+		for _, request := range []*pb.RangeRequest{{}, {Limit: 25}, {KeysOnly: true}, {CountOnly: true}} {
+			request.Key, request.RangeEnd, request.SortTarget = []byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix)), target
+			want, err := kv.Range(bounded(t), request)
+			require.NoError(t, err)
+			chunks, err := pages(t, kv, request)
+			require.NoError(t, err)
+			got := &pb.RangeResponse{}
+			for _, chunk := range chunks {
+				require.Less(t, proto.Size(chunk), 2<<20)
+				proto.Merge(got, chunk)
+			}
+			require.Equal(t, want.GetHeader().GetRevision(), got.GetHeader().GetRevision())
+			got.Header = want.GetHeader()
+			require.True(t, proto.Equal(want, got), "%v", request)
+		}
+	}
 }
 
 // slowly opens a streamed range of more than fits between the server and a client that does not read, and takes its first page.

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,6 +11,7 @@ import (
 
 func txnCases() []testCase {
 	return []testCase{
+		{name: "txn with many nested prefix reads", run: txnNestedReads},
 		{name: "txn compares", run: txnCompares},
 		{name: "txn is one revision", run: txnOneRevision},
 		{name: "txn nested", run: txnNested},
@@ -99,4 +101,15 @@ func txnRanges(t *testing.T, s *system) {
 	require.False(t, r.Succeeded)
 	require.EqualValues(t, 2, r.Responses[0].GetResponseDeleteRange().Deleted)
 	require.IsType(t, &pb.ResponseOp_ResponseDeleteRange{}, r.Responses[0].Response)
+}
+
+func txnNestedReads(t *testing.T, s *system) {
+	prefix := key(t, "")
+	_, err := s.client.Put(bounded(t), prefix+"k", "v")
+	require.NoError(t, err)
+	nested := clientv3.OpTxn(nil, slices.Repeat([]clientv3.Op{clientv3.OpGet(prefix, clientv3.WithPrefix())}, 8), nil)
+	response, err := s.client.Txn(bounded(t)).Then(slices.Repeat([]clientv3.Op{nested}, 60)...).Commit()
+	require.NoError(t, err)
+	require.Len(t, response.Responses, 60)
+	require.EqualValues(t, 1, response.Responses[59].GetResponseTxn().GetResponses()[7].GetResponseRange().GetCount())
 }

@@ -39,6 +39,9 @@ func (s *Server) sendRange(ctx context.Context, call *consensusv1.Call, send sen
 	if err != nil {
 		return err
 	}
+	if request.GetSortTarget() != pb.RangeRequest_KEY {
+		return s.sendSorted(view, request, send)
+	}
 	r := newRangePages(request, view.KV.Revision(), s.cfg.Limits.RequestBytesMax)
 	for {
 		began := time.Now()
@@ -58,6 +61,30 @@ func (s *Server) sendRange(ctx context.Context, call *consensusv1.Call, send sen
 			return err
 		}
 	}
+}
+
+// sendSorted streams a range that is not in key order, and releases the view. Pages cannot resume
+// from a key then, so the whole range is read first, as Range does.
+func (s *Server) sendSorted(view *node.View, request *pb.RangeRequest, send sendPart) error {
+	began, revision := time.Now(), view.KV.Revision()
+	response, err := view.KV.Range(request, view.Values)
+	s.cfg.Observer.Ranged(err != nil, time.Since(began))
+	view.Release()
+	if err != nil {
+		return err
+	}
+	first, size := 0, 0
+	for i, kv := range response.GetKvs() {
+		if size += store.EncodedSize(kv); size > s.cfg.Limits.RequestBytesMax && i > first {
+			page := &pb.RangeResponse{Kvs: response.GetKvs()[first:i]}
+			if err := send(&pb.RangeStreamResponse{RangeResponse: page}, revision); err != nil {
+				return err
+			}
+			first, size = i, store.EncodedSize(kv)
+		}
+	}
+	response.Header, response.Kvs = s.header(revision, s.term()), response.GetKvs()[first:]
+	return send(&pb.RangeStreamResponse{RangeResponse: response}, revision)
 }
 
 func parseRangeStream(call *consensusv1.Call) (*pb.RangeRequest, error) {

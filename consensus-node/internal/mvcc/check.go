@@ -17,15 +17,14 @@ func CheckRange(req *pb.RangeRequest) error {
 	return checkSort(req.SortTarget, req.SortOrder)
 }
 
-// CheckRangeStream is CheckRange for RangeStream, which takes neither a sort
-// option nor revision filters: Unimplemented, with etcd's texts. A sort target
-// without an order is refused too: etcd takes it, sorts each chunk for itself
-// and goes on behind the last of it, so that keys come twice or never.
+// CheckRangeStream is CheckRange for RangeStream. Like etcd, it returns
+// Unimplemented for an explicit sort order other than ascending keys, and for
+// revision filters.
 func CheckRangeStream(req *pb.RangeRequest) error {
 	switch err := CheckRange(req); {
 	case err != nil:
 		return err
-	case !IsKeyOrder(req.SortTarget, req.SortOrder), req.SortTarget != pb.RangeRequest_KEY:
+	case !IsKeyOrder(req.SortTarget, req.SortOrder):
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case HasRevisionFilters(req):
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
@@ -60,15 +59,14 @@ func CheckDelete(req *pb.DeleteRangeRequest) error {
 // ErrGRPCDuplicateKey if one key would be written twice. maxOps bounds the
 // longest list of a transaction and, in it, what nested ones may have left.
 //
-// Operations on ranges are bounded over all nested transactions too, as etcd's
-// are not: by what one without any may have. Each may visit all keys, and those
-// of a transaction of 1.5 MB would keep every member from applying for an hour.
+// Unlike etcd, it also limits the operations on ranges over all nested
+// transactions, to rangeOpsFactor times maxOps. Each may visit every key, so a
+// 1.5 MB transaction full of them could block apply on all members for an hour.
 func CheckTxn(req *pb.TxnRequest, maxOps int) error {
 	if err := checkTxnOps(req, maxOps); err != nil {
 		return err
 	}
-	const lists = 3 // the comparisons, and the operations of each branch
-	if (rangesOf(req)+lists-1)/lists > maxOps {
+	if (rangesOf(req)+rangeOpsFactor-1)/rangeOpsFactor > maxOps {
 		return rpctypes.ErrGRPCTooManyOps
 	}
 	for _, ops := range [][]*pb.RequestOp{req.GetSuccess(), req.GetFailure()} {
@@ -81,6 +79,10 @@ func CheckTxn(req *pb.TxnRequest, maxOps int) error {
 	}
 	return nil
 }
+
+// rangeOpsFactor allows 8,192 operations on ranges at the default --max-txn-ops:
+// twice what fits into one branch of a transaction with one level of nesting.
+const rangeOpsFactor = 64
 
 // rangesOf counts the comparisons and operations on ranges, with those of
 // nested transactions.

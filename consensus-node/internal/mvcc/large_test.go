@@ -78,21 +78,19 @@ func TestLargeTransactionsOfDeletesAndPuts(t *testing.T) {
 	require.Equal(t, "v", string(eff.Writes[0].KV.Value))
 }
 
-// Each operation on a range may visit all keys: nested transactions add as many as one without them may have, and not tens of thousands.
+// Each operation on a range may visit all keys, so their total over nested transactions is limited.
 func TestOperationsOnRangesAreBounded(t *testing.T) {
-	const most = 10
-	compares := func(end string) []*pb.Compare {
-		return slices.Repeat([]*pb.Compare{{Key: []byte("a"), RangeEnd: []byte(end)}}, most)
-	}
-	deletes := slices.Repeat([]*pb.RequestOp{deleteOp("a", "b")}, most)
-	require.NoError(t, CheckTxn(&pb.TxnRequest{Compare: compares("b"), Success: deletes, Failure: deletes}, most))
-	nest := func(end string, n int) error {
-		nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Compare: compares(end)}}}
-		return CheckTxn(&pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{nested}, n)}, most+n)
-	}
-	require.NoError(t, nest("b", 4))
-	require.Equal(t, rpctypes.ErrGRPCTooManyOps, nest("b", 5))
-	require.NoError(t, nest("", 5))
+	const maxOps = 128
+	leaf := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{
+		Compare: slices.Repeat([]*pb.Compare{{Key: []byte("a"), RangeEnd: []byte("b")}}, 32),
+	}}}
+	middle := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{leaf}, 16)}}}
+	request := &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{middle}, 16)}
+	require.NoError(t, CheckTxn(request, maxOps), "8,192 in all")
+	request.Compare = []*pb.Compare{{Key: []byte("a")}}
+	require.NoError(t, CheckTxn(request, maxOps), "a single key does not count")
+	request.Compare[0].RangeEnd = []byte("b")
+	require.Equal(t, rpctypes.ErrGRPCTooManyOps, CheckTxn(request, maxOps))
 }
 
 // What a client sends is checked before anything else is read from the stream that it came on.
