@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -98,6 +99,11 @@ func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdo
 		return
 	}
 	admin.SetServing(true)
+	for !n.Listed() { // a new member can be promoted only once it has published its name
+		if clock.Pause(ctx, 10*time.Millisecond) != nil {
+			return
+		}
+	}
 	n.log.Info("ready to serve client requests")
 	_, _ = fmt.Fprintf(stdout, "%s: ready, name %s\n", Program, n.cfg.Name)
 }

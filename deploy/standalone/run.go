@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -247,7 +246,9 @@ func (a *assembly) announceReady(ctx context.Context) error {
 			return err
 		}
 	}
-	_, _ = fmt.Fprintf(a.Stdout, "holdfast: ready, clients at %s\n", strings.Join(a.settings.proxy.AdvertiseClientURLs.Strings(), ","))
+	urls := a.settings.proxy.AdvertiseClientURLs.String()
+	component(a.Logger, proxy.Program).Info("ready to serve client requests", "urls", urls)
+	_, _ = fmt.Fprintf(a.Stdout, "holdfast: ready, clients at %s\n", urls)
 	if err := notifySystemd(ctx); err != nil {
 		a.Logger.Error(err.Error())
 	}

@@ -265,7 +265,9 @@ func (p *Proxy) readiness(ctx context.Context) {
 		if serving && !said {
 			said = true
 			close(p.ready)
-			p.log.Info("ready to serve client requests", "urls", strings.Join(p.config.AdvertiseClientURLs.Strings(), ","))
+			if p.config.Own == "" { // a standalone process logs this once all its services are ready
+				p.log.Info("ready to serve client requests", "urls", strings.Join(p.config.AdvertiseClientURLs.Strings(), ","))
+			}
 		}
 	})
 }

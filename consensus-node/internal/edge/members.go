@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -85,6 +86,7 @@ func (s *Server) changeMembers(ctx context.Context, call *consensusv1.Call, chan
 	defer cancel()
 	if change.kind == member.Promote {
 		reply = s.promotion(reply)
+		s.awaitLearner(bounded, change.context.GetMemberId())
 	}
 	select { // raft takes one at a time
 	case s.changing <- struct{}{}:
@@ -183,6 +185,20 @@ func (s *Server) checkReconfig(list *member.List, change *memberChange) error {
 	case member.Promote, member.Update:
 	}
 	return nil
+}
+
+// awaitLearner gives a learner that is not in sync a moment to catch up. One that has just started
+// reports that it is ready before the leader has seen its acknowledgements.
+func (s *Server) awaitLearner(ctx context.Context, id uint64) {
+	const timeout, poll = 2 * time.Second, 10 * time.Millisecond
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, min(timeout, time.Until(deadline)/2))
+	defer cancel()
+	for errors.Is(s.checkLearner(ctx, id), rpctypes.ErrGRPCLearnerNotReady) {
+		if clock.Pause(ctx, poll) != nil {
+			return
+		}
+	}
 }
 
 // checkLearner refuses the promotion of a member that has less than nine tenths of the leader's log.
