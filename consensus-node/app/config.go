@@ -8,10 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/restore"
@@ -49,6 +51,8 @@ type Config struct {
 	FeedBufferBytes uint
 	// Consistency is when the members' key spaces are compared.
 	Consistency Consistency
+	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
+	etcdDataDir string
 	// logSegmentBytes is the size of the log's segments; 0 is the log's default. Tests do without 64 MiB of zeros for each node.
 	logSegmentBytes int64
 	// onSnapshot is called at each step of installing a received snapshot. Tests end the node there.
@@ -164,7 +168,7 @@ func (c *Config) Finish() error {
 		return failure.New(failure.Config, "--name is empty: give this member a name")
 	}
 	if c.DataDir == "" {
-		c.DataDir = c.Name + ".holdfast"
+		c.DataDir, c.etcdDataDir = c.Name+".holdfast", c.Name+".etcd"
 	}
 	if c.InitialCluster == "" {
 		c.InitialCluster = c.ownEntry()
@@ -186,8 +190,12 @@ func (c *Config) Finish() error {
 	if err := c.Space.finish(); err != nil {
 		return err
 	}
-	_, err := c.cluster()
-	return err
+	cluster, err := c.cluster()
+	if err != nil || c.existing() || c.ranBefore() {
+		return err
+	}
+	// The two flags may spell the same address differently. The member list will have this spelling.
+	return c.AdvertisePeerURLs.Set(strings.Join(cluster.Strings(c.Name), ","))
 }
 
 func (c *Config) ownEntry() string {
@@ -256,7 +264,7 @@ func (c *Config) checkDataDir() error {
 	info, err := os.Stat(c.DataDir)
 	switch {
 	case os.IsNotExist(err):
-		return nil
+		return datadir.CheckUnused(c.DataDir, c.Name, c.etcdDataDir)
 	case err != nil:
 		return failure.Wrap(failure.Config, fmt.Sprintf("data directory %s cannot be read: mend its permissions or choose another --data-dir", c.DataDir), err)
 	case !info.IsDir():
@@ -268,17 +276,10 @@ func (c *Config) checkDataDir() error {
 	if _, err := c.logFiles().List(c.logDir()); err != nil && !errors.Is(err, fs.ErrNotExist) { // else it would be taken for no log
 		return failure.Wrap(failure.Config, fmt.Sprintf("the raft log in %s cannot be read: mend its permissions or choose another --data-dir", c.DataDir), err)
 	}
-	if restore.Half(c.DataDir) {
-		return failure.New(failure.Config, fmt.Sprintf(
-			"data directory %s holds what an interrupted \"holdfast snapshot restore\" left: remove it and restore again", c.DataDir))
+	if err := restore.CheckNotInterrupted(c.DataDir); err != nil || c.ranBefore() {
+		return err
 	}
-	if _, err := os.Stat(filepath.Join(c.DataDir, "member", "wal")); err == nil {
-		return failure.New(failure.Config, fmt.Sprintf(
-			"data directory %s was written by etcd: save a snapshot with \"etcdctl snapshot save FILE\" and make a directory of ours with "+
-				"\"holdfast snapshot restore FILE --data-dir %s.holdfast\"; where that etcd does not start, FILE is member/snap/db of the directory, "+
-				"with --skip-hash-check", c.DataDir, c.Name))
-	}
-	return nil
+	return datadir.CheckUnused(c.DataDir, c.Name, c.etcdDataDir)
 }
 
 // PeerURLs are this node's own peer URLs, and behind them those of the other members as far as they are known: where a proxy beside this

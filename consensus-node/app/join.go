@@ -58,13 +58,17 @@ func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 		return err
 	}
 	if !cfg.existing() {
-		return refuseSecondStart(ctx, cfg, cluster.PeerURLs(cfg.Name))
+		return refuseSecondStart(ctx, cfg, cluster.PeerURLs(cfg.Name), logger)
 	}
 	bounded, cancel := context.WithTimeout(ctx, joinPatience)
 	defer cancel()
 	if cfg.joining, err = joinWithin(bounded, cfg, cluster, fresh); err == nil {
 		// Under these URLs it was added; the flag for them need not be set. One that has a log may name only others here.
-		if added := cluster.Strings(cfg.Name); len(added) > 0 {
+		added := cluster.Strings(cfg.Name)
+		if self := findByURLs(ctx, cfg.joining.members, added); self != nil { // in the member list's spelling
+			added = self.PeerURLs
+		}
+		if len(added) > 0 {
 			return cfg.AdvertisePeerURLs.Set(strings.Join(added, ","))
 		}
 		return nil
@@ -80,7 +84,7 @@ func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 // refuseSecondStart refuses to begin without data as a first member that has run before, as etcd does: its votes and what it acknowledged are
 // lost, and it must not vote again under the same id. A member records its client URLs once it runs. Nor does one begin that was removed: a
 // supervisor starts it again before it is added anew. Where nobody answers the cluster is taken for new.
-func refuseSecondStart(ctx context.Context, cfg *Config, others []string) error {
+func refuseSecondStart(ctx context.Context, cfg *Config, others []string, logger *slog.Logger) error {
 	first, err := cfg.firstMembers()
 	if err != nil {
 		return err
@@ -89,17 +93,44 @@ func refuseSecondStart(ctx context.Context, cfg *Config, others []string) error 
 	if err != nil {
 		return err
 	}
+	var foreign uint64
 	for _, topology := range askAll(ctx, others) {
+		if len(topology.GetMembers()) > 0 && topology.GetClusterId() != member.ClusterID(first) {
+			foreign = topology.GetClusterId()
+		}
+		listed := findByURLs(ctx, membersOf(topology), self.PeerURLs)
 		i := slices.IndexFunc(topology.GetMembers(), func(m *consensusv1.Member) bool { return m.GetId() == self.ID })
 		switch {
 		case i >= 0 && len(topology.GetMembers()[i].GetClientUrls()) > 0:
 			return errRanBefore(self.ID, cfg.Name)
+		case i < 0 && listed != nil && !listed.Started() && topology.GetLeader() != 0:
+			return failure.New(failure.Config, fmt.Sprintf(
+				"member %x (%s) was added to the running cluster %x: start it with --initial-cluster-state existing",
+				listed.ID, cfg.Name, topology.GetClusterId()))
 		case i < 0 && topology.GetClusterId() == member.ClusterID(first) && topology.GetMembersVersion() > uint64(len(first)): // each of the first counts one
 			return failure.New(failure.Config, fmt.Sprintf("member %x (%s) was removed: add it again, with \""+addFirstUsage+
 				"\", and start it with --initial-cluster-state existing", self.ID, cfg.Name, cfg.Name, strings.Join(self.PeerURLs, ",")))
 		}
 	}
+	if foreign != 0 {
+		logger.Warn(fmt.Sprintf("starting a new cluster, but a member of --initial-cluster already belongs to cluster %x; to join that one, "+
+			"run \""+addFirstUsage+"\" and start with an empty --data-dir and --initial-cluster-state existing",
+			foreign, cfg.Name, strings.Join(self.PeerURLs, ",")))
+	}
 	return nil
+}
+
+// findByURLs returns the member with these peer URLs, or nil. It resolves host names only if no
+// member has the same text.
+func findByURLs(ctx context.Context, members []member.Member, urls []string) *member.Member {
+	i := slices.IndexFunc(members, func(m member.Member) bool { return sameURLs(m.PeerURLs, urls) })
+	if i < 0 {
+		i = slices.IndexFunc(members, func(m member.Member) bool { return config.SameURLs(ctx, m.PeerURLs, urls) })
+	}
+	if i < 0 {
+		return nil
+	}
+	return &members[i]
 }
 
 func errRanBefore(id uint64, name string) error {
@@ -124,7 +155,7 @@ func joinWithin(ctx context.Context, cfg *Config, cluster config.Cluster, fresh 
 				clusterID: topology.GetClusterId(), members: membersOf(topology), leads: topology.GetLeader() == topology.GetMemberId(),
 			}
 			if fresh {
-				j.self, err = j.find(cfg.Name, cluster)
+				j.self, err = j.find(ctx, cfg.Name, cluster)
 			}
 			if err == nil || j.leads {
 				return j, err
@@ -196,21 +227,13 @@ func askMember(ctx context.Context, peerURL string) (topology *consensusv1.Topol
 }
 
 // find makes etcd's checks: the flags name as many members as the cluster has, under the same peer URLs. It gives this member's id.
-func (j *joining) find(name string, cluster config.Cluster) (uint64, error) {
+func (j *joining) find(ctx context.Context, name string, cluster config.Cluster) (uint64, error) {
 	own := cluster.Strings(name)
-	var self *member.Member
-	listed := map[string]string{} // the flags' members by their URLs
+	self := findByURLs(ctx, j.members, own)
+	matched := map[uint64]bool{}
 	for other := range cluster {
-		listed[strings.Join(cluster.Strings(other), ",")] = other
-	}
-	matched := 0
-	for i := range j.members {
-		urls := slices.Sorted(slices.Values(j.members[i].PeerURLs))
-		if slices.Equal(urls, own) {
-			self = &j.members[i]
-		}
-		if _, ok := listed[strings.Join(urls, ",")]; ok {
-			matched++
+		if m := findByURLs(ctx, j.members, cluster.Strings(other)); m != nil {
+			matched[m.ID] = true
 		}
 	}
 	switch {
@@ -219,7 +242,7 @@ func (j *joining) find(name string, cluster config.Cluster) (uint64, error) {
 			strings.Join(own, ","), name, strings.Join(own, ",")))
 	case self.Started():
 		return 0, errRanBefore(self.ID, self.Name)
-	case matched != len(j.members) || len(cluster) != len(j.members):
+	case len(matched) != len(j.members) || len(cluster) != len(j.members):
 		return 0, failure.New(failure.Config, fmt.Sprintf("--initial-cluster is not what the cluster consists of: set it to %s", j.flag(name, self.ID)))
 	}
 	return self.ID, nil

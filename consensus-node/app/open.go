@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
@@ -182,7 +183,10 @@ func (d *disk) openStore(cfg *Config, options store.Options) error {
 	if err := d.adoptImage(cfg); err != nil {
 		return err
 	}
-	var err error
+	err := datadir.CheckEtcdVisit(cfg.DataDir, d.state.Snapshot.Index == 0, options.Logger)
+	if err != nil {
+		return err
+	}
 	if cfg.tuneStore != nil {
 		cfg.tuneStore(&options)
 	}
@@ -319,7 +323,7 @@ func bootstrapPeers(cfg *Config, first []member.Member) ([]raft.Peer, error) {
 
 // rebuildHint is what an operator can do about a damaged database.
 const rebuildHint = "choices: remove this member from the cluster, empty its data directory and add it again, so that it takes the data " +
-	"from the others; or, if a majority is lost, restore a snapshot on all members"
+	"from the others; or, if a majority is lost, restore a snapshot on all members, which loses the writes made after it"
 
 // openError says in one line what is wrong with a part of the data directory and how to mend it.
 func openError(cfg *Config, part string, err error) error {
@@ -332,7 +336,7 @@ func openError(cfg *Config, part string, err error) error {
 		return failure.Wrap(failure.Config, fmt.Sprintf("the %s in %s cannot be opened: mend the permissions or choose another --data-dir", part, cfg.DataDir), err)
 	case errors.Is(err, store.ErrForeign):
 		return failure.New(failure.Config, fmt.Sprintf(
-			"the database in %s was not written by Holdfast: save a snapshot of it and use \"holdfast snapshot restore\"", cfg.DataDir))
+			"the database in %s was not written by Holdfast: save a snapshot from the running etcd and use \"holdfast snapshot restore\"", cfg.DataDir))
 	case errors.Is(err, store.ErrCorrupt):
 		return failure.Wrap(failure.Storage, "refusing to start", fmt.Errorf("%w; %s", err, rebuildHint))
 	case errors.As(err, &damage):

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -53,6 +54,8 @@ func (c *Config) recall(ctx context.Context, log *slog.Logger) {
 	}
 	if flagged := c.AdvertisePeerURLs.Strings(); !slices.Equal(flagged, []string{defaultPeerURL}) {
 		c.flaggedPeerURLs = flagged
+	}
+	if flagged := c.flaggedPeerURLs; flagged != nil && !config.SameURLs(ctx, urls, flagged) {
 		log.Warn("the member list has other peer URLs for this member than --initial-advertise-peer-urls: if it was moved, tell the cluster with member update",
 			"peer_urls", urls, "flag", flagged)
 	}

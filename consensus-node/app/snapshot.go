@@ -69,7 +69,8 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	f.StringVar(&r.cluster, "initial-cluster", defaultName+"=http://localhost:2380", "members of the new cluster, name=url,...")
 	f.StringVar(&r.token, "initial-cluster-token", defaultToken, "name of the new cluster")
 	f.Var(r.peers, "initial-advertise-peer-urls", "this member's peer URLs as the others know them")
-	f.BoolVar(&r.skipHash, "skip-hash-check", false, "take a file without its hash, such as the database of a stopped member")
+	f.BoolVar(&r.skipHash, "skip-hash-check", false,
+		"accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost")
 	f.Uint64Var(&r.bump, "bump-revision", 0, "how much to raise the latest revision, above all that clients may have seen")
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "mark all up to the raised revision as compacted; required with --bump-revision")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "address space in bytes to map for the new database (default: as needed)")
@@ -123,6 +124,9 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 	result, err := restore.Run(ctx, plan)
 	if err != nil {
 		return err
+	}
+	if plan.SkipHash {
+		logger.Warn("the hash was not checked; a copy of a member's database lacks the writes that were only in that member's log")
 	}
 	logger.Info("restored snapshot", "path", plan.Snapshot, "data_dir", plan.Dir,
 		"cluster_id", fmt.Sprintf("%x", result.ClusterID), "member_id", fmt.Sprintf("%x", result.MemberID),

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"maps"
 	"net/url"
 	"slices"
@@ -73,26 +74,31 @@ func (c Cluster) PeerURLs(except string) []string {
 	return urls
 }
 
-// CheckNew makes etcd's checks for a member that bootstraps: it is in the list, its advertised peer URLs are exactly the
-// ones listed for it, and no URL belongs to two members. Host names are compared as written, not resolved. The error is
-// of kind failure.Config.
+// CheckNew makes etcd's checks for a member that bootstraps: it is in the list, its advertised peer
+// URLs are the ones listed for it (see SameURLs), and no URL belongs to two members. The error is of
+// kind failure.Config.
 func (c Cluster) CheckNew(name string, advertised *URLs) error {
 	if err := c.CheckExisting(name); err != nil {
 		return err
 	}
-	for _, peer := range c[name] {
-		if !slices.Contains(advertised.Strings(), peer.String()) {
-			return bad("--initial-cluster has %s=%s, which --initial-advertise-peer-urls=%s lacks: make the two the same",
-				name, peer.String(), advertised)
-		}
+	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
+	defer cancel()
+	if peer, err := unmatched(ctx, c.Strings(name), advertised.Strings()); peer != "" {
+		return bad("--initial-cluster has %s=%s, which --initial-advertise-peer-urls=%s lacks: make the two the same%s",
+			name, peer, advertised, because(err))
 	}
-	for _, peer := range advertised.List() {
-		if !slices.Contains(c[name], peer) {
-			return bad("--initial-advertise-peer-urls has %s, which --initial-cluster lacks for %s: make the two the same",
-				peer.String(), name)
-		}
+	if peer, err := unmatched(ctx, advertised.Strings(), c.Strings(name)); peer != "" {
+		return bad("--initial-advertise-peer-urls has %s, which --initial-cluster lacks for %s: make the two the same%s",
+			peer, name, because(err))
 	}
 	return nil
+}
+
+func because(err error) string {
+	if err == nil {
+		return ""
+	}
+	return " (" + flatten(err.Error()) + ")"
 }
 
 // CheckExisting makes the checks for a member that joins a running cluster: it is in the list and no URL belongs to two

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	timeout = 60 * time.Second
+	timeout = 40 * time.Second
 	poll    = 20 * time.Millisecond
 )
 

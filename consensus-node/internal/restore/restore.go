@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
@@ -48,10 +49,13 @@ type Result struct {
 // halfName is what the directory's content is called until it is whole.
 const halfName = "member.restoring"
 
-// Half tells whether dir holds what an interrupted restore left.
-func Half(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, halfName))
-	return err == nil
+// CheckNotInterrupted refuses a directory that holds the remains of an interrupted restore.
+func CheckNotInterrupted(dir string) error {
+	half := filepath.Join(dir, halfName)
+	if _, err := os.Lstat(half); err != nil {
+		return nil //nolint:nilerr // nothing is there
+	}
+	return refuse("data directory %s holds what an interrupted restore left: remove %s and restore again", dir, half)
 }
 
 // Run carries out the plan. Errors are one line each: of kind Config for a snapshot or directory that cannot be used, of kind Storage
@@ -77,18 +81,25 @@ func Run(ctx context.Context, p Plan) (Result, error) {
 	return build(ctx, p, source)
 }
 
-// checkDir refuses a directory that holds anything.
+// volumeEntries are created by mkfs, or by mounting a new volume.
+var volumeEntries = []string{
+	"lost+found", "aquota.user", "aquota.group", ".snapshot", ".snapshots", ".zfs",
+	".fseventsd", ".Spotlight-V100", ".Trashes", "System Volume Information",
+}
+
+// checkDir refuses a directory that holds more than a freshly formatted volume does.
 func checkDir(dir string) error {
 	entries, err := os.ReadDir(dir)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return failure.Wrap(failure.Config, fmt.Sprintf("data directory %s cannot be read: choose another --data-dir", dir), err)
-	case Half(dir):
-		return refuse("data directory %s holds what an interrupted restore left: remove %s", dir, filepath.Join(dir, halfName))
-	case len(entries) > 0:
-		return refuse("data directory %s is not empty: choose another --data-dir, or remove what is in it", dir)
+	}
+	if err := CheckNotInterrupted(dir); err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		if !slices.Contains(volumeEntries, entry.Name()) {
+			return refuse("data directory %s is not empty (it contains %q): choose another --data-dir, or move its contents elsewhere", dir, entry.Name())
+		}
 	}
 	return nil
 }

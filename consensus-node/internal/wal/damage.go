@@ -20,4 +20,5 @@ func (e *DamageError) Error() string {
 
 // hint names the choices. Cutting the log by hand is none: it could undo a vote or an acknowledged write.
 const hint = "choices: put the file back if it was moved; or remove this member from the cluster, empty its data directory and " +
-	"add it again, so that it takes the data from the others; or, if a majority is lost, restore a snapshot on all members"
+	"add it again, so that it takes the data from the others; or, if a majority is lost, restore a snapshot on all members, " +
+	"which loses the writes made after it"

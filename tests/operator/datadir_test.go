@@ -1,0 +1,145 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func countKeys(t *testing.T, client string) int {
+	t.Helper()
+	kv := pb.NewKVClient(framework.Dial(t, framework.HostPort(t, client)))
+	response, err := kv.Range(bounded(t), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, grpc.WaitForReady(true))
+	require.NoError(t, err)
+	return len(response.GetKvs())
+}
+
+func etcdctl(t *testing.T, client string, args ...string) {
+	t.Helper()
+	output, err := exec.CommandContext(bounded(t), framework.Program(t, "etcdctl"), append([]string{"--endpoints", client}, args...)...).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+}
+
+func (p *process) stop(t *testing.T) {
+	t.Helper()
+	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
+	p.exitCode(t)
+}
+
+// The advice of the refusal is followed to its end, onto a freshly formatted volume.
+func TestEtcdsDefaultDirectoryIsNotIgnored(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	flags, client := member(t, "m1")
+	etcd := start(t, dir, nil, "etcd", flags...)
+	put(t, client, "k1")
+	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
+	etcd.kill()
+
+	for _, extra := range [][]string{nil, {"--data-dir", "m1.etcd"}} {
+		p := start(t, dir, nil, "holdfast", append(extra, flags...)...)
+		require.Equal(t, 1, p.exitCode(t))
+		require.Contains(t, p.output(), "m1.etcd")
+		require.Contains(t, p.output(), "holdfast snapshot restore FILE --data-dir m1.holdfast")
+		require.NotContains(t, p.output(), "--skip-hash-check")
+	}
+	p := start(t, dir, nil, "holdfast", append(flags, "--data-dir", "m1.etcd/member")...)
+	require.Equal(t, 1, p.exitCode(t))
+	require.Contains(t, p.output(), "set --data-dir to m1.etcd")
+	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
+
+	require.NoError(t, os.MkdirAll(filepath.Join(dir, "m1.holdfast", "lost+found"), 0o700))
+	p = start(t, dir, nil, "holdfast", append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-4:]...)...)
+	require.Zero(t, p.exitCode(t), p.output())
+	start(t, dir, nil, "holdfast", flags...)
+	require.Equal(t, 1, countKeys(t, client))
+}
+
+func TestServerStartsOnAFreshVolume(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
+	flags, client := member(t, "m1")
+	start(t, dir, nil, "holdfast", append(flags, "--data-dir", dir)...)
+	put(t, client, "k")
+}
+
+// crashed returns a data directory whose 20 last keys are, some of them, only in the log.
+func crashed(t *testing.T) (dir string, flags []string, client string) {
+	t.Helper()
+	dir = t.TempDir()
+	flags, client = member(t, "m1")
+	flags = append(flags, "--data-dir", "data")
+	p := start(t, dir, nil, "holdfast", flags...)
+	for range 50 { // etcd is far from reaching this index
+		put(t, client, "a")
+	}
+	p.stop(t)
+	p = start(t, dir, nil, "holdfast", flags...)
+	for i := range 20 {
+		put(t, client, fmt.Sprint("k", i))
+	}
+	p.kill()
+	return dir, flags, client
+}
+
+func TestEtcdWasStartedOnOurDirectory(t *testing.T) {
+	t.Parallel()
+	dir, flags, client := crashed(t)
+	etcd := start(t, dir, nil, "etcd", flags...)
+	etcd.await(t, "set initial cluster version")
+	etcd.stop(t)
+	p := start(t, dir, nil, "holdfast", flags...)
+	require.Equal(t, 20, countKeys(t, client))
+	put(t, client, "k")
+	p.await(t, "its WAL is not used and can be deleted")
+}
+
+func TestEtcdReplacedOurDatabase(t *testing.T) {
+	t.Parallel()
+	dir, flags, client := crashed(t)
+	database, wal := filepath.Join("data", "member", "snap", "db"), filepath.Join("data", "member", "wal")
+	require.NoError(t, os.Remove(filepath.Join(dir, database)))
+	etcd := start(t, dir, nil, "etcd", flags...)
+	put(t, client, "from etcd")
+	etcd.stop(t)
+
+	p := start(t, dir, nil, "holdfast", flags...)
+	require.Equal(t, 1, p.exitCode(t))
+	require.Contains(t, p.output(), fmt.Sprintf("move %s and %s out of it", wal, database))
+	require.NoError(t, errors.Join(os.RemoveAll(filepath.Join(dir, wal)), os.Remove(filepath.Join(dir, database))))
+	start(t, dir, nil, "holdfast", flags...)
+	require.Equal(t, 20, countKeys(t, client))
+}
+
+// A restored directory has applied so few entries that etcd soon writes to its database.
+func TestEtcdWroteToOurDatabase(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	flags, client := member(t, "m1")
+	p := start(t, dir, nil, "holdfast", flags...)
+	put(t, client, "k")
+	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
+	p.kill()
+	flags = append(flags, "--data-dir", "data")
+	p = start(t, dir, nil, "holdfast", append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-6:]...)...)
+	require.Zero(t, p.exitCode(t), p.output())
+	etcd := start(t, dir, nil, "etcd", flags...)
+	put(t, client, "from etcd")
+	etcd.stop(t)
+
+	p = start(t, dir, nil, "holdfast", flags...)
+	require.Equal(t, 1, p.exitCode(t))
+	require.Contains(t, p.output(), "may have written to its database")
+	require.Contains(t, p.output(), "LOSES the newest writes")
+}
