@@ -65,14 +65,8 @@ func NewLoader(compact int64) *Loader {
 // it counts in hashes. Add returns ErrBucketOrder, wrapped, if rev
 // is not above the last one or kv cannot belong to it.
 func (l *Loader) Add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
-	switch {
-	case !l.last.Less(rev):
-		return fmt.Errorf("%w: %d_%d comes after %d_%d", ErrBucketOrder, rev.Main, rev.Sub, l.last.Main, l.last.Sub)
-	case tombstone && len(kv.GetKey()) == 0:
-		return fmt.Errorf("%w: %d_%d has no key", ErrBucketOrder, rev.Main, rev.Sub)
-	case !tombstone && len(kv.GetKey()) > 0 && (kv.Version < 1 || kv.ModRevision != rev.Main || kv.CreateRevision > rev.Main):
-		return fmt.Errorf("%w: %d_%d holds version %d of %d to %d", ErrBucketOrder,
-			rev.Main, rev.Sub, kv.Version, kv.CreateRevision, kv.ModRevision)
+	if err := CheckStored(l.last, rev, tombstone, kv); err != nil {
+		return err
 	}
 	l.last = rev
 	l.keys = append(l.keys, kv.Key...)
@@ -82,6 +76,21 @@ func (l *Loader) Add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 	}
 	if l.waiting = append(l.waiting, c); len(l.waiting) == waitingMax {
 		l.lookUp()
+	}
+	return nil
+}
+
+// CheckStored returns ErrBucketOrder, wrapped, if a Loader would refuse the stored
+// change at rev when it follows the one at last.
+func CheckStored(last, rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
+	switch {
+	case !last.Less(rev):
+		return fmt.Errorf("%w: %d_%d comes after %d_%d", ErrBucketOrder, rev.Main, rev.Sub, last.Main, last.Sub)
+	case tombstone && len(kv.GetKey()) == 0:
+		return fmt.Errorf("%w: %d_%d has no key", ErrBucketOrder, rev.Main, rev.Sub)
+	case !tombstone && len(kv.GetKey()) > 0 && (kv.Version < 1 || kv.ModRevision != rev.Main || kv.CreateRevision > rev.Main):
+		return fmt.Errorf("%w: %d_%d holds version %d of %d to %d", ErrBucketOrder,
+			rev.Main, rev.Sub, kv.Version, kv.CreateRevision, kv.ModRevision)
 	}
 	return nil
 }

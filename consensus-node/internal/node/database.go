@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
@@ -21,7 +22,7 @@ type Store interface {
 	Reader() (Reader, error)
 	// ForEach visits a bucket's committed rows in key order.
 	ForEach(bucket string, fn func(key, value []byte) error) error
-	// Image opens an image of one transaction, with at least what was applied before.
+	// Image opens a verified image of one transaction, with at least what was applied before.
 	Image(ctx context.Context) (raftnode.Image, error)
 	// Install puts a received image in the place of the database.
 	Install(path string) error
@@ -62,7 +63,29 @@ func (d database) Image(ctx context.Context) (raftnode.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The receiver may be of a release that installs a snapshot without checking it.
+	if err := opened.Verify(ctx); err != nil {
+		opened.Close()
+		return nil, err
+	}
 	return image{opened}, nil
+}
+
+// CheckRows is the [store.RowCheck] of a node's database. It returns the error that restoring the
+// state from these rows would give.
+func CheckRows(rows store.Rows) error {
+	_, err := apply.Restore(rowsOnly{rows})
+	return err
+}
+
+// rowsOnly is an [apply.Loader] without revisions. The store checks those itself, without the memory
+// that an index of them would take.
+type rowsOnly struct{ rows store.Rows }
+
+func (rowsOnly) Revisions(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
+
+func (l rowsOnly) Rows(bucket string, fn func(key, value []byte) error) error {
+	return l.rows(bucket, fn)
 }
 
 // image is a store's image in the terms of the raft loop.

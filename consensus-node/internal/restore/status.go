@@ -2,10 +2,9 @@ package restore
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"hash/crc32"
 	"os"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
@@ -55,6 +54,7 @@ func ReadStatus(path string) (Status, error) {
 // sum goes over all rows. The names of empty buckets count too.
 func (s *Status) sum(source *store.Foreign) error {
 	hash, keys := crc32.New(crc32.MakeTable(crc32.Castagnoli)), map[string]struct{}{}
+	last := mvcc.Revision{Sub: -1}
 	err := source.ForEach(func(bucket string) error {
 		_, err := hash.Write([]byte(bucket))
 		return err
@@ -68,8 +68,15 @@ func (s *Status) sum(source *store.Foreign) error {
 		if err != nil {
 			return err
 		}
-		s.Revision = rev.Main
-		if name := keyOf(value); tombstone {
+		kv, err := store.Decode(value)
+		if err == nil {
+			err = mvcc.CheckStored(last, rev, tombstone, kv)
+		}
+		if err != nil {
+			return fmt.Errorf("%w (%w)", store.ErrUnreadable, err)
+		}
+		s.Revision, last = rev.Main, rev
+		if name := string(kv.GetKey()); tombstone {
 			delete(keys, name)
 		} else {
 			keys[name] = struct{}{}
@@ -78,24 +85,4 @@ func (s *Status) sum(source *store.Foreign) error {
 	})
 	s.Hash, s.TotalKey = hash.Sum32(), len(keys)
 	return err
-}
-
-// keyOf is the key of an encoded key-value, which is its first field.
-func keyOf(value []byte) string {
-	for len(value) > 0 {
-		field, kind, n := protowire.ConsumeTag(value)
-		if n < 0 {
-			return ""
-		}
-		if field == 1 && kind == protowire.BytesType {
-			key, _ := protowire.ConsumeBytes(value[n:])
-			return string(key)
-		}
-		skip := protowire.ConsumeFieldValue(field, kind, value[n:])
-		if skip < 0 {
-			return ""
-		}
-		value = value[n+skip:]
-	}
-	return ""
 }

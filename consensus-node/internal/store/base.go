@@ -23,6 +23,7 @@ type base struct {
 	tx         *bbolt.Tx
 	keys       *bbolt.Bucket
 	meta       Meta
+	sum        checksum // of the revision bucket
 	generation uint64
 	refs       atomic.Int64
 	lookups    sync.Pool // of *lookup
@@ -77,25 +78,30 @@ type lookup struct {
 const bucketKeyLen = 17
 
 // get returns the stored bytes of a revision, which live as long as the base.
-func (b *base) get(rev mvcc.Revision) []byte {
+// Errors: ErrNoRevision, ErrCorrupt.
+func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	l, ok := b.lookups.Get().(*lookup)
 	if !ok {
 		l = &lookup{cursor: b.keys.Cursor()}
 	}
 	defer b.lookups.Put(l)
 	key := mvcc.AppendBucketKey(l.key[:0], rev, false)
-	if found, data := l.cursor.Seek(key); bytes.HasPrefix(found, key) {
-		return data
+	var found, data []byte
+	if err := b.file.guard(func() { found, data = l.cursor.Seek(key) }); err != nil {
+		return nil, err
 	}
-	return nil
+	if !bytes.HasPrefix(found, key) {
+		return nil, fmt.Errorf("%w: %d_%d", ErrNoRevision, rev.Main, rev.Sub)
+	}
+	return data, nil
 }
 
 // value returns a copy of what is stored under a revision: the pages it lies
 // in may be written anew once the base is gone.
 func (b *base) value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
-	data := b.get(rev)
-	if data == nil {
-		return nil, fmt.Errorf("%w: %d_%d", ErrNoRevision, rev.Main, rev.Sub)
+	data, err := b.get(rev)
+	if err != nil {
+		return nil, err
 	}
 	return decodeCopy(data)
 }
@@ -118,7 +124,10 @@ func (b *base) last() (mvcc.Revision, error) {
 func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone bool, key, data []byte) error) error {
 	var buf [bucketKeyLen + 1]byte
 	c := b.keys.Cursor()
-	for k, v := c.Seek(mvcc.AppendBucketKey(buf[:0], from, false)); k != nil; k, v = c.Next() {
+	var k, v []byte
+	next := func() { k, v = c.Next() }
+	err := b.file.guard(func() { k, v = c.Seek(mvcc.AppendBucketKey(buf[:0], from, false)) })
+	for ; err == nil && k != nil; err = b.file.guard(next) {
 		rev, tombstone, err := mvcc.ParseBucketKey(k)
 		if err != nil {
 			return b.damaged(BucketKey, k, err)
@@ -133,5 +142,5 @@ func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone
 			return err
 		}
 	}
-	return nil
+	return err
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Flush returns when all that was applied before the call is durable, which it
-// brings about at once. Errors: that of ctx, ErrClosed, what ended the Store.
+// brings about at once. Errors: that of ctx, ErrClosed, ErrDiskFull, what ended the Store.
 func (s *Store) Flush(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -24,6 +24,9 @@ func (s *Store) flush(ctx context.Context) error {
 	for s.done < target {
 		if s.err != nil {
 			return s.err
+		}
+		if s.diskFull != nil && !s.closing {
+			return s.diskFull
 		}
 		changed := s.changed
 		s.mu.Unlock()

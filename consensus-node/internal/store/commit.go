@@ -107,7 +107,7 @@ func (s *Store) commit() error {
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
-	g, f := s.cur, s.file
+	g, last := s.cur, s.base
 	if g.seq == 0 || s.err != nil { // an install has come first
 		defer s.mu.Unlock()
 		return s.err
@@ -117,7 +117,7 @@ func (s *Store) commit() error {
 	s.mu.Unlock()
 
 	start := time.Now()
-	times, err := f.write(g)
+	times, sum, err := s.writeRetrying(last, g)
 	if err != nil {
 		return fmt.Errorf("commit up to index %d to %s: %w", g.index, s.path, err)
 	}
@@ -133,10 +133,11 @@ func (s *Store) commit() error {
 	if s.notes != nil {
 		s.notes.add(g)
 	}
-	b, err := openBase(f, s.generation.Load()+1)
+	b, err := openBase(last.file, s.generation.Load()+1)
 	if err != nil {
 		return fmt.Errorf("after commit to %s: %w", s.path, err)
 	}
+	b.sum = sum
 	s.replaceBase(b, g)
 	s.opts.OnDurable(b.meta.Index)
 	return nil
@@ -179,16 +180,30 @@ func (s *Store) fail(err error) {
 // at merging pages, at laying out new ones, and at writing and syncing them.
 type CommitTimes struct{ Whole, Rebalance, Spill, Write time.Duration }
 
-// write commits a generation in one transaction, fsynced. It leaves the time
-// for the whole to its caller.
-func (f *file) write(g *generation) (times CommitTimes, err error) {
+// write commits g on top of b, the newest base, in one fsynced transaction and
+// returns the new checksum. It leaves the time for the whole to its caller.
+func (b *base) write(g *generation) (times CommitTimes, sum checksum, err error) {
+	sum = b.sum
+	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sum) }); damage != nil {
+		return times, sum, damage
+	}
+	return times, sum, err
+}
+
+// write commits g as the successor of the transaction lastTx and updates sum.
+func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTimes, err error) {
 	tx, err := f.db.Begin(true)
 	if err != nil {
 		return times, err
 	}
 	defer tx.Rollback() //nolint:errcheck // does nothing after Commit
+	if tx.ID() != lastTx+1 {
+		// bbolt falls back to the older meta page if the newer one is damaged. Writing
+		// on top of that would silently drop the last commit.
+		return times, f.markDamaged(fmt.Errorf("the meta page of transaction %d is lost", lastTx))
+	}
 	f.drops(!g.drops.empty())
-	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment); err != nil {
+	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment, sum); err != nil {
 		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
 	}
 	if err := writeRows(tx, g.rows); err != nil {
@@ -210,7 +225,7 @@ func (f *file) write(g *generation) (times CommitTimes, err error) {
 const yieldEvery = 128
 
 // writeRevisions leaves out what was dropped before it was ever committed.
-func writeRevisions(keys *bbolt.Bucket, s *segment) error {
+func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 	keys.FillPercent = fillPercent
 	var buf [bucketKeyLen + 1]byte
 	drops := !s.drops.empty()
@@ -219,10 +234,13 @@ func writeRevisions(keys *bbolt.Bucket, s *segment) error {
 		if drops && s.drops.has(r.rev) {
 			continue
 		}
-		if err := keys.Put(mvcc.AppendBucketKey(buf[:0], r.rev, r.tombstone), r.data); err != nil {
+		key := mvcc.AppendBucketKey(buf[:0], r.rev, r.tombstone)
+		if err := keys.Put(key, r.data); err != nil {
 			return err
 		}
+		*sum += rowChecksum(key, r.data)
 	}
+	cursor := keys.Cursor()
 	for i, d := range s.drops.sorted() {
 		if len(s.recs) > 0 && !d.Rev.Less(s.recs[0].rev) {
 			break
@@ -230,7 +248,13 @@ func writeRevisions(keys *bbolt.Bucket, s *segment) error {
 		if i%yieldEvery == yieldEvery-1 {
 			runtime.Gosched()
 		}
-		if err := keys.Delete(mvcc.AppendBucketKey(buf[:0], d.Rev, d.Tombstone)); err != nil {
+		key := mvcc.AppendBucketKey(buf[:0], d.Rev, d.Tombstone)
+		found, value := cursor.Seek(key)
+		if !bytes.Equal(found, key) {
+			continue
+		}
+		*sum -= rowChecksum(key, value)
+		if err := cursor.Delete(); err != nil {
 			return err
 		}
 	}

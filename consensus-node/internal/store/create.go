@@ -25,6 +25,7 @@ func createFile(path string, opts Options) (f *file, err error) {
 	if err != nil {
 		return nil, err
 	}
+	f.path = path
 	defer func() {
 		if err != nil {
 			f.release()

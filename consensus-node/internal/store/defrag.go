@@ -44,7 +44,7 @@ var errReplaced = errors.New("the database was replaced while it was copied")
 // that the next Open removes. What is dropped meanwhile (Batch.Drop) is remembered until the end, at 24 bytes each: the caller
 // had better hold compaction back while Defragmenting.
 //
-// After an error, such as that of ctx, ErrClosed or a full disk, the Store goes on with the old file; the exception is that the new
+// After an error, such as that of ctx, ErrClosed, ErrCorrupt or a full disk, the Store goes on with the old file; the exception is that the new
 // name cannot be made durable, which ends the Store like a failed commit.
 func (s *Store) Defragment(ctx context.Context) error {
 	select {
@@ -54,7 +54,9 @@ func (s *Store) Defragment(ctx context.Context) error {
 	}
 	defer func() { <-s.copying }()
 	began := time.Now()
-	if err := s.Flush(ctx); err != nil { // drops that are pending would leave holes in the new file
+	// A copy would turn damaged rows into well-formed pages. Verifying also flushes:
+	// drops that are pending would leave holes in the new file.
+	if err := s.verifyCurrent(ctx); err != nil {
 		return fmt.Errorf("defragment: %w", err)
 	}
 	for {
@@ -139,8 +141,11 @@ func (d *defragmentation) begin() error {
 	}
 	opts := s.opts
 	opts.NoSync = true // until the end, when all of it is synced at once
-	d.dst, err = openChecked(d.temp, s.size.Load(), opts)
-	return err
+	if d.dst, err = openChecked(d.temp, s.size.Load(), opts); err != nil {
+		return err
+	}
+	d.dst.path = s.path
+	return nil
 }
 
 // end lets the source go, and after an error the copy too.
@@ -239,6 +244,7 @@ func (d *defragmentation) finish() error {
 	if err != nil {
 		return err
 	}
+	b.sum = s.base.sum
 	if b.meta.Index != s.base.meta.Index {
 		b.release()
 		return fmt.Errorf("%w: the copy ends at index %d, not %d", ErrCorrupt, b.meta.Index, s.base.meta.Index)

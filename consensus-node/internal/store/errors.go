@@ -2,6 +2,10 @@ package store
 
 import "errors"
 
+// DamageRemedy is the advice for the operator of a running member whose database is damaged.
+const DamageRemedy = "remove this member from the cluster, empty its data directory and add it again; " +
+	"if it is the only member, restore a backup"
+
 // The errors that callers tell apart, wrapped with the path where there is one.
 var (
 	// ErrInUse: another process, or this one, has the file open.
@@ -14,6 +18,8 @@ var (
 	ErrFormat = errors.New("database has a format that this version does not know")
 	// ErrCorrupt: the file is shorter than it says, or is not as bbolt and we have written it.
 	ErrCorrupt = errors.New("the database is damaged")
+	// ErrDiskFull is returned by Flush while a commit is waiting for disk space.
+	ErrDiskFull = errors.New("the database cannot be written until the disk has free space")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("store is closed")
 	// ErrNoRevision: no change is stored under that revision, or it was dropped.

@@ -17,10 +17,18 @@ import (
 // file is an open database file. The Store and every base hold a reference;
 // the last one to go closes it, which lets go of its lock.
 type file struct {
-	db     *bbolt.DB
-	refs   atomic.Int64
-	closed chan struct{}
-	err    error // of the close, once closed is closed
+	db *bbolt.DB
+	// handle is bbolt's descriptor of the file, for reads that bypass the memory map.
+	handle *os.File
+	// path is the name that the file has once it is the Store's database.
+	path string
+	// openedSum is the checksum of the content when the file was opened.
+	openedSum checksum
+	damage    atomic.Pointer[error] // see Store.Damage
+	onDamage  func()
+	refs      atomic.Int64
+	closed    chan struct{}
+	err       error // of the close, once closed is closed
 	// mapBytes is the address space that it may grow into.
 	mapBytes int
 	// ending tells those who go through many rows that the Store waits for them.
@@ -84,16 +92,32 @@ func (f *file) release() {
 }
 
 // openFile opens an existing database of ours, or says why it is none. Its
-// content stays as it is, and is durable afterwards. deep says that each page is
-// to be looked at: an image that came with a checksum needs no such look.
-func openFile(path string, opts Options, deep bool) (*file, error) {
-	size, err := inspect(path, opts, deep)
+// content stays as it is, and is durable afterwards. Every page is checked first,
+// because bbolt panics on a damaged one in a goroutine of its own.
+func openFile(path string, opts Options) (*file, error) {
+	var sum checksum
+	err := inspect(path, opts, func(tx *bbolt.Tx) error {
+		return checkPagesOf(path, tx, func(bucket string, key, value []byte) error {
+			if bucket == BucketKey {
+				sum += rowChecksum(key, value)
+			}
+			return nil
+		})
+	})
 	if err != nil {
 		return nil, err
 	}
-	f, err := openChecked(path, size, opts)
-	if err != nil || opts.NoSync {
-		return f, err
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	f, err := openChecked(path, info.Size(), opts)
+	if err != nil {
+		return nil, err
+	}
+	f.openedSum = sum
+	if opts.NoSync {
+		return f, nil
 	}
 	if err := confirmRoots(path, f.db.Info().PageSize); err != nil {
 		f.release()
@@ -128,36 +152,36 @@ const metaBytes = 2 * 4096
 // inspect looks at a database through a read-only handle, which touches only
 // the pages it is asked for. Opening for writing walks all of them, and beyond
 // the end of a file that was cut short that is a fault, not an error.
-func inspect(path string, opts Options, deep bool) (size int64, err error) {
+// check, if not nil, runs before bbolt reads any page; its error is reported as damage.
+func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error) {
 	defer recoverDamage(path, &err)()
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
-		return 0, err
+		return err
 	case !info.Mode().IsRegular():
-		return 0, fmt.Errorf("%s: not a regular file: %w", path, fs.ErrInvalid)
+		return fmt.Errorf("%s: not a regular file: %w", path, fs.ErrInvalid)
 	case info.Size() == 0: // bbolt would make a database of it
-		return 0, damaged(path, errors.New("the file is empty"))
+		return damaged(path, errors.New("the file is empty"))
 	case info.Size() < metaBytes:
-		return 0, damaged(path, fmt.Errorf("pages 0 and 1, of which one must be whole: the file has %d bytes", info.Size()))
+		return damaged(path, fmt.Errorf("pages 0 and 1, of which one must be whole: the file has %d bytes", info.Size()))
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: opts.LockTimeout})
 	if err != nil {
-		return 0, openError(path, err)
+		return openError(path, err)
 	}
 	defer db.Close() //nolint:errcheck // nothing was written
-	err = db.View(func(tx *bbolt.Tx) error {
+	return db.View(func(tx *bbolt.Tx) error {
 		if err := checkSize(tx, info.Size()); err != nil {
 			return damaged(path, err)
 		}
-		if deep {
-			if err := checkPagesOf(path, tx); err != nil {
-				return err
+		if check != nil {
+			if err := check(tx); err != nil {
+				return damaged(path, err)
 			}
 		}
 		return checkMark(path, tx)
 	})
-	return info.Size(), err
 }
 
 // checkSize names the first page that a file which was cut short has lost.
@@ -174,16 +198,13 @@ func checkSize(tx *bbolt.Tx, size int64) error {
 
 // checkPagesOf is checkPages of a file that is read beside its memory map: a
 // page that the disk cannot read is an error then and no fault.
-func checkPagesOf(path string, tx *bbolt.Tx) error {
+func checkPagesOf(path string, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	if err := checkPages(file, tx); err != nil {
-		return damaged(path, err)
-	}
-	return nil
+	return checkPages(file, tx, row)
 }
 
 // damaged says what is wrong with the database at path.
@@ -209,7 +230,12 @@ func checkMark(path string, tx *bbolt.Tx) error {
 func openChecked(path string, size int64, opts Options) (f *file, err error) {
 	defer recoverDamage(path, &err)()
 	mapBytes := max(opts.MapBytes, int(2*size))
+	var handle *os.File
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+		OpenFile: func(name string, flag int, mode fs.FileMode) (_ *os.File, err error) {
+			handle, err = os.OpenFile(name, flag, mode)
+			return handle, err
+		},
 		Timeout: opts.LockTimeout,
 		NoSync:  opts.NoSync,
 		// The freelist is rebuilt at Open instead of written with each commit.
@@ -223,7 +249,7 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 	if err != nil {
 		return nil, openError(path, err)
 	}
-	f = &file{db: db, closed: make(chan struct{}), mapBytes: mapBytes}
+	f = &file{db: db, handle: handle, path: path, onDamage: opts.OnDamage, closed: make(chan struct{}), mapBytes: mapBytes}
 	f.refs.Store(1)
 	return f, nil
 }

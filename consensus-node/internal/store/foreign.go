@@ -26,7 +26,7 @@ type Foreign struct {
 }
 
 // OpenForeign opens the database at path, which nobody may have open for
-// writing. The caller closes it. Errors: ErrUnreadable, ErrInUse, those of the
+// writing, and checks its pages. The caller closes it. Errors: ErrUnreadable, ErrInUse, those of the
 // os package.
 func OpenForeign(path string) (f *Foreign, err error) {
 	defer recoverUnreadable(path, &err)()
@@ -52,6 +52,9 @@ func OpenForeign(path string) (f *Foreign, err error) {
 	err = db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > info.Size() {
 			return fmt.Errorf("%s: %w (it has %d bytes of %d)", path, ErrUnreadable, info.Size(), tx.Size())
+		}
+		if err := checkPagesOf(path, tx, nil); err != nil {
+			return fmt.Errorf("%s: %w (%w)", path, ErrUnreadable, err)
 		}
 		return nil
 	})

@@ -22,7 +22,7 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 	}
 	defer r.Close() // keeps the file open
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
-	err = r.v.base.file.db.View(func(tx *bbolt.Tx) error {
+	hash := func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 			_, _ = sum.Write(name) // a hash takes everything
 			return b.ForEach(func(k, v []byte) error {
@@ -37,6 +37,10 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 				return nil
 			})
 		})
-	})
+	}
+	f := r.v.base.file
+	if damage := f.guard(func() { err = f.db.View(hash) }); damage != nil {
+		return 0, damage
+	}
 	return sum.Sum32(), err
 }

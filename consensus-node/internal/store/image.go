@@ -21,10 +21,11 @@ type Image struct {
 	// Size is how many bytes WriteTo writes.
 	Size int64
 
-	base    *base
-	opened  time.Time
-	observe func(time.Duration)
-	closed  atomic.Bool
+	base      *base
+	checkRows RowCheck
+	opened    time.Time
+	observe   func(time.Duration)
+	closed    atomic.Bool
 }
 
 var _ io.WriterTo = (*Image)(nil)
@@ -44,13 +45,13 @@ func (s *Store) Image(ctx context.Context) (*Image, error) {
 	b := r.v.base
 	return &Image{
 		Index: b.meta.Index, Term: b.meta.Term, ConfState: cloneConfState(b.meta.ConfState),
-		StorageVersion: b.meta.StorageVersion, Size: b.tx.Size(), base: b,
+		StorageVersion: b.meta.StorageVersion, Size: b.tx.Size(), base: b, checkRows: s.opts.CheckRows,
 		opened: time.Now(), observe: s.opts.ObserveImage,
 	}, nil
 }
 
 // WriteTo writes the image: a bbolt file that CreateFromImage and Install
-// take. It has no checksum of its own; the sender adds one.
+// take. Pages are copied unchecked; see Verify.
 func (i *Image) WriteTo(w io.Writer) (int64, error) {
 	if i.closed.Load() {
 		return 0, ErrClosed

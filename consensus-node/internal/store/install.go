@@ -18,10 +18,11 @@ import (
 // not ahead of what was applied, ErrClosed, and those of the os package. A
 // failure after that ends the Store.
 func (s *Store) Install(path string) error {
-	f, err := openFile(path, s.opts, false)
+	f, err := openFile(path, s.opts)
 	if err != nil {
 		return fmt.Errorf("install image: %w", err)
 	}
+	f.path = s.path
 	if err := s.install(path, f); err != nil {
 		f.release()
 		return fmt.Errorf("install image: %w", err)

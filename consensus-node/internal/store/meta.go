@@ -51,7 +51,7 @@ func ReadRows(path, bucket string, fn func(key, value []byte) error) error {
 func peek(path string, fn func(tx *bbolt.Tx) error) (err error) {
 	defer recoverDamage(path, &err)()
 	opts := Options{}.withDefaults()
-	if _, err := inspect(path, opts, false); err != nil {
+	if err := inspect(path, opts, nil); err != nil {
 		return err
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: opts.LockTimeout})

@@ -41,6 +41,9 @@ type Options struct {
 	// NoSync leaves out fsync. Durable then promises nothing.
 	NoSync bool
 
+	// CheckRows, if set, is run by Image.Verify and Defragment.
+	CheckRows RowCheck
+
 	// OnDurable is called after each commit, Install and Defragment, in order,
 	// with the new Durable index. It may call Reader; it must not block and not call
 	// Apply, Flush, Image, Install or Close of the Store.
@@ -53,6 +56,8 @@ type Options struct {
 	// OnFailure is called at most once, from a goroutine of the Store, with the
 	// error that ended it.
 	OnFailure func(error)
+	// OnDamage is called each time damage is found; see Store.Damage. It must not block.
+	OnDamage func()
 	// Logger gets one line for each slow or failed commit; nil means none.
 	Logger *slog.Logger
 }
@@ -79,6 +84,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnFailure == nil {
 		o.OnFailure = func(error) {}
+	}
+	if o.OnDamage == nil {
+		o.OnDamage = func() {}
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

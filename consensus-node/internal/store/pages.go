@@ -48,9 +48,24 @@ const (
 // no checksums of them and believes what it reads. Its writer leaves no room between the data of two elements, so that a changed
 // count, place or length shows; so do keys out of order. Changed bytes within a value do not show here. The error is a *PageError, or
 // one of the file's. The check reads every page in use once, as a start does anyway.
-func checkPages(file io.ReaderAt, tx *bbolt.Tx) error {
+//
+// row, if not nil, is called for each row, in key order within its bucket. Its error is reported as
+// damage of the row's page.
+func checkPages(file io.ReaderAt, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
 	c := newPageCheck(file, tx)
+	c.row = row
 	return c.tree(uint64(tx.Cursor().Bucket().Root()), nil, nil)
+}
+
+// visitBucket is checkPages for the pages and rows of one bucket. A missing bucket has none.
+func visitBucket(file io.ReaderAt, tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) error {
+	c := newPageCheck(file, tx)
+	c.row = func(_ string, key, value []byte) error { return fn(key, value) }
+	id, value, err := c.find(uint64(tx.Cursor().Bucket().Root()), []byte(bucket))
+	if err != nil || value == nil {
+		return err
+	}
+	return c.bucketTree(id, bucket, value)
 }
 
 func newPageCheck(file io.ReaderAt, tx *bbolt.Tx) *pageCheck {
@@ -71,6 +86,9 @@ type pageCheck struct {
 	ahead  int64
 	// fetched are the regions of prefetchBytes each that the system was told to read.
 	fetched []bool
+	// row, if set, receives the rows of bucket, which is the one being checked.
+	row    func(bucket string, key, value []byte) error
+	bucket string
 }
 
 func (c *pageCheck) bad(id uint64, format string, args ...any) error {
@@ -90,13 +108,29 @@ func (c *pageCheck) tree(id uint64, low, high []byte) error {
 	if reason != "" {
 		return c.bad(id, "%s", reason)
 	}
-	if p.leaf && !p.buckets {
-		return nil
+	if err := c.rows(id, p); err != nil || p.leaf && !p.buckets {
+		return err
 	}
 	p.data = slices.Clone(p.data) // the window moves on
 	for i := range p.count {
 		if err := c.below(id, p, i, high); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// rows passes the rows of a leaf to c.row.
+func (c *pageCheck) rows(id uint64, p page) error {
+	if c.row == nil || !p.leaf {
+		return nil
+	}
+	for i := range p.count {
+		if p.bucket(i) {
+			continue
+		}
+		if err := c.row(c.bucket, p.key(i), p.value(i)); err != nil {
+			return c.bad(id, "bucket %q: %w", c.bucket, err)
 		}
 	}
 	return nil
@@ -113,10 +147,16 @@ func (c *pageCheck) below(id uint64, p page, i int, high []byte) error {
 	if !p.bucket(i) {
 		return nil
 	}
-	value := p.value(i)
+	return c.bucketTree(id, string(p.key(i)), p.value(i))
+}
+
+// bucketTree checks the bucket whose header, value, is stored in page id.
+func (c *pageCheck) bucketTree(id uint64, name string, value []byte) error {
 	if len(value) < bucketHeader {
-		return c.bad(id, "the bucket %q has %d bytes", p.key(i), len(value))
+		return c.bad(id, "the bucket %q has %d bytes", name, len(value))
 	}
+	defer func(parent string) { c.bucket = parent }(c.bucket)
+	c.bucket = name
 	if root := binary.NativeEndian.Uint64(value); root != 0 {
 		return c.tree(root, nil, nil)
 	}
@@ -129,9 +169,9 @@ func (c *pageCheck) below(id uint64, p page, i int, high []byte) error {
 		reason = "is no leaf"
 	}
 	if reason != "" {
-		return c.bad(id, "the bucket %q within it: %s", p.key(i), reason)
+		return c.bad(id, "the bucket %q within it: %s", name, reason)
 	}
-	return nil
+	return c.rows(id, inline)
 }
 
 // find gives the page in which a key of the tree below a root lies, or would lie, and the key's value.
@@ -173,18 +213,12 @@ func (c *pageCheck) locate(root uint64, bucket string, key []byte) (uint64, erro
 
 // damaged says that a row of the base is not what we have stored there: in which page it lies, and what is wrong.
 func (b *base) damaged(bucket string, key []byte, wrong error) error {
-	path := b.file.db.Path()
-	file, err := os.Open(path)
-	if err != nil {
-		return damaged(path, fmt.Errorf("bucket %q: %w", bucket, wrong))
-	}
-	defer file.Close()
-	c := newPageCheck(file, b.tx)
+	c := newPageCheck(b.file.handle, b.tx)
 	id, err := c.locate(uint64(b.tx.Cursor().Bucket().Root()), bucket, key)
 	if err != nil {
-		return damaged(path, err)
+		return b.file.markDamaged(err)
 	}
-	return damaged(path, c.bad(id, "bucket %q: %w", bucket, wrong))
+	return b.file.markDamaged(c.bad(id, "bucket %q: %w", bucket, wrong))
 }
 
 // page reads a page with those that belong to it. The bytes are valid until the next call.
@@ -242,7 +276,11 @@ func (c *pageCheck) prefetch(at int64) {
 		return
 	}
 	c.fetched[region] = true
-	if file, ok := c.file.(*os.File); ok {
+	source := c.file
+	if wrapper, ok := source.(interruptible); ok {
+		source = wrapper.ReaderAt
+	}
+	if file, ok := source.(*os.File); ok {
 		readAhead(file, region*prefetchBytes, prefetchBytes)
 	}
 }

@@ -312,7 +312,7 @@ func TestScatteredPagesAreReadOnce(t *testing.T) {
 	defer file.Close()
 	require.NoError(t, db.View(func(tx *bbolt.Tx) error {
 		c := &counted{File: file}
-		require.NoError(t, checkPages(c, tx))
+		require.NoError(t, checkPages(c, tx, nil))
 		require.Less(t, c.bytes, 2*tx.Size())
 		return nil
 	}))

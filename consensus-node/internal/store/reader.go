@@ -107,11 +107,7 @@ func (r *Reader) Encoded(rev mvcc.Revision) ([]byte, error) {
 	if rec := r.v.pending(rev); rec != nil {
 		return rec.data, nil
 	}
-	data := r.v.base.get(rev)
-	if data == nil {
-		return nil, fmt.Errorf("%w: %d_%d", ErrNoRevision, rev.Main, rev.Sub)
-	}
-	return data, nil
+	return r.v.base.get(rev)
 }
 
 // Scan implements mvcc.Changes: fn gets the stored changes from from to to,

@@ -41,18 +41,19 @@ type Store struct {
 	onStep func(step string)
 
 	// mu guards what follows. It is held for moments, never across I/O.
-	mu      sync.Mutex
-	file    *file
-	base    *base
-	frozen  *generation // being committed, nil if none is
-	cur     *generation
-	applied uint64
-	seq     uint64 // batches taken
-	done    uint64 // batches committed
-	urgent  uint64 // commit up to this batch at once
-	closing bool
-	err     error         // what ended the Store
-	changed chan struct{} // closed and made anew when done, closing or err changes
+	mu       sync.Mutex
+	file     *file
+	base     *base
+	frozen   *generation // being committed, nil if none is
+	cur      *generation
+	applied  uint64
+	seq      uint64 // batches taken
+	done     uint64 // batches committed
+	urgent   uint64 // commit up to this batch at once
+	closing  bool
+	err      error         // what ended the Store
+	diskFull error         // why the current commit is being retried, nil if it is not
+	changed  chan struct{} // closed and replaced when done, closing, err or diskFull changes
 
 	kick    chan struct{} // wakes the committer to look again
 	stopped chan struct{} // closed when the committer has ended
@@ -68,7 +69,7 @@ func Open(path string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
-	f, err := openFile(path, opts, true)
+	f, err := openFile(path, opts)
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = createFile(path, opts)
 	}
@@ -126,6 +127,7 @@ func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) 
 	if b, err = openBase(f, generation); err != nil {
 		return nil, last, err
 	}
+	b.sum = f.openedSum
 	if last, err = b.last(); err != nil {
 		b.release()
 		return nil, last, fmt.Errorf("%w: %w", ErrCorrupt, err)

@@ -1,0 +1,175 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"runtime/debug"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+)
+
+// Rows calls fn for each row of a bucket in key order. A missing bucket has no rows. The key and
+// value are valid only during the call.
+type Rows func(bucket string, fn func(key, value []byte) error) error
+
+// RowCheck decodes the buckets that the store does not interpret and returns an error if a row is
+// malformed.
+type RowCheck func(Rows) error
+
+// checksum is the sum of the CRCs of all rows in the revision bucket. bbolt stores no checksums, so
+// this is the only way to notice changed bytes inside a value. It is computed when a file is opened,
+// updated by each commit and kept in memory only.
+type checksum uint64
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func rowChecksum(key, value []byte) checksum {
+	return checksum(crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value))
+}
+
+// Damage returns the damage that was found in the current database file, or nil. The error wraps
+// ErrCorrupt. It is cleared when the file is replaced or passes a later verification.
+func (s *Store) Damage() error {
+	s.mu.Lock()
+	f := s.file
+	s.mu.Unlock()
+	if err := f.damage.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Verify reads every page and row of the image from the file and checks that a node could start
+// from them, and that the stored revisions are unchanged since they were written or the file was
+// opened. It may run concurrently with WriteTo, but not with Close.
+//
+// It returns an error that wraps ErrCorrupt, which Store.Damage reports from then on, or the error
+// of ctx, or ErrClosed.
+func (i *Image) Verify(ctx context.Context) error {
+	if i.closed.Load() {
+		return ErrClosed
+	}
+	f := i.base.file
+	file := interruptible{ReaderAt: f.handle, stopped: func() error {
+		if f.ending.Load() {
+			return ErrClosed
+		}
+		return ctx.Err()
+	}}
+	sum, err := verify(file, i.base.tx, i.checkRows)
+	if err == nil && sum != i.base.sum {
+		err = errors.New("stored key-values have changed on disk since they were written")
+	}
+	if err == nil {
+		f.damage.Store(nil)
+		return nil
+	}
+	if stopped := file.stopped(); stopped != nil {
+		return stopped
+	}
+	return f.markDamaged(err)
+}
+
+// verifyCurrent verifies all that has been applied.
+func (s *Store) verifyCurrent(ctx context.Context) error {
+	image, err := s.Image(ctx)
+	if err != nil {
+		return err
+	}
+	image.observe = nil // not a snapshot
+	defer image.Close()
+	return image.Verify(ctx)
+}
+
+// VerifyFile checks that a node could start from the database at path, without changing the file,
+// and returns its metadata. checkRows may be nil. Its errors are those of Open.
+func VerifyFile(path string, checkRows RowCheck) (meta Meta, err error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return Meta{}, err
+	}
+	defer file.Close()
+	err = inspect(path, Options{}.withDefaults(), func(tx *bbolt.Tx) error {
+		_, err := verify(file, tx, checkRows)
+		return err
+	})
+	if err != nil {
+		return Meta{}, err
+	}
+	return ReadMeta(path)
+}
+
+// verify checks the pages and rows that tx sees. It reads them from file and not through the memory
+// map, so that damage is an error and never a panic.
+func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (sum checksum, err error) {
+	var kv mvccpb.KeyValue
+	last := mvcc.Revision{Sub: -1}
+	err = checkPages(file, tx, func(bucket string, key, value []byte) error {
+		if bucket == BucketMeta && string(key) == keyConfState {
+			_, err := parseConfState(value)
+			return err
+		}
+		if bucket != BucketKey {
+			return nil
+		}
+		sum += rowChecksum(key, value)
+		rev, tombstone, err := mvcc.ParseBucketKey(key)
+		if err != nil {
+			return err
+		}
+		if _, err := (&record{data: value}).decoded(&kv); err != nil {
+			return err
+		}
+		before := last
+		last = rev
+		return mvcc.CheckStored(before, rev, tombstone, &kv)
+	})
+	if err != nil || checkRows == nil {
+		return sum, err
+	}
+	return sum, checkRows(func(bucket string, fn func(key, value []byte) error) error {
+		return visitBucket(file, tx, bucket, fn)
+	})
+}
+
+// interruptible fails reads once stopped returns an error.
+type interruptible struct {
+	io.ReaderAt
+	stopped func() error
+}
+
+func (r interruptible) ReadAt(p []byte, offset int64) (int, error) {
+	if err := r.stopped(); err != nil {
+		return 0, err
+	}
+	return r.ReaderAt.ReadAt(p, offset)
+}
+
+// markDamaged records cause for Store.Damage and returns it as an ErrCorrupt.
+func (f *file) markDamaged(cause error) error {
+	err := damaged(f.path, cause)
+	f.damage.Store(&err)
+	f.onDamage()
+	return err
+}
+
+// guard runs read, which uses the memory map, and turns a panic or fault on a damaged page into an
+// error that Store.Damage reports too.
+func (f *file) guard(read func()) (err error) {
+	before := debug.SetPanicOnFault(true)
+	defer func() {
+		debug.SetPanicOnFault(before)
+		if p := recover(); p != nil {
+			err = f.markDamaged(fmt.Errorf("%v", p))
+		}
+	}()
+	read()
+	return nil
+}
