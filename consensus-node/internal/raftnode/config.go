@@ -45,6 +45,8 @@ type Config struct {
 	// image is under way LogBytesMax takes its place, default 256 MiB. Entries that every member has are cut as soon as they
 	// take a sixteenth of LogBytesKept, however few they are.
 	LogBytesKept, LogBytesMax uint64
+	// LogDiskBytes, if not 0, is the log's share of the disk. It caps LogBytesMax, and half of it caps LogBytesKept.
+	LogDiskBytes uint64
 	// UncommittedBytesMax bounds what a leader takes in before it is committed, default 64 MiB; past it proposals are dropped.
 	UncommittedBytesMax uint64
 	// CommitHold is how long a leader may wait for the next entries before it tells followers of a new commit index; 0 tells them at
@@ -93,6 +95,9 @@ func (c Config) withDefaults() Config {
 	c.CatchUpEntries = orDefault(c.CatchUpEntries, 5_000)
 	c.LogBytesMax = orDefault(c.LogBytesMax, 256<<20)
 	c.LogBytesKept = min(orDefault(c.LogBytesKept, 32<<20), c.LogBytesMax)
+	if c.LogDiskBytes > 0 {
+		c.LogBytesKept, c.LogBytesMax = min(c.LogBytesKept, c.LogDiskBytes/2), min(c.LogBytesMax, c.LogDiskBytes)
+	}
 	c.UncommittedBytesMax = orDefault(c.UncommittedBytesMax, 64<<20)
 	c.ConfirmAfter = orDefault(c.ConfirmAfter, 50*time.Millisecond)
 	c.Logger = orDefault(c.Logger, slog.New(slog.DiscardHandler))

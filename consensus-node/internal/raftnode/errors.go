@@ -23,6 +23,8 @@ var (
 	ErrSnapshotIgnored = fmt.Errorf("%w: it is not newer than the log, or its leader is deposed", ErrSnapshotRefused)
 	// ErrSnapshotBusy is the ErrSnapshotRefused that meets a snapshot while another is being installed.
 	ErrSnapshotBusy = fmt.Errorf("%w: another one is being installed", ErrSnapshotRefused)
+	// ErrFaultyTransferee is returned for a transfer to a member that has reported a fault.
+	ErrFaultyTransferee = errors.New("raft: the member is unhealthy and must not lead")
 	// ErrTransferFailed is returned if leadership did not move within one election timeout.
 	ErrTransferFailed = errors.New("raft: leadership was not handed over within the election timeout")
 )

@@ -16,7 +16,7 @@ type transfer struct {
 }
 
 // TransferLeader hands leadership from this node to member to, and returns once this node knows that it no longer leads.
-// Errors: [*NotLeaderError], [ErrTransferFailed] after one election timeout, the context's. Proposals are dropped meanwhile.
+// Errors: [*NotLeaderError], [ErrFaultyTransferee], [ErrTransferFailed] after one election timeout, the context's. Proposals are dropped meanwhile.
 func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	t := &transfer{done: make(chan error, 1)}
 	err := n.do(ctx, func() { n.startTransfer(t, to) })
@@ -59,6 +59,8 @@ func (n *Node) startTransfer(t *transfer, to uint64) {
 		t.done <- nil
 	case !slices.Contains(l.voters, to):
 		t.done <- fmt.Errorf("raft: member %x does not vote here", to)
+	case l.conditions.has(to, flagFaulty):
+		t.done <- ErrFaultyTransferee
 	default:
 		n.raw.TransferLeader(to)
 		l.transfers = append(l.transfers, t)
@@ -91,14 +93,14 @@ func (n *Node) HandOver(ctx context.Context) error {
 	}
 }
 
-// successor is the active voter whose log is longest, or 0; others tells whether there is any that may become one. A node that does not lead has none.
+// successor is the active, healthy voter whose log is longest, or 0; others tells whether there is any that may become one. A node that does not lead has none.
 func (n *Node) successor() (to uint64, others bool) {
 	if n.raw.BasicStatus().RaftState != raft.StateLeader {
 		return 0, false
 	}
 	match := uint64(0)
 	for id, p := range n.peers() {
-		if id == n.cfg.ID || p.Learner {
+		if id == n.cfg.ID || p.Learner || n.loop.conditions.has(id, flagFaulty) {
 			continue
 		}
 		others = true

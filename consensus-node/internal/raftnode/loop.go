@@ -116,6 +116,7 @@ func (n *Node) storageBusy() bool {
 
 func (n *Node) tick() {
 	if !n.storageBusy() { // else heartbeats would pile up behind a disk that hangs; the others will elect
+		n.tickCondition()
 		n.raw.Tick()
 		n.countHeartbeat()
 		n.succeed()
@@ -148,6 +149,9 @@ func (n *Node) stepLocal(msgs []*raftpb.Message) {
 // it would answer a question for a read index before its term has begun; who asked does so again.
 func (n *Node) stepPeer(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgReadIndex && n.alone() && n.loop.voters[0] == n.cfg.ID && !n.termBegan() {
+		return
+	}
+	if !n.admits(m) {
 		return
 	}
 	n.noteEager(m)
@@ -203,6 +207,7 @@ func (n *Node) noteReady(rd *raft.Ready) {
 		l.leader, l.state = rd.SoftState.Lead, rd.SoftState.RaftState
 		if l.state != raft.StateLeader {
 			n.endSends()
+			n.forgetPeerConditions()
 		}
 	}
 	if !raft.IsEmptyHardState(rd.HardState) {
@@ -242,6 +247,7 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 			n.appendQ <- work // has room: flush looked
 		case m.GetTo() == raft.LocalApplyThread:
 			n.applyQ <- applyWork{msg: m}
+		case !n.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			n.sendSnapshot(m)
 		case m.GetType() == raftpb.MsgHeartbeat:

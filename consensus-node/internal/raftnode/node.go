@@ -34,9 +34,10 @@ type Node struct {
 	appendQ   chan appendWork
 	applyQ    chan applyWork
 
-	reads  readQueue
-	loop   loopState
-	status status
+	reads     readQueue
+	loop      loopState
+	status    status
+	condition sharedCondition
 
 	counters counters
 
@@ -86,6 +87,7 @@ type loopState struct {
 	succession           succession
 	called               called
 	paces                paces
+	conditions           conditions
 	others               int       // members beside this one
 	heartbeat            time.Time // when this node, as leader, sent its last ones
 }

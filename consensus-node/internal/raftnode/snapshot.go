@@ -235,14 +235,17 @@ func (n *Node) tickImages() {
 // pauseSending waits after a failure, of which raft is told only then: it asks for the next attempt at once.
 func (n *Node) pauseSending(leading context.Context, to uint64, failure error) {
 	var pause time.Duration
+	var regained <-chan struct{} // a lack of space may have been the cause
 	_ = n.do(leading, func() {
 		n.loop.failures[to]++
 		pause = snapshotPause(n.loop.failures[to])
 		n.loop.sending[to] = nothingHeld
+		regained = n.loop.conditions.spaceRegained()
 	})
 	n.cfg.Logger.Warn("snapshot not sent", "member", fmt.Sprintf("%x", to), "error", failure, "again_after", pause.String())
 	select {
 	case <-time.After(pause):
+	case <-regained:
 	case <-leading.Done():
 	}
 }
