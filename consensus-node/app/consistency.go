@@ -139,7 +139,7 @@ func (p peerHashes) Now() (head, compact int64) {
 }
 
 func (p peerHashes) Confirm(ctx context.Context) error {
-	if err := p.node.Healthy(ctx); err != nil {
+	if err := p.node.readable(ctx); err != nil {
 		return err
 	}
 	if p.node.raft.Status().Leader != p.node.memberID {

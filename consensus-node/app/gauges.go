@@ -34,6 +34,7 @@ func (n *Node) register(registerer prometheus.Registerer) error {
 	n.raftMetrics(gauge)
 	n.failureMetrics(counter)
 	n.storeMetrics(gauge)
+	n.storage.metrics(gauge)
 	fact("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", "server_version", version.API)
 	fact("etcd_cluster_version", "The version that all members speak.", "cluster_version", strings.TrimSuffix(version.ClusterAPI, ".0"))
 	fact("etcd_server_go_version", "Which Go version is running.", "server_go_version", runtime.Version())

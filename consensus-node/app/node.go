@@ -23,6 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/saturation"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -71,7 +72,7 @@ type Node struct {
 	interest   *outbox.Interest
 	server     *edge.Server
 	space      *edge.Space
-	copies     copies
+	storage    *storageHealth
 	registry   *edge.Registry
 	speaker    outbox.Speaker
 	memberID   uint64
@@ -93,10 +94,18 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 		registry: edge.NewRegistry(), metrics: newMetrics(),
 	}
 	defer collector.Filling(cfg.databaseBytes())() // the index takes about as much
+	damageFound := make(chan struct{}, 1)
 	var err error
 	n.disk, err = openDisk(cfg, store.Options{
 		Logger: deps.Logger, MapBytes: cfg.Space.mapBytes(), ObserveCommit: n.metrics.committed,
 		ObserveDefragment: n.metrics.defragmented, ObserveImage: n.metrics.imaged,
+		CheckRows: node.CheckRows,
+		OnDamage: func() {
+			select {
+			case damageFound <- struct{}{}:
+			default:
+			}
+		},
 		OnDurable: func(uint64) { n.refresh() },
 		OnFailure: func(err error) { n.fail(failure.Wrap(failure.Storage, "the database could not be written", err)) },
 	}, n.metrics)
@@ -105,9 +114,14 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	}
 	n.log = deps.Logger.With(n.disk.logAttrs()...)
 	n.memberID, n.clusterID = n.disk.state.Metadata.NodeID, n.disk.state.Metadata.ClusterID
+	n.storage = &storageHealth{
+		disk:  space.NewMonitor(space.Config{Volume: cfg.volume, Database: n.disk.store, LogPreallocated: n.disk.log.Preallocated}),
+		store: n.disk.store, log: n.log, damageFound: damageFound, changed: n.registry.Changed,
+	}
 	if err := n.build(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
+	n.storage.check() // before Raft writes anything
 	n.disk.state.Entries = nil
 	return n, nil
 }
@@ -151,6 +165,7 @@ func (n *Node) build() error {
 		return err
 	}
 	n.machine.UseRaft(n.raft)
+	n.storage.raft = n.raft
 	n.speaker = outbox.Speaker{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
 		status := n.raft.Status()
 		return outbox.Leadership{Term: status.Term, Leader: status.Leader}
@@ -158,7 +173,7 @@ func (n *Node) build() error {
 	n.space = &edge.Space{Store: n.disk.store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes)}
 	n.server = edge.New(edge.Config{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.store,
-		Space: n.space, ClaimCopy: n.claimCopy,
+		Space: n.space, ClaimCopy: n.storage.disk.ClaimCopy,
 		Ring: n.ring, Speaker: n.speaker, Registry: n.registry, Leases: edge.NewLeases(boot.Now), Limits: limits,
 		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, Buffers: n.deps.Buffers,
 		Observer: n.metrics, Logger: n.log, Tracer: n.deps.Tracers.Tracer("consensus-node"),
@@ -172,7 +187,7 @@ func (n *Node) buildRaft(applied, appliedTerm uint64, members *member.List) erro
 		PeerURLs: n.toldPeerURLs(members),
 		Removed:  n.isRemoved, OnRemoved: n.removed, OnHello: n.heard,
 		Metrics:                n.metrics.traffic,
-		SnapshotBytesPerSecond: int64(min(n.cfg.SnapshotBytesPerSecond, math.MaxInt64)), ClaimCopy: n.claimCopy,
+		SnapshotBytesPerSecond: int64(min(n.cfg.SnapshotBytesPerSecond, math.MaxInt64)), ClaimCopy: n.storage.disk.ClaimCopy,
 		KeepRate: n.cfg.SnapshotBytesPerSecond < defaultSnapshotRate, // who asks for less knows the network
 	}
 	n.transport = transport.New(wire)
@@ -184,10 +199,10 @@ func (n *Node) buildRaft(applied, appliedTerm uint64, members *member.List) erro
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8 * propose.InFlightBytesMax, // package propose says why more
 		CommitHold:          commitHold, Expects: n.packer.Expects, Eager: n.eager(),
-		LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)),
-		Mark:        state.Snapshot, Entries: state.Entries, HardState: state.HardState,
+		LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)), LogDiskBytes: n.cfg.logDiskBytes(),
+		Mark: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied, AppliedTerm: appliedTerm, ConfState: n.disk.meta.ConfState, Bootstrap: n.disk.bootstrap,
-		Transport: n.transport, Log: n.disk.log, Applier: n.machine, Logger: n.log,
+		Transport: n.transport, Log: meteredLog{n.disk.log, n.storage.disk}, Applier: n.machine, Logger: n.log,
 		Hooks: raftnode.Hooks{Snapshot: n.cfg.onSnapshot},
 	})
 	if _, ok := errors.AsType[*raftnode.StartError](err); ok {
@@ -251,8 +266,17 @@ func (n *Node) RegisterAdmin(registrar grpc.ServiceRegistrar) {
 	edge.RegisterMember(registrar, n.server)
 }
 
-// Healthy returns nil if the node can answer a linearizable read within the context.
+// Healthy returns nil if the node's database is not known to be damaged, its disk has space and it can
+// answer a linearizable read within the context. Otherwise the error names the cause.
 func (n *Node) Healthy(ctx context.Context) error {
+	if fault := n.raft.Fault(); fault != nil {
+		return fault
+	}
+	return n.readable(ctx)
+}
+
+// readable returns nil if the node can answer a linearizable read within the context.
+func (n *Node) readable(ctx context.Context) error {
 	view, err := n.machine.Linearize(ctx)
 	if err != nil {
 		return fmt.Errorf("no linearizable read: %w", err)
@@ -275,7 +299,8 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "leases", Run: n.server.RunLeases},
 		{Name: "members", Run: n.runMembers},
 		{Name: "corruption check", Run: n.checkConsistency},
-		{Name: "space", Run: n.runSpace},
+		{Name: "storage health", Run: n.storage.run},
+		{Name: "quota", Run: n.runQuota},
 		{Name: "compaction", Run: n.runCompaction},
 		{Name: "feed", Run: n.publish},
 		{Name: "leaders", Run: n.followLeaders},

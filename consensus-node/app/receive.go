@@ -2,20 +2,22 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// receiver is the raft loop as the transport sees it. It looks into a received image before raft hears of it: once the log is marked
-// for an image, the node has nothing but that image to go on with.
+// receiver is the raft loop as the transport sees it. It verifies a received snapshot before Raft sees it:
+// once the log records the snapshot, the node cannot go back to its own database.
 type receiver struct{ *raftnode.Node }
 
-// ReceiveSnapshot refuses an image that is not what its message says.
+// ReceiveSnapshot refuses a snapshot that is damaged or differs from its message.
 func (r receiver) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error {
 	if err := checkImage(m.GetSnapshot().GetMetadata(), path); err != nil {
 		return fmt.Errorf("%w: %w", raftnode.ErrSnapshotRefused, err)
@@ -23,10 +25,13 @@ func (r receiver) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path s
 	return r.Node.ReceiveSnapshot(ctx, m, path)
 }
 
-// checkImage says how an image differs from what was announced.
+// checkImage returns an error if the snapshot is damaged or differs from what was announced.
 func checkImage(announced *raftpb.SnapshotMetadata, path string) error {
-	found, err := store.ReadMeta(path)
+	found, err := store.VerifyFile(path, node.CheckRows)
 	switch {
+	case errors.Is(err, store.ErrCorrupt):
+		return fmt.Errorf("the snapshot cannot be read: %w; this member's data is unchanged; "+
+			"if the sender does not report damage and step down, move leadership away from it and check both disks", err)
 	case err != nil:
 		return fmt.Errorf("the image cannot be read: %w", err)
 	case found.Index != announced.GetIndex() || found.Term != announced.GetTerm():

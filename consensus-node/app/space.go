@@ -16,20 +16,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 )
 
-// spaceInterval is how often the free space of the disk is looked at. At 1 GB/s of writes it falls by a segment in 64 ms, at a
-// hundredth of that in some seconds; what comes in faster ends the node as before.
-const spaceInterval = 500 * time.Millisecond
-
-// runSpace keeps an eye on the disk, and raises this member's NOSPACE alarm before writes to it fail. A write that the quota refuses
-// raises the alarm by itself, on the leader; a follower whose own database is full has nobody to refuse and raises it here.
-func (n *Node) runSpace(ctx context.Context) error {
+// runQuota raises the NOSPACE alarm of a follower whose own database has reached the quota. On the
+// leader the first write that the quota refuses raises it.
+func (n *Node) runQuota(ctx context.Context) error {
 	n.cfg.Space.warn(n.log)
 	ticker := clock.Boottime{}.NewTicker(spaceInterval)
 	defer ticker.Stop()
 	for {
-		n.watchDisk()
-		status := n.raft.Status() // a learner counts for nothing yet, so it bars nobody
-		if n.space.DiskFull() && !status.Learner || status.Leader != n.memberID && n.space.Full() {
+		if n.raft.Status().Leader != n.memberID && n.space.Full() && n.raft.Fault() == nil { // else its size may be out of date
 			n.raiseNoSpace(ctx)
 		}
 		select {
@@ -37,25 +31,6 @@ func (n *Node) runSpace(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-	}
-}
-
-func (n *Node) watchDisk() {
-	free, err := n.freeBesideCopies()
-	if err != nil {
-		n.log.Debug("free space of the disk is not known", "error", err)
-		return
-	}
-	reserve := n.cfg.diskReserve()
-	full := free < reserve
-	if full != n.space.DiskFull() {
-		if full {
-			n.log.Warn("the disk is nearly full: writes are refused until there is room and the NOSPACE alarm is disarmed",
-				"free_bytes", free, "reserve_bytes", reserve)
-		} else {
-			n.log.Info("the disk has room again", "free_bytes", free, "reserve_bytes", reserve)
-		}
-		n.space.SetDiskFull(full)
 	}
 }
 

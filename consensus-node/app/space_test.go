@@ -2,8 +2,6 @@ package app
 
 import (
 	"math"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 )
@@ -133,35 +130,6 @@ func TestMapHoldsTwiceTheQuota(t *testing.T) {
 	}
 }
 
-// A member whose disk is nearly full raises the alarm before its writes fail, leader or follower; with room again and the alarm disarmed
-// all goes on.
-func TestDiskNearlyFull(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
-	leader := leaderOf(t, members)
-	follower := members[0]
-	if follower == leader {
-		follower = members[1]
-	}
-	put(t, members, "a")
-	for _, full := range []*member3{follower, leader} {
-		full.free.Store(1 << 20) // a segment of the log and no more
-		c := newCaller(t, leaderOf(t, members).calls)
-		ask := func(method consensusv1.Method, request proto.Message) *consensusv1.Answer { // whoever leads by now
-			return askLeader(t, members, call(t, method, request))
-		}
-		require.Eventually(t, func() bool { return len(c.alarms()) == 1 }, 20*time.Second, 10*time.Millisecond)
-		require.Equal(t, []uint64{full.node.memberID}, c.alarms())
-		requireNoSpace(t, ask(consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("b")}))
-		read[pb.DeleteRangeResponse](t, ask(consensusv1.Method_METHOD_DELETE_RANGE, &pb.DeleteRangeRequest{Key: []byte("a")}))
-		full.free.Store(1 << 40)
-		require.Eventually(t, func() bool { return !full.node.space.DiskFull() }, 20*time.Second, 10*time.Millisecond)
-		require.Equal(t, []uint64{full.node.memberID}, c.alarms(), "an operator disarms it")
-		read[pb.AlarmResponse](t, ask(consensusv1.Method_METHOD_ALARM, disarming(full.node.memberID)))
-		put(t, members, "b")
-	}
-}
-
 // The leader compacts the history by itself; all nodes follow.
 func TestAutomaticCompaction(t *testing.T) {
 	t.Parallel()
@@ -228,7 +196,7 @@ func TestDefragmentCall(t *testing.T) {
 
 	// Without room for a second copy it is refused, in words that help.
 	inUse := read[pb.StatusResponse](t, c.one(consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{})).GetDbSizeInUse()
-	for _, left := range []int64{10 << 20, inUse + 32<<20 + cfg.diskReserve()/2} { // the second would leave too little for anything else
+	for _, left := range []int64{10 << 20, inUse + 48<<20} { // the second would leave too little for anything else
 		free.Store(left)
 		refused := c.one(consensusv1.Method_METHOD_DEFRAGMENT, &pb.DefragmentRequest{})
 		require.Equal(t, codes.ResourceExhausted, codes.Code(refused.GetCode()))
@@ -240,7 +208,6 @@ func TestDefragmentCall(t *testing.T) {
 func TestDefragmentEmptiesAFullDisk(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t, t.TempDir())
-	cfg.logSegmentBytes = wal.DefaultSegmentBytes
 	var free atomic.Int64
 	free.Store(math.MaxInt64)
 	cfg.diskFree = func() (int64, error) { return free.Load(), nil }
@@ -253,10 +220,9 @@ func TestDefragmentEmptiesAFullDisk(t *testing.T) {
 	store := n.disk.store
 	require.NoError(t, store.Flush(t.Context()))
 	read[pb.CompactionResponse](t, c.one(consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: last, Physical: true}))
-	full := store.SizeInUse() + copySpare
-	require.Less(t, full, cfg.diskReserve())
+	full := store.SizeInUse() + 16<<20 // the copy and its margin
 	free.Store(full)
-	require.Eventually(t, func() bool { return len(c.alarms()) == 1 }, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return n.storage.disk.State().Low }, 20*time.Second, 10*time.Millisecond)
 	free.Store(full - 1)
 	refused := c.one(consensusv1.Method_METHOD_DEFRAGMENT, &pb.DefragmentRequest{})
 	require.Equal(t, codes.ResourceExhausted, codes.Code(refused.GetCode()))
@@ -265,49 +231,6 @@ func TestDefragmentEmptiesAFullDisk(t *testing.T) {
 	answer := c.one(consensusv1.Method_METHOD_DEFRAGMENT, &pb.DefragmentRequest{})
 	require.Zero(t, answer.GetCode(), answer.GetMessage())
 	require.Less(t, store.Size(), before/2)
-}
-
-// Copies of the database do not count the same room twice, and what they take for a while fills no disk.
-func TestCopiesHaveRoomOfTheirOwn(t *testing.T) {
-	t.Parallel()
-	const size = 100 << 20
-	cfg := testConfig(t, t.TempDir())
-	free := size + copySpare + cfg.diskReserve()
-	var written atomic.Int64
-	cfg.diskFree = func() (int64, error) { return free - written.Load(), nil }
-	n := runNode(t, cfg)
-	first, err := n.claimCopy(size)
-	require.NoError(t, err)
-	_, err = n.claimCopy(1)
-	require.Error(t, err)
-
-	partial := filepath.Join(cfg.snapDir(), "partial")
-	require.NoError(t, os.WriteFile(partial, nil, 0o600))
-	require.NoError(t, os.Truncate(partial, size))
-	written.Store(size)
-	_, err = n.claimCopy(1)
-	require.Error(t, err)
-	left, err := n.freeBesideCopies()
-	require.NoError(t, err)
-	require.Equal(t, free, left)
-	written.Add(copySpare + cfg.diskReserve()) // others write too
-	left, err = n.freeBesideCopies()
-	require.NoError(t, err)
-	require.Zero(t, left)
-	written.Store(size)
-	require.NoError(t, os.Remove(partial)) // it has another name now, and the file of before is still open
-	left, err = n.freeBesideCopies()
-	require.NoError(t, err)
-	require.Equal(t, free, left)
-
-	first()
-	left, err = n.freeBesideCopies()
-	require.NoError(t, err)
-	require.Equal(t, free-size, left)
-	written.Store(0)
-	second, err := n.claimCopy(size)
-	require.NoError(t, err)
-	second()
 }
 
 // What cannot be downgraded to is refused in etcd's words where etcd refuses it. A target that the cluster version allows is valid, as in

@@ -3,6 +3,7 @@ package app
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -12,7 +13,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
@@ -77,20 +77,22 @@ func (c *SpaceConfig) warn(log *slog.Logger) {
 	}
 }
 
-// diskReserve is the free space below which the disk counts as full: one segment of the log, and as much again for the database and
-// for what deletes and compacts until there is room. A disk that has run out ends the node.
-func (c *Config) diskReserve() int64 {
-	segment := c.logSegmentBytes
-	if segment == 0 {
-		segment = wal.DefaultSegmentBytes
+// volume returns the size and free space of the data directory's volume.
+func (c *Config) volume() (vfs.Usage, error) {
+	if c.diskFree != nil {
+		free, err := c.diskFree()
+		return vfs.Usage{FreeBytes: free, TotalBytes: math.MaxInt64}, err
 	}
-	return 2 * segment
+	return vfs.OS{}.Usage(c.DataDir)
 }
 
-// freeBytes is the free space of the data directory's disk.
-func (c *Config) freeBytes() (int64, error) {
-	if c.diskFree != nil {
-		return c.diskFree()
+// logDiskBytes returns how many bytes of entries the Raft log may keep for lagging members on the data
+// directory's volume, or 0 if that is unknown.
+func (c *Config) logDiskBytes() uint64 {
+	const volumeShare = 8
+	volume, err := c.volume()
+	if err != nil {
+		return 0
 	}
-	return vfs.OS{}.FreeBytes(c.DataDir)
+	return uint64(volume.TotalBytes / volumeShare)
 }

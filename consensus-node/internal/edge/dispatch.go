@@ -221,10 +221,16 @@ func (s *Server) refused(ctx context.Context, call *consensusv1.Call, err error)
 	return s.failed(ctx, call, err)
 }
 
-// waitError gives the client's error for a call whose wait ended.
+// waitError gives the client's error for a call whose wait ended, or that the store could not serve.
 func waitError(err error) error {
 	if errors.Is(err, raftnode.ErrStopped) || errors.Is(err, store.ErrClosed) {
 		return rpctypes.ErrGRPCStopped
+	}
+	if errors.Is(err, store.ErrCorrupt) {
+		return status.Errorf(codes.DataLoss, "holdfast: %v; %s", err, store.DamageRemedy)
+	}
+	if errors.Is(err, store.ErrDiskFull) {
+		return status.Errorf(codes.ResourceExhausted, "holdfast: %v", store.ErrDiskFull)
 	}
 	return failure.FromWait(err)
 }

@@ -16,7 +16,8 @@ const catchesUpWithin = 2 * time.Second
 
 // lag is whether this member has caught up, since its start, with what was acknowledged before. That takes minutes if it needs an image, and its own
 // state is of the time before it ended until then. etcd's members serve nobody meanwhile; this one leaves reads to the leader. Without a leader it
-// answers serializable reads from what it has: whoever asks then has no better place.
+// answers serializable reads from what it has: whoever asks then has no better place. A member with a storage fault
+// leaves reads to the leader in the same way.
 type lag struct {
 	over    atomic.Bool // it has caught up
 	found   atomic.Bool // it was too late for the first reads
@@ -25,6 +26,10 @@ type lag struct {
 
 // unsure says that another member leads and may know more. Serializable reads wait as linearizable ones do then.
 func (l *lag) unsure(s *Server) bool {
+	if s.cfg.Raft.Fault() != nil { // it may stop applying, and must catch up again when it recovers
+		l.over.Store(false)
+		l.found.Store(true)
+	}
 	if l.over.Load() {
 		return false
 	}
@@ -34,10 +39,10 @@ func (l *lag) unsure(s *Server) bool {
 
 // refuses says that reads go to the leader. Now and then it has somebody look whether that may end.
 func (l *lag) refuses(s *Server) bool {
-	if !l.found.Load() || !l.unsure(s) {
+	if !l.unsure(s) || !l.found.Load() {
 		return false
 	}
-	if l.looking.CompareAndSwap(false, true) {
+	if s.cfg.Raft.Fault() == nil && l.looking.CompareAndSwap(false, true) {
 		go func() {
 			defer l.looking.Store(false)
 			ctx, cancel := context.WithTimeout(context.Background(), s.cfg.Limits.RequestTimeout)
@@ -55,6 +60,9 @@ func (l *lag) refuses(s *Server) bool {
 func (s *Server) viewOf(ctx context.Context, call *consensusv1.Call, linear bool, asked int64) (*node.View, error) {
 	if !s.lags.unsure(s) {
 		return s.viewFor(ctx, call, linear, asked)
+	}
+	if s.cfg.Raft.Fault() != nil {
+		return nil, rpctypes.ErrGRPCNotLeader
 	}
 	bounded, cancel := context.WithTimeout(ctx, catchesUpWithin/2) // who waits for the stream asks elsewhere soon
 	defer cancel()

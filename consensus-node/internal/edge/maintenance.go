@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -11,8 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
@@ -102,6 +105,9 @@ func (s *Server) statusRead() messageFunc {
 		if raft.Leader == 0 {
 			response.Errors = append(response.Errors, rpctypes.ErrNoLeader.Error())
 		}
+		if fault := s.cfg.Raft.Fault(); fault != nil {
+			response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
+		}
 		for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {
 			response.Errors = append(response.Errors, alarm.String())
 		}
@@ -157,7 +163,10 @@ func (s *Server) moveLeader(request *pb.MoveLeaderRequest) messageFunc {
 		}
 		bounded, cancel := context.WithTimeout(ctx, s.cfg.Limits.RequestTimeout)
 		defer cancel()
-		if err := s.cfg.Raft.TransferLeader(bounded, target.ID); err != nil {
+		switch err := s.cfg.Raft.TransferLeader(bounded, target.ID); {
+		case errors.Is(err, raftnode.ErrFaultyTransferee):
+			return nil, 0, rpctypes.ErrGRPCBadLeaderTransferee
+		case err != nil:
 			return nil, 0, errTransferTimeout
 		}
 		if next, err := s.cfg.Raft.NextLeader(bounded, raft.Term); err != nil || next != target.ID { // it was asked to lead, and may have lost

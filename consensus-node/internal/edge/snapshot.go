@@ -10,8 +10,11 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/space"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -35,6 +38,8 @@ const snapshotStallMax = time.Minute
 // sendSnapshot streams the database as of one transaction, and then its SHA-256. What is written meanwhile is not in it and
 // does not wait for it. It needs the memory of one chunk, and the disk space of what is rewritten while it lasts. What is
 // Holdfast's own stays in: etcd and etcdutl pass over buckets that they do not know.
+//
+// The database is verified while it is sent. If it is damaged the stream ends with an error before the SHA-256.
 func (s *Server) sendSnapshot(ctx context.Context, call *consensusv1.Call, send sendPart) error {
 	if _, err := decode[pb.SnapshotRequest](call); err != nil {
 		return err
@@ -47,15 +52,26 @@ func (s *Server) sendSnapshot(ctx context.Context, call *consensusv1.Call, send 
 		return err
 	}
 	defer image.Close()
+	check := startVerification(ctx, image)
+	defer check.stop()
+	if err := check.waitUpTo(min(verifyAheadMax, s.patience(call)/4)); err != nil {
+		return err
+	}
 	s.cfg.Logger.InfoContext(ctx, "sending database snapshot", "total_bytes", image.Size, "index", image.Index)
 	w := &snapshotWriter{
 		send: func(message proto.Message, revision int64) error {
+			if err := check.failure(); err != nil {
+				return err
+			}
 			return grpcserver.SendWithin(snapshotStallMax, func() error { return send(message, revision) })
 		},
 		hash: sha256.New(), left: image.Size, version: image.StorageVersion,
 		applied: s.appliedIndex, index: s.appliedIndex(), pause: func(d time.Duration) error { return clock.Pause(ctx, d) }, since: time.Now(),
 	}
 	if _, err = image.WriteTo(w); err == nil {
+		err = check.wait()
+	}
+	if err == nil {
 		err = w.finish()
 	}
 	if errors.Is(err, grpcserver.ErrStalled) {
@@ -86,6 +102,8 @@ func (s *Server) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) 
 	defer cancel()
 	if view, err = s.cfg.Node.Linearize(bounded); err == nil {
 		view.Release()
+	} else if fault := s.cfg.Raft.Fault(); errors.Is(fault, space.ErrLow) && s.cfg.Raft.Status().Leader != 0 {
+		return status.Errorf(codes.ResourceExhausted, "holdfast: this member's data is out of date, save the snapshot from another member: %v", fault)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,33 +21,27 @@ type Space struct {
 	// Store is the database that must not outgrow QuotaBytes, which is negative for no quota.
 	Store      *store.Store
 	QuotaBytes int64
-	diskFull   atomic.Bool
 }
-
-// SetDiskFull tells whether the disk has room for a further segment of the log.
-func (s *Space) SetDiskFull(full bool) { s.diskFull.Store(full) }
 
 // Full tells whether not even the smallest write fits any more.
 func (s *Space) Full() bool { return s.usage().Full(s.QuotaBytes) }
-
-// DiskFull tells what SetDiskFull was told.
-func (s *Space) DiskFull() bool { return s.diskFull.Load() }
 
 func (s *Space) fits(cost int64) bool { return s.usage().Fits(s.QuotaBytes, cost) }
 
 func (s *Space) usage() quota.Usage {
 	pending := s.Store.Pending()
-	return quota.Usage{
-		InUse: s.Store.SizeInUse() + pending, File: s.Store.Size() + pending, FileMax: s.Store.SizeMax(), DiskFull: s.DiskFull(),
-	}
+	return quota.Usage{InUse: s.Store.SizeInUse() + pending, File: s.Store.Size() + pending, FileMax: s.Store.SizeMax()}
 }
 
 // errFull says that a write does not fit on this member, which is to be told to everybody before the write gets etcd's error.
 var errFull = errors.New("edge: the write does not fit")
 
 // checkSpace refuses a write of a cost that does not fit, before anything else is looked at, as etcd does. What this node would
-// not propose anyway is refused elsewhere.
+// not propose anyway is refused elsewhere. Only the quota raises an alarm: a lack of disk space ends by itself.
 func (s *Server) checkSpace(cost int64) error {
+	if cost > 0 && s.cfg.Raft.WritesRestricted() {
+		return rpctypes.ErrGRPCNoSpace
+	}
 	if s.cfg.Space.fits(cost) || !s.leads() {
 		return nil
 	}

@@ -68,8 +68,6 @@ type Usage struct {
 	InUse, File int64
 	// FileMax is what the file may grow to; 0: no bound.
 	FileMax int64
-	// DiskFull tells that the disk has no room for a further segment of the log.
-	DiskFull bool
 }
 
 // Fits tells whether a request of a cost fits. What costs nothing always does. quota is negative for none.
@@ -77,7 +75,7 @@ func (u Usage) Fits(quota, cost int64) bool {
 	if cost == 0 {
 		return true
 	}
-	return !u.DiskFull && (quota < 0 || below(u.InUse, cost, quota)) && (u.FileMax == 0 || below(u.File, cost, u.FileMax))
+	return (quota < 0 || below(u.InUse, cost, quota)) && (u.FileMax == 0 || below(u.File, cost, u.FileMax))
 }
 
 // Full tells whether not even the smallest write fits, so that the node need not wait for one to say so.

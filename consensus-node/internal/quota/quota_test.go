@@ -54,8 +54,7 @@ func TestFits(t *testing.T) {
 		"the file's bound":            {quota.Usage{InUse: 10, File: 200, FileMax: 210}, 100, 50, false},
 		"no quota":                    {quota.Usage{InUse: 1 << 60, File: 1 << 60}, -1, 50, true},
 		"no quota, but a bound":       {quota.Usage{InUse: 10, File: 1 << 60, FileMax: 1 << 60}, -1, 50, false},
-		"a full disk":                 {quota.Usage{DiskFull: true}, -1, 1, false},
-		"what costs nothing":          {quota.Usage{InUse: 500, File: 500, FileMax: 1, DiskFull: true}, 100, 0, true},
+		"what costs nothing":          {quota.Usage{InUse: 500, File: 500, FileMax: 1}, 100, 0, true},
 	} {
 		require.Equal(t, tc.fits, tc.usage.Fits(tc.quota, tc.cost), name)
 	}

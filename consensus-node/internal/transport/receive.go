@@ -79,6 +79,9 @@ func (s *Server) install(ctx context.Context, m *raftpb.Message, path string) *p
 		return &peerv1.SnapshotReply{Installed: true}
 	}
 	if errors.Is(err, raftnode.ErrSnapshotRefused) {
+		if !errors.Is(err, raftnode.ErrSnapshotIgnored) && !errors.Is(err, raftnode.ErrSnapshotBusy) {
+			s.cfg.Logger.Warn("snapshot refused", "member", label(m.GetFrom()), "error", err)
+		}
 		if rerr := os.Remove(path); rerr != nil {
 			s.cfg.Logger.Warn("refused snapshot not removed", "file", path, "error", rerr)
 		}

@@ -24,17 +24,22 @@ func datasync(f *os.File) error {
 	return retryInterrupted(func() error { return unix.Fdatasync(int(f.Fd())) })
 }
 
-// FreeBytes is how much a process without privileges may still write to the file system of dir.
-func (OS) FreeBytes(dir string) (int64, error) {
+// Usage implements Measured.
+func (OS) Usage(dir string) (Usage, error) {
 	var st unix.Statfs_t
 	if err := retryInterrupted(func() error { return unix.Statfs(dir, &st) }); err != nil {
-		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
+		return Usage{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return freeBytes(&st), nil
+	if st.Blocks == 0 { // some FUSE and network file systems report no size
+		return Usage{FreeBytes: math.MaxInt64, TotalBytes: math.MaxInt64}, nil
+	}
+	return Usage{FreeBytes: freeBytes(&st), TotalBytes: blockBytes(&st, st.Blocks)}, nil
 }
 
-// freeBytes counts in the file system's units, which are not always the size in which it likes to be read.
-func freeBytes(st *unix.Statfs_t) int64 {
+func freeBytes(st *unix.Statfs_t) int64 { return blockBytes(st, st.Bavail) }
+
+// blockBytes counts in the file system's units, which are not always the size in which it likes to be read.
+func blockBytes(st *unix.Statfs_t, blocks uint64) int64 {
 	unit := max(cmp.Or(st.Frsize, st.Bsize), 1)
-	return int64(min(st.Bavail, math.MaxInt64/uint64(unit))) * unit
+	return int64(min(blocks, math.MaxInt64/uint64(unit))) * unit
 }

@@ -12,5 +12,7 @@ func preallocate(f *os.File, have, size int64) error { return writeZeros(f, have
 // datasync is the full sync: os.File.Sync asks the drive to empty its cache too where fsync alone does not (F_FULLFSYNC).
 func datasync(f *os.File) error { return f.Sync() }
 
-// FreeBytes does not know, and tells of a disk without end.
-func (OS) FreeBytes(string) (int64, error) { return math.MaxInt64, nil }
+// Usage implements Measured. On this system it reports an unlimited volume.
+func (OS) Usage(string) (Usage, error) {
+	return Usage{FreeBytes: math.MaxInt64, TotalBytes: math.MaxInt64}, nil
+}

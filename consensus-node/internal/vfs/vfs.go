@@ -60,3 +60,11 @@ type File interface {
 	// Sync makes content and all metadata of the file durable (fsync). The name needs SyncDir as well.
 	Sync() error
 }
+
+// Usage is the size of a volume and how much of it an unprivileged process can still write.
+type Usage struct{ FreeBytes, TotalBytes int64 }
+
+// Measured is implemented by an FS that can report the Usage of the volume that holds dir.
+type Measured interface {
+	Usage(dir string) (Usage, error)
+}

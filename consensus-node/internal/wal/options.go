@@ -12,7 +12,8 @@ const DefaultSegmentBytes = 64 << 20
 // Options of a Log. The zero value has the defaults.
 type Options struct {
 	// SegmentBytes is the size of new segments, at least MinSegmentBytes; 0 means DefaultSegmentBytes. A group that is larger gets
-	// a segment that fits it. It may differ from one start to the next.
+	// a segment that fits it. It may differ from one start to the next. Segments are smaller on a small or nearly
+	// full volume.
 	SegmentBytes int64
 	// Spares is how many released segments are kept to be written again: their blocks are there already, so appends to them are
 	// quicker and cannot meet a full disk. 0 means 1; negative means none.

@@ -21,12 +21,14 @@ func (l *Log) wantSpare() {
 }
 
 // Prepare makes the file of the next segment ahead, beside the appends, which it does not hold up: the blocks of a whole segment are
-// reserved and durable by the time that a rotation asks for them. It does nothing if a file is at hand. A disk that has no room for it is
+// reserved and durable by the time that a rotation asks for them. It does nothing if a file is at hand, or if segments
+// are scaled down to the volume. A disk that has no room for it is
 // no failure yet: a later Release may free some, and the rotation will tell otherwise. Any other failure ends the use of the Log, as one
 // of an append does. It returns before Close is called.
 func (l *Log) Prepare() error {
+	scaled := l.affordableBytes() < l.opts.SegmentBytes
 	l.mu.Lock()
-	if l.err != nil || l.preparing || len(l.spares) > 0 || l.opts.Spares < 1 {
+	if l.err != nil || l.preparing || len(l.spares) > 0 || l.opts.Spares < 1 || scaled {
 		defer l.mu.Unlock()
 		return l.err
 	}

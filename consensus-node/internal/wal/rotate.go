@@ -60,7 +60,7 @@ func (l *Log) startSegment(h segmentHeader, need int64) error {
 		return err
 	}
 	h.openingEnd = headerSize + opening.size()
-	h.size = max(l.opts.SegmentBytes, align(h.openingEnd+need+sealSize))
+	h.size = max(l.nextSegmentBytes(), align(h.openingEnd+need+sealSize))
 	if h.size > maxSegmentBytes {
 		return fmt.Errorf("a segment of %d bytes", h.size)
 	}

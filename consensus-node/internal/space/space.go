@@ -1,0 +1,145 @@
+// Package space monitors the volume of a member's data directory. It decides when the member is low
+// on disk space, and shares the remaining space between the copies of the database that a
+// defragmentation and a received snapshot write.
+//
+// A member is low on space when less than the reserve is free: an eighth of the volume, at most
+// 64 MiB. The reserve is for writes that are already under way, and for the deletions, compactions
+// and defragmentation that free space again.
+package space
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
+)
+
+// ErrLow is wrapped by State.Err.
+var ErrLow = errors.New("low on disk space")
+
+const (
+	reserveShare    = 8
+	reserveBytesMax = 64 << 20
+	// A member recovers with this share of the reserve on top of it, so that it does not flap.
+	recoveryShare = 4
+	// A check is due each time this share of the reserve has been written to the log.
+	checkShare = 16
+	// logSpareBytes of the log are kept for votes and snapshot records.
+	logSpareBytes = 16 << 10
+)
+
+// Reserve returns the free space below which a member on the volume is low on space.
+func Reserve(volume vfs.Usage) int64 { return min(volume.TotalBytes/reserveShare, reserveBytesMax) }
+
+// Database is the part of the store that a Monitor reads; see package store.
+type Database interface {
+	Size() int64
+	SizeInUse() int64
+	Pending() int64
+	DiskFull() bool
+	Path() string
+}
+
+// Config holds a Monitor's inputs. All are required and must be safe for concurrent use.
+type Config struct {
+	// Volume returns the size and free space of the volume.
+	Volume   func() (vfs.Usage, error)
+	Database Database
+	// LogPreallocated returns how many bytes the Raft log can take without allocating.
+	LogPreallocated func() int64
+}
+
+// State is the result of one check.
+type State struct {
+	// Low means that the member is low on space.
+	Low bool
+	// FreeBytes is the free space of the volume, ReserveBytes its Reserve.
+	FreeBytes, ReserveBytes int64
+	// HeadroomBytes is how many bytes of entries the log can safely take. It is set only if Low.
+	HeadroomBytes int64
+}
+
+// Err returns an error that wraps ErrLow and names the remedy, or nil if space is not low.
+func (s State) Err() error {
+	if !s.Low {
+		return nil
+	}
+	return fmt.Errorf("%w: the data directory's volume has %d bytes free and needs %d; the member recovers by itself when space is freed",
+		ErrLow, s.FreeBytes, s.ReserveBytes+s.ReserveBytes/recoveryShare)
+}
+
+// Monitor tracks one volume. Its methods are safe for concurrent use.
+type Monitor struct {
+	cfg Config
+	due chan struct{}
+	// untilDue is how many more bytes may be written before a check is due.
+	untilDue atomic.Int64
+
+	mu     sync.Mutex
+	state  State
+	copies copies
+}
+
+// NewMonitor returns a Monitor that has not checked the volume yet.
+func NewMonitor(cfg Config) *Monitor { return &Monitor{cfg: cfg, due: make(chan struct{}, 1)} }
+
+// Wrote records that the log has grown by bytes. It never blocks.
+func (m *Monitor) Wrote(bytes int) {
+	if m.untilDue.Add(-int64(bytes)) > 0 {
+		return
+	}
+	select {
+	case m.due <- struct{}{}:
+	default:
+	}
+}
+
+// Due receives a value when so much was written that Check should not wait for its next interval.
+func (m *Monitor) Due() <-chan struct{} { return m.due }
+
+// State returns the result of the last successful check.
+func (m *Monitor) State() State {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state
+}
+
+// Check measures the volume. If that fails it returns the previous state and the error.
+func (m *Monitor) Check() (State, error) {
+	state, unclaimed, err := m.measure()
+	if err == nil && state.Low { // not under mu: the log is locked while it syncs
+		// Each entry is written twice, to the log and to the database.
+		state.HeadroomBytes = max(0, (m.cfg.LogPreallocated()+max(0, unclaimed))/2-logSpareBytes)
+	}
+	return state, err
+}
+
+// measure updates the state. It also returns the free space less what pending commits will take.
+func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	volume, err := m.cfg.Volume()
+	if err != nil {
+		m.untilDue.Store(reserveBytesMax / checkShare)
+		return m.state, 0, err
+	}
+	db, reserve := m.cfg.Database, Reserve(volume)
+	m.untilDue.Store(reserve / checkShare)
+
+	// Commits fill the database's free pages before they grow the file. The log cannot use those
+	// pages, so they replace only half of the reserve.
+	reusable := db.Size() - db.SizeInUse() - db.Pending()
+	unclaimed = volume.FreeBytes + min(reusable, 0)
+	credit := min(max(reusable, 0), reserve/2)
+	if volume.FreeBytes >= reserve/2 { // a copy gives back what it takes when it replaces the database
+		credit += m.copies.writtenBytes(db.Path())
+	}
+	needed := reserve
+	if m.state.Low {
+		needed += reserve / recoveryShare
+	}
+	m.state = State{Low: unclaimed < needed-credit || db.DiskFull(), FreeBytes: volume.FreeBytes, ReserveBytes: reserve}
+	return m.state, unclaimed, nil
+}

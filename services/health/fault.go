@@ -1,0 +1,5 @@
+package health
+
+// MemberFaultPrefix starts the entry in a Status response's errors that reports a fault of the
+// responding member's own storage. The cause follows it.
+const MemberFaultPrefix = "holdfast: member is unhealthy: "
