@@ -3,3 +3,6 @@ package health
 // MemberFaultPrefix starts the entry in a Status response's errors that reports a fault of the
 // responding member's own storage. The cause follows it.
 const MemberFaultPrefix = "holdfast: member is unhealthy: "
+
+// LowDiskSpace starts the cause if the member is low on disk space.
+const LowDiskSpace = "low on disk space"

@@ -182,7 +182,7 @@ func (s *Server) topology() (*consensusv1.Topology, error) {
 	raft := s.cfg.Raft.Status()
 	topology := &consensusv1.Topology{
 		ClusterId: s.cfg.ClusterID, MemberId: s.cfg.MemberID, Leader: raft.Leader, Term: raft.Term,
-		Services: s.cfg.Registry.list(), View: view.Leases.Cluster(), Busy: s.cfg.Registry.isBusy(),
+		Services: s.cfg.Registry.list(), View: view.Leases.Cluster(), Busy: s.cfg.Registry.isBusy(), Unhealthy: s.cfg.Raft.Fault() != nil,
 	}
 	// A node that is not in its list has just joined, and its list is one of long ago; or it was removed.
 	if _, ok := view.Members.Get(s.cfg.MemberID); !ok {

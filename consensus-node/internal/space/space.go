@@ -14,10 +14,11 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
+	"github.com/holdfastdb/holdfast/services/health"
 )
 
 // ErrLow is wrapped by State.Err.
-var ErrLow = errors.New("low on disk space")
+var ErrLow = errors.New(health.LowDiskSpace)
 
 const (
 	reserveShare    = 8

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,15 +30,21 @@ const nodePatience = 2 * time.Second
 func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Table) []string, sink Sink) error {
 	a := c.begin(ctx, call)
 	tried := 0
+	var faulty []string // endpoints whose storage could not serve the call
 	for {
 		table, changed := c.config.Topology.Changed()
 		if a.leader == 0 {
 			a.leader = table.Leader
 		}
-		endpoints := route(table)
+		endpoints := slices.DeleteFunc(route(table), func(e string) bool { return slices.Contains(faulty, e) })
 		a.count++
 		if len(endpoints) > 0 {
-			begun, err := a.stream(ctx, endpoints[tried%len(endpoints)], len(endpoints)-1-tried%len(endpoints), table.ClusterID, sink)
+			endpoint := endpoints[tried%len(endpoints)]
+			begun, err := a.stream(ctx, endpoint, len(endpoints)-1-tried%len(endpoints), table.ClusterID, sink)
+			if !begun && len(endpoints) > 1 && storageFault(call, err) {
+				faulty = append(faulty, endpoint)
+				continue
+			}
 			if err == nil || begun || !routing.Refused(call.Class, false, status.Code(err), status.Convert(err).Message(), call.RequireLeader) {
 				return err
 			}
@@ -56,6 +63,13 @@ func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Tab
 			return a.overtime(table)
 		}
 	}
+}
+
+// storageFault reports whether a member refused a snapshot because its own database is damaged or its
+// disk is full. Another member may be able to serve it.
+func storageFault(call *Call, err error) bool {
+	code := status.Code(err)
+	return call.Method == consensusv1.Method_METHOD_SNAPSHOT && (code == codes.DataLoss || code == codes.ResourceExhausted)
 }
 
 // stream makes one attempt. begun tells that a part has come; then the error is the client's. others is how many endpoints could be

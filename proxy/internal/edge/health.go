@@ -36,7 +36,7 @@ func (e *Edge) readyz() []check {
 	checks := []check{
 		{"data_corruption", e.checkCorruption},
 		{"serializable_read", e.checkMember},
-		{"linearizable_read", func(ctx context.Context) error { return e.read(ctx, false) }},
+		{"linearizable_read", e.checkLinearizable},
 		{"non_learner", e.checkVotes},
 	}
 	if e.draining.Load() {
@@ -59,7 +59,21 @@ func (e *Edge) checkCorruption(ctx context.Context) error {
 	if slices.ContainsFunc(member.GetErrors(), func(text string) bool { return strings.Contains(text, corrupt) }) {
 		return fmt.Errorf("alarm activated: %s", corrupt)
 	}
+	if damage := e.ownFault(member, []string{pb.AlarmType_NOSPACE.String()}); damage != "" {
+		return errors.New(damage)
+	}
 	return nil
+}
+
+// checkLinearizable fails for a member with a storage fault, although the leader answers its reads.
+func (e *Edge) checkLinearizable(ctx context.Context) error {
+	if e.config.Topology.Table().Own != "" {
+		member, _ := e.member(ctx) // without a Status the read below fails
+		if fault := e.ownFault(member, nil); fault != "" {
+			return errors.New(fault)
+		}
+	}
+	return e.read(ctx, false)
 }
 
 func (e *Edge) checkVotes(ctx context.Context) error {

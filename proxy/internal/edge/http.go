@@ -104,7 +104,8 @@ func (e *Edge) read(ctx context.Context, serializable bool) error {
 	return err
 }
 
-// alarms gives the reason if the member that the checks are about knows of an alarm that is not excluded. No answer is no alarm: the checks that
+// alarms gives the reason if the member that the checks are about knows of an alarm that is not excluded, or has a storage fault.
+// No answer is no alarm: the checks that
 // follow tell more, and where no member is reachable they need not wait for one.
 func (e *Edge) alarms(ctx context.Context, exclude []string) string {
 	if _, ok := e.config.Topology.Table().Route(routing.Serializable, 0, ""); !ok {
@@ -126,7 +127,7 @@ func (e *Edge) alarms(ctx context.Context, exclude []string) string {
 			return "ALARM UNKNOWN"
 		}
 	}
-	return ""
+	return e.ownFault(member, exclude)
 }
 
 func serveVersion(w http.ResponseWriter, r *http.Request) {

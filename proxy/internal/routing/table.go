@@ -33,8 +33,10 @@ type Node struct {
 	Learner  bool
 	// Up tells whether it answers now.
 	Up bool
-	// Follows tells whether it votes and knows the present leader, or leads.
+	// Follows tells whether it is healthy, votes and knows the present leader, or leads.
 	Follows bool
+	// Unhealthy means that it has reported a storage fault. It gets reads only as a last resort.
+	Unhealthy bool
 }
 
 // Hub is one announced watch-hub. Run changes at each start of its process.
@@ -98,8 +100,13 @@ func (t *Table) Endpoints(class Class) []string {
 		}
 		return endpoints
 	}
+	return append(t.voters(false), t.voters(true)...)
+}
+
+// voters returns the endpoints of the reachable voting members that are, or are not, unhealthy.
+func (t *Table) voters(unhealthy bool) (endpoints []string) {
 	for _, node := range t.Nodes {
-		if node.Up && !node.Learner {
+		if node.Up && !node.Learner && node.Unhealthy == unhealthy {
 			endpoints = append(endpoints, node.Endpoint)
 		}
 	}
@@ -107,14 +114,14 @@ func (t *Table) Endpoints(class Class) []string {
 }
 
 // Spare are the endpoints for work that any voting member can do and the leader should be spared: the others in order of
-// preference, and the leader last.
+// preference, then the leader, then unhealthy members.
 func (t *Table) Spare() []string {
-	endpoints := t.Endpoints(Serializable)
+	endpoints := t.voters(false)
 	leader, ok := t.member(t.Leader)
 	if i := slices.Index(endpoints, leader); ok && i >= 0 {
 		endpoints = append(slices.Delete(endpoints, i, i+1), leader)
 	}
-	return endpoints
+	return append(endpoints, t.voters(true)...)
 }
 
 // Serves tells whether a call that went to the endpoint may still be answered from there: whether the node is reachable
@@ -150,9 +157,9 @@ func (t *Table) Followers() (endpoints []string) {
 	return endpoints
 }
 
-// ownVotes tells whether the proxy's own node answers linearizable reads: a learner does not.
+// ownVotes tells whether the proxy's own node answers linearizable reads: a learner or an unhealthy member does not.
 func (t *Table) ownVotes() bool {
-	return t.Own != "" && t.Leader != 0 && slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.Endpoint == t.Own && n.Up && !n.Learner })
+	return t.Own != "" && t.Leader != 0 && slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.Endpoint == t.Own && n.Up && !n.Learner && !n.Unhealthy })
 }
 
 // HasLeader tells whether some reachable node knows a leader.
@@ -179,10 +186,12 @@ func (t *Table) any(avoid string) (endpoint string, ok bool) {
 		case !node.Up || node.Learner:
 			continue
 		case node.Endpoint == avoid:
+		case node.Unhealthy && node.ID != t.Leader:
+			worth = 2
 		case node.Follows || t.Leader == 0:
 			return node.Endpoint, true
 		default:
-			worth = 2
+			worth = 3
 		}
 		if worth > best {
 			best, endpoint = worth, node.Endpoint

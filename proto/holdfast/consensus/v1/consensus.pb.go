@@ -1049,7 +1049,9 @@ type Topology struct {
 	// and under whatever term. Nodes that lag tell older lists.
 	MembersVersion uint64 `protobuf:"varint,8,opt,name=members_version,json=membersVersion,proto3" json:"members_version,omitempty"`
 	// The node has no processor time to spare: another one should do what any can.
-	Busy          bool `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"`
+	Busy bool `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"`
+	// The node's database is damaged or its disk is low on space. It refuses reads while another member leads.
+	Unhealthy     bool `protobuf:"varint,10,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1143,6 +1145,13 @@ func (x *Topology) GetMembersVersion() uint64 {
 func (x *Topology) GetBusy() bool {
 	if x != nil {
 		return x.Busy
+	}
+	return false
+}
+
+func (x *Topology) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
 	}
 	return false
 }
@@ -2340,7 +2349,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\x04R\x03run\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x1a\n" +
-	"\bdraining\x18\x05 \x01(\bR\bdraining\"\xd5\x02\n" +
+	"\bdraining\x18\x05 \x01(\bR\bdraining\"\xf3\x02\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -2351,7 +2360,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bservices\x18\x06 \x03(\v2#.holdfast.consensus.v1.AnnouncementR\bservices\x12*\n" +
 	"\x04view\x18\a \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12'\n" +
 	"\x0fmembers_version\x18\b \x01(\x04R\x0emembersVersion\x12\x12\n" +
-	"\x04busy\x18\t \x01(\bR\x04busy\"\x84\x01\n" +
+	"\x04busy\x18\t \x01(\bR\x04busy\x12\x1c\n" +
+	"\tunhealthy\x18\n" +
+	" \x01(\bR\tunhealthy\"\x84\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +

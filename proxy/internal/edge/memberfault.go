@@ -1,0 +1,29 @@
+package edge
+
+import (
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	servicehealth "github.com/holdfastdb/holdfast/services/health"
+)
+
+// ownFault returns the storage fault in the Status of the member in this process, or "". A proxy
+// without a member of its own routes around a faulty one and stays healthy.
+//
+// Probes exclude NOSPACE so that a lack of space does not restart the process, and that covers a low
+// disk too.
+func (e *Edge) ownFault(member *pb.StatusResponse, exclude []string) string {
+	if e.config.Topology.Table().Own == "" {
+		return ""
+	}
+	for _, text := range member.GetErrors() {
+		cause, ok := strings.CutPrefix(text, servicehealth.MemberFaultPrefix)
+		excluded := strings.HasPrefix(cause, servicehealth.LowDiskSpace) && slices.Contains(exclude, pb.AlarmType_NOSPACE.String())
+		if ok && !excluded {
+			return cause
+		}
+	}
+	return ""
+}
