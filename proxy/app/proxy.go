@@ -27,20 +27,18 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/lineage"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 // Conn is a connection to another service, over the network or direct.
-type Conn = upstream.Conn
+type Conn = cluster.Conn
 
 // Dependencies are what a proxy is given by its process.
 type Dependencies struct {
@@ -70,8 +68,7 @@ type Dependencies struct {
 type Proxy struct {
 	config   *Config
 	log      *slog.Logger
-	pool     *upstream.Pool
-	lineage  *lineage.Guard
+	pool     *cluster.Pool
 	topology *topology.Follower
 	monitor  *topology.Monitor
 	calls    *calls.Client
@@ -99,7 +96,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if deps.Run == 0 {
 		deps.Run = uint64(time.Now().UnixNano())
 	}
-	p := &Proxy{config: config, log: deps.Logger, lineage: lineage.NewGuard(deps.Logger), ready: make(chan struct{})}
+	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
 	metrics := p.wire(deps)
 	sent, received := metrics.Bytes()
 	p.server = deps.Network.Serve(grpcserver.Config{
@@ -129,19 +126,16 @@ func (d Dependencies) clientListeners(ctx context.Context, config *Config) ([]ne
 
 // wire joins the parts.
 func (p *Proxy) wire(deps Dependencies) *edge.Metrics {
-	if deps.Dial == nil {
-		deps.Dial = func(address string) (Conn, error) {
-			return grpcclient.Dial(grpcclient.Config{Payloads: deps.Buffers, Options: p.lineage.DialOptions()}, address)
-		}
-	}
 	var tracer trace.Tracer
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/proxy")
 	}
-	p.pool = upstream.NewPool(deps.Dial)
 	p.topology = topology.New(topology.Config{
-		Own: p.config.Own, Endpoints: p.config.ConsensusEndpoints, Name: p.config.Name, Run: deps.Run, Pool: p.pool, Log: p.log,
+		Own: p.config.Own, Endpoints: p.config.ConsensusEndpoints, Log: p.log,
+		Dial: deps.Dial, Network: deps.Network, Buffers: deps.Buffers,
+		Announcement: &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run},
 	})
+	p.pool = p.topology.Pool()
 	p.monitor = topology.NewMonitor(p.topology, p.config.election())
 	timeout := requestBase + 2*p.config.election()
 	p.calls = calls.New(calls.Config{
@@ -225,17 +219,15 @@ func (p *Proxy) Parts() []lifecycle.Part {
 			return nil
 		}
 	}
-	return []lifecycle.Part{
-		{Name: "proxy connections", Stop: closing(p.pool.Close)},
-		p.lineage.Part(),
-		{Name: "proxy topology", Run: endless(p.topology.Run)},
+	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
+	return append(parts, []lifecycle.Part{
 		{Name: "proxy leader monitor", Run: endless(p.monitor.Run)},
 		{Name: "proxy calls", Stop: closing(p.calls.Close)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
 		{Name: "proxy readiness", Run: endless(p.readiness)},
 		p.clients(),
-	}
+	}...)
 }
 
 // clients is the client side, which stops by draining: health says so first and for Config.DrainDelay nothing else changes, then the

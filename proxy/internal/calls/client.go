@@ -30,7 +30,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // callOverhead is what a call costs on the wire and in memory beside its request, in bytes.
@@ -65,7 +65,7 @@ type Call struct {
 // Config is what a Client needs.
 type Config struct {
 	Name     string
-	Pool     *upstream.Pool
+	Pool     *cluster.Pool
 	Topology *topology.Follower
 	Limits   batch.Limits
 	// Timeout bounds each call; etcd's is 5 s plus two election timeouts.

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -66,14 +66,14 @@ func (c directConn) Close() error { c.Conn.Close(); return nil }
 func followed(t *testing.T) (c *Client, follower *member) {
 	t.Helper()
 	follower = &member{id: 2, leader: 1}
-	pool := upstream.NewPool(func(endpoint string) (upstream.Conn, error) {
+	dial := func(endpoint string) (cluster.Conn, error) {
 		conn := direct.New(endpoint)
 		consensusv1.RegisterConsensusServer(conn, map[string]*member{"leader": {id: 1}, "follower": follower}[endpoint])
 		return directConn{conn}, nil
-	})
-	c = New(Config{Timeout: 7 * time.Second, Pool: pool, Topology: topology.New(topology.Config{
-		Endpoints: []string{"leader", "follower"}, Pool: pool, Log: slog.New(slog.DiscardHandler),
-	})})
+	}
+	nodes := topology.New(topology.Config{Endpoints: []string{"leader", "follower"}, Dial: dial, Log: slog.New(slog.DiscardHandler)})
+	pool := nodes.Pool()
+	c = New(Config{Timeout: 7 * time.Second, Pool: pool, Topology: nodes})
 	c.nodes.Store("follower", follower)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})

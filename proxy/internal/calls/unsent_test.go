@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -89,14 +89,14 @@ func (w *wire) Recv() ([]*consensusv1.Answer, uint64, error) {
 func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 	t.Helper()
 	voters = map[string]*voter{"old": newVoter(1), "new": newVoter(2)}
-	pool := upstream.NewPool(func(endpoint string) (upstream.Conn, error) {
+	dial := func(endpoint string) (cluster.Conn, error) {
 		conn := direct.New(endpoint)
 		consensusv1.RegisterConsensusServer(conn, voters[endpoint])
 		return directConn{conn}, nil
-	})
-	c = New(Config{Timeout: 7 * time.Second, Pool: pool, Limits: batch.DefaultLimits(), Topology: topology.New(topology.Config{
-		Endpoints: []string{"old", "new"}, Pool: pool, Log: slog.New(slog.DiscardHandler),
-	})})
+	}
+	nodes := topology.New(topology.Config{Endpoints: []string{"old", "new"}, Dial: dial, Log: slog.New(slog.DiscardHandler)})
+	pool := nodes.Pool()
+	c = New(Config{Timeout: 7 * time.Second, Pool: pool, Limits: batch.DefaultLimits(), Topology: nodes})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); c.config.Topology.Run(ctx) }()

@@ -13,8 +13,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
@@ -34,7 +34,7 @@ const (
 // HubsConfig is what Hubs needs.
 type HubsConfig struct {
 	Name     string
-	Pool     *upstream.Pool
+	Pool     *cluster.Pool
 	Topology *topology.Follower
 	Seen     Seen // may be nil
 	Log      *slog.Logger

@@ -18,9 +18,9 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -75,7 +75,7 @@ func (h *largeHub) Watch(stream watchv1.Hub_WatchServer) error {
 	}
 }
 
-// Close is of upstream.Conn.
+// Close is of cluster.Conn.
 func (h *largeHub) Close() error { return nil }
 
 func (h *largeHub) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -112,7 +112,7 @@ func TestAHubThatSendsIsNotSilent(t *testing.T) {
 			}
 			log := slog.New(slog.DiscardHandler)
 			h := NewHubs(HubsConfig{
-				Pool:     upstream.NewPool(func(address string) (upstream.Conn, error) { return hubs[address], nil }),
+				Pool:     cluster.NewPool(func(address string) (cluster.Conn, error) { return hubs[address], nil }),
 				Topology: topology.New(topology.Config{Log: log}), Log: log,
 			})
 			h.ctx = ctx

@@ -15,7 +15,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
@@ -32,7 +32,7 @@ type (
 
 // Instances finds the owner of a lease and holds one keepalive stream to each instance.
 type Instances struct {
-	pool     *upstream.Pool
+	pool     *cluster.Pool
 	topology *topology.Follower
 	limits   batch.Limits
 	own      string
@@ -55,7 +55,7 @@ type instance struct {
 }
 
 // NewInstances makes an Instances without streams. own is the name of the instance in whose process the proxy runs; empty if there is none.
-func NewInstances(pool *upstream.Pool, follower *topology.Follower, own string, limits batch.Limits) *Instances {
+func NewInstances(pool *cluster.Pool, follower *topology.Follower, own string, limits batch.Limits) *Instances {
 	return &Instances{pool: pool, topology: follower, limits: limits, own: own, ways: map[instance]*way{}, waiting: map[*renewal]*time.Timer{}}
 }
 

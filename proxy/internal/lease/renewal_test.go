@@ -15,7 +15,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
@@ -44,7 +44,7 @@ func (silentStream) SendMsg(any) error { return nil }
 // instance that is within reach, and does not reach it either, does not help it.
 func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pool := upstream.NewPool(func(address string) (upstream.Conn, error) {
+		pool := cluster.NewPool(func(address string) (cluster.Conn, error) {
 			if address == "near" {
 				return silent{}, nil
 			}

@@ -15,7 +15,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
@@ -124,7 +124,7 @@ func only(t *testing.T, keeper leasev1.KeeperServer) (*Instances, *link) {
 	l := serve(t, keeper)
 	follower := topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})
 	follower.Viewed(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "only", Incarnation: 1, Address: "only"}}})
-	i := NewInstances(upstream.NewPool(func(string) (upstream.Conn, error) { return l, nil }), follower, "", batch.DefaultLimits())
+	i := NewInstances(cluster.NewPool(func(string) (cluster.Conn, error) { return l, nil }), follower, "", batch.DefaultLimits())
 	t.Cleanup(i.Close)
 	return i, l
 }
@@ -156,7 +156,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 		links := map[string]*link{
 			"own": serve(t, passing{&owning{}, nobody}), "far": serve(t, owner), "near": serve(t, passing{&owning{}, owner}),
 		}
-		pool := upstream.NewPool(func(address string) (upstream.Conn, error) { return links[address], nil })
+		pool := cluster.NewPool(func(address string) (cluster.Conn, error) { return links[address], nil })
 		follower := topology.New(topology.Config{Own: "own before", Log: slog.New(slog.DiscardHandler)})
 		names := []string{"own", "far", "near"}
 		view := &feedv1.View{Epoch: 1}

@@ -1,8 +1,7 @@
-// Package routing decides where a call goes and what becomes of it after each attempt: a pure core, told what the
-// consensus nodes say of themselves.
+// Package routing decides where a call goes and what happens after each attempt. It is pure: it reads
+// no clock and opens no connection.
 //
-// It promises that a write is sent again only when it is certain that it was not proposed; that linearizable calls go to
-// the leader of the highest term heard of; that serializable reads never go to a learner; and that nodes of another
-// cluster are refused. It keeps no clock and opens no connection: the caller reports what it hears (State.Heard,
-// State.Lost), routes by the Table, and asks Next after each attempt.
+// A write is retried only when it is certain that it was not proposed. Linearizable calls go to the
+// leader of the highest reported term, and serializable reads never go to a learner. The caller builds
+// a Table from each cluster.State, routes by it, and calls Next after each attempt.
 package routing

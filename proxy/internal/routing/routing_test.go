@@ -13,27 +13,33 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // Each transcript: new endpoints; heard (a node's topology); lost; routes (what the table says).
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		var state *routing.State
+		var state *cluster.State
+		var own string
+		var view *feedv1.View
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			switch d.Cmd {
 			case "new":
-				state = routing.NewState(strings.Fields(d.Input))
-				d.MaybeScanArgs(t, "own", &state.Own)
+				d.MaybeScanArgs(t, "own", &own)
+				state = cluster.NewState(strings.Fields(d.Input), own)
 			case "heard":
-				if err := state.Heard(arg(t, d, "at"), topology(t, d)); err != nil {
+				report := topology(t, d)
+				next, err := state.Joined(arg(t, d, "at"), report)
+				if err != nil {
 					return err.Error()
 				}
+				state, view = next, routing.NewerView(view, report.GetView())
 			case "lost":
-				state.Lost(arg(t, d, "at"))
+				state = state.Lost(arg(t, d, "at"), nil)
 			default:
 				d.Fatalf(t, "unknown command %s", d.Cmd)
 			}
-			return describe(state)
+			return describe(state, routing.NewTable(state, own, view))
 		})
 	})
 }
@@ -80,10 +86,13 @@ func topology(t *testing.T, d *datadriven.TestData) *consensusv1.Topology {
 	return top
 }
 
-func describe(state *routing.State) string {
-	table := state.Table()
+func describe(state *cluster.State, table *routing.Table) string {
+	var join []string
+	for _, e := range state.Endpoints {
+		join = append(join, e.Address)
+	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "leader=%d term=%d view=%d join=%v\n", table.Leader, table.Term, table.View.GetEpoch(), state.Endpoints())
+	fmt.Fprintf(&b, "leader=%d term=%d view=%d join=%v\n", table.Leader, table.Term, table.View.GetEpoch(), join)
 	route := func(class routing.Class, hint uint64, avoid string) string {
 		endpoint, ok := table.Route(class, hint, avoid)
 		if !ok {
