@@ -65,7 +65,7 @@ func rpcs() []rpc {
 		{service: serviceCluster, name: "MemberUpdate", method: consensusv1.Method_METHOD_MEMBER_UPDATE, class: w},
 		{service: serviceCluster, name: "MemberPromote", method: consensusv1.Method_METHOD_MEMBER_PROMOTE, class: w},
 
-		{service: serviceMaintenance, name: "Status", method: consensusv1.Method_METHOD_STATUS, classify: classifyStatus},
+		{service: serviceMaintenance, name: "Status", method: consensusv1.Method_METHOD_STATUS, classify: classifyStatus, steps: statusWithUnreachable},
 		{service: serviceMaintenance, name: "Alarm", method: consensusv1.Method_METHOD_ALARM, classify: classifyAlarm},
 		{service: serviceMaintenance, name: "HashKV", method: consensusv1.Method_METHOD_HASH_KV, classify: ofMember, patient: always},
 		{service: serviceMaintenance, name: "Hash", method: consensusv1.Method_METHOD_HASH, classify: ofMember, patient: always},
