@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// CheckRange returns what etcd's API refuses a range request for, whatever the
-// state: ErrGRPCEmptyKey, ErrGRPCInvalidSortOption. Negative limits and
-// revisions are allowed and mean no limit and the newest revision.
+// CheckRange validates a range request as etcd does, independently of any state. It returns
+// ErrGRPCEmptyKey or ErrGRPCInvalidSortOption. Negative limits and revisions are allowed and mean
+// no limit and the latest revision.
 func CheckRange(req *pb.RangeRequest) error {
 	if len(req.GetKey()) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
@@ -32,7 +32,7 @@ func CheckRangeStream(req *pb.RangeRequest) error {
 	return nil
 }
 
-// CheckPut returns ErrGRPCEmptyKey, ErrGRPCValueProvided or
+// CheckPut validates a put request. It returns ErrGRPCEmptyKey, ErrGRPCValueProvided or
 // ErrGRPCLeaseProvided.
 func CheckPut(req *pb.PutRequest) error {
 	switch {
@@ -46,7 +46,7 @@ func CheckPut(req *pb.PutRequest) error {
 	return nil
 }
 
-// CheckDelete returns ErrGRPCEmptyKey.
+// CheckDelete returns ErrGRPCEmptyKey if the request has no key.
 func CheckDelete(req *pb.DeleteRangeRequest) error {
 	if len(req.GetKey()) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
@@ -54,14 +54,14 @@ func CheckDelete(req *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// CheckTxn returns ErrGRPCTooManyOps, the errors of the checks above for each
-// operation, ErrGRPCKeyNotFound for an operation that is none, and
-// ErrGRPCDuplicateKey if one key would be written twice. maxOps bounds the
-// longest list of a transaction and, in it, what nested ones may have left.
+// CheckTxn validates a transaction. It returns ErrGRPCTooManyOps, the errors of the checks above
+// for each operation, ErrGRPCKeyNotFound for an empty operation, and ErrGRPCDuplicateKey if a key
+// would be written twice. maxOps limits the length of the transaction's longest list; a nested
+// transaction is limited to maxOps minus that length.
 //
-// Unlike etcd, it also limits the operations on ranges over all nested
-// transactions, to rangeOpsFactor times maxOps. Each may visit every key, so a
-// 1.5 MB transaction full of them could block apply on all members for an hour.
+// Unlike etcd, it also limits the range operations across all nested transactions to
+// rangeOpsFactor times maxOps. Each may visit every key, so a 1.5 MB transaction full of them could
+// block apply on all members for an hour.
 func CheckTxn(req *pb.TxnRequest, maxOps int) error {
 	if err := checkTxnOps(req, maxOps); err != nil {
 		return err
@@ -70,7 +70,7 @@ func CheckTxn(req *pb.TxnRequest, maxOps int) error {
 		return rpctypes.ErrGRPCTooManyOps
 	}
 	for _, ops := range [][]*pb.RequestOp{req.GetSuccess(), req.GetFailure()} {
-		if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // most branches
+		if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // the common case
 			continue
 		}
 		if _, err := checkOverlap(ops); err != nil {
@@ -84,8 +84,8 @@ func CheckTxn(req *pb.TxnRequest, maxOps int) error {
 // twice what fits into one branch of a transaction with one level of nesting.
 const rangeOpsFactor = 64
 
-// rangesOf counts the comparisons and operations on ranges, with those of
-// nested transactions.
+// rangesOf counts the comparisons and operations that have a range end, including those in nested
+// transactions.
 func rangesOf(req *pb.TxnRequest) (ranges int) {
 	count := func(end []byte) {
 		if len(end) > 0 {

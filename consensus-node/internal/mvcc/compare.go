@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// compareAll also says how many comparisons were made.
+// compareAll reports whether all comparisons hold, and how many it evaluated.
 func (s *snapshot) compareAll(cmps []*pb.Compare, vals Values) (holds bool, made int, err error) {
 	for i, c := range cmps {
 		if ok, err := s.compareKeys(c, vals); !ok || err != nil {
@@ -17,9 +17,9 @@ func (s *snapshot) compareAll(cmps []*pb.Compare, vals Values) (holds bool, made
 	return true, len(cmps), nil
 }
 
-// compareKeys holds if the comparison holds of every key of its range. Of an
-// empty range it is judged as of a key whose numbers are all 0, and never
-// holds for a value: the API cannot tell an empty value from none.
+// compareKeys reports whether the comparison holds for every key in its range. An empty range is
+// compared like a key whose numeric fields are all 0, except that a value comparison always fails:
+// the API cannot distinguish an empty value from a missing one.
 func (s *snapshot) compareKeys(c *pb.Compare, vals Values) (holds bool, err error) {
 	holds, found := true, false
 	s.histories(span{c.Key, c.RangeEnd}, func(h *history) bool {
@@ -28,8 +28,8 @@ func (s *snapshot) compareKeys(c *pb.Compare, vals Values) (holds bool, err erro
 			return true
 		}
 		found = true
-		// The index keeps the lease of a key's last change only; the key may have
-		// changed since the view.
+		// The index stores only the lease of a key's latest change, and the key may have changed
+		// since the view was taken.
 		lease, stale := h.lease, h.last.rev != r.rev
 		var value []byte
 		if c.Target == pb.Compare_VALUE || (c.Target == pb.Compare_LEASE && stale) {
@@ -52,7 +52,7 @@ func (s *snapshot) compareKeys(c *pb.Compare, vals Values) (holds bool, err erro
 	return holds, nil
 }
 
-// compareOne judges one key. As in etcd an unknown target compares as equal
+// compareOne evaluates a comparison for one key. As in etcd, an unknown target compares as equal
 // and an unknown operator always holds.
 func compareOne(c *pb.Compare, r record, lease int64, value []byte) bool {
 	order := 0

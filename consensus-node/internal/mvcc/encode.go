@@ -9,42 +9,41 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Encoded gives what Values gives in the form in which it is stored, which is
-// also its protobuf wire form.
+// Encoded extends Values with access to the stored form of a key-value, which is also its protobuf
+// encoding.
 type Encoded interface {
 	Values
-	// Encoded returns the stored bytes of a revision. They are valid for as
-	// long as the picture of the database that they come from.
+	// Encoded returns the stored bytes of a revision. They are valid as long as the read snapshot
+	// that they come from.
 	Encoded(rev Revision) ([]byte, error)
 }
 
-// Room gives empty slices with room for so many bytes.
+// Room allocates response buffers. Take returns an empty slice with at least the given capacity.
 type Room interface{ Take(bytes int) []byte }
 
-// Encoder makes answers to reads in their wire form. What it needs on the way
-// it keeps for the next one, so one that is used again allocates nothing but
-// the answer. It serves one caller at a time; the zero value is ready.
+// Encoder builds encoded read responses. It keeps its scratch buffers between calls, so a reused
+// Encoder allocates only the response. It is not safe for concurrent use. The zero value is ready
+// to use.
 type Encoder struct {
-	// Ended, if set, gives an error once nobody waits for the answer any more. It
-	// is asked before each key-value is copied, which may wait for a disk, and
-	// ends the read.
+	// Ended, if set, returns an error once the request is abandoned, which aborts the read. It is
+	// called before each key-value is copied, because a copy may block on the disk.
 	Ended func() error
 
 	found  []found
 	revs   []Revision
-	stored [][]byte // the key-values of all that was found
+	stored [][]byte // encoded key-values of all ranges in the request
 }
 
-// found is the answer to one range, but for its header.
+// found is the result of one range, without its header.
 type found struct {
 	count    int64
 	more     bool
-	from, to int // its key-values in stored
-	size     int // of its wire form, in bytes
+	from, to int // bounds of its key-values in Encoder.stored
+	size     int // encoded size in bytes
 }
 
-// Range gives the wire form of what View.Range answers, with this header. The
-// key-values are copied as they are stored, into what room gives.
+// Range returns the encoded equivalent of View.Range's response, with the given header. It copies
+// the stored key-values, without decoding them, into a buffer taken from the allocator.
 func (e *Encoder) Range(v *View, room Room, req *pb.RangeRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, error) {
 	defer e.forget()
 	f, err := e.read(v, req, vals)
@@ -55,8 +54,8 @@ func (e *Encoder) Range(v *View, room Room, req *pb.RangeRequest, vals Encoded, 
 	return e.appendFound(append(room.Take(len(head)+f.size), head...), f)
 }
 
-// Txn is Range for a read-only transaction. The headers of its ranges hold the
-// revision alone, as in etcd. Errors are those of View.Range, and ErrTxnWrites.
+// Txn is like Range for a read-only transaction. As in etcd, the headers of its ranges contain only
+// the revision. It returns the errors of View.Range, and ErrTxnWrites.
 func (e *Encoder) Txn(v *View, room Room, req *pb.TxnRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, Ops, error) {
 	if !IsTxnReadOnly(req) {
 		return nil, Ops{}, ErrTxnWrites
@@ -91,7 +90,7 @@ func (e *Encoder) Txn(v *View, room Room, req *pb.TxnRequest, vals Encoded, head
 	return answer, Ops{Ranges: b.compared + len(b.ops)}.request(), nil
 }
 
-// read adds the key-values of a range to stored.
+// read appends the key-values of a range to e.stored.
 func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, err error) {
 	f.from, e.revs = len(e.stored), e.revs[:0]
 	if f.count, f.more, err = e.find(v, req, vals); err != nil {
@@ -143,7 +142,7 @@ const (
 	headerTerm     protowire.Number = 4
 )
 
-// headMax is room for a header and a bool, in bytes.
+// headMax is the buffer size in bytes for an encoded header and one bool field.
 const headMax = 48
 
 // appendHeader appends the header of a response. Four numbers take 44 bytes at
@@ -159,7 +158,8 @@ func appendHeader(b []byte, header *pb.ResponseHeader) []byte {
 	return b
 }
 
-// beginField appends what goes before so many bytes; fieldSize counts both.
+// beginField appends the tag and length of a length-delimited field. fieldSize is the size of
+// that prefix plus the payload.
 func beginField(b []byte, field protowire.Number, bytes int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(bytes))
 }
@@ -180,10 +180,10 @@ func appendNumber(b []byte, field protowire.Number, value uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), value)
 }
 
-// keptMax bounds what is kept for the next answer, in key-values.
+// keptMax is the largest scratch capacity, in key-values, that is retained between calls.
 const keptMax = 1 << 16
 
-// forget lets the values go, which end with the picture that they come from.
+// forget drops the references to stored values, which become invalid with their read snapshot.
 func (e *Encoder) forget() {
 	clear(e.stored)
 	e.found, e.stored = e.found[:0], e.stored[:0]
@@ -192,9 +192,9 @@ func (e *Encoder) forget() {
 	}
 }
 
-// find leaves the revisions of the key-values in revs, and in stored the
-// key-values where the index alone has the answer. All of the index is read before any of the
-// values: a processor waits less for memory so.
+// find appends the revisions of the matching key-values to e.revs. If the index alone can answer
+// the request, it appends the encoded key-values to e.stored instead. Finishing the index scan
+// before reading any value reduces memory stalls.
 func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Encoded) (count int64, more bool, err error) {
 	byKey := req.SortTarget == pb.RangeRequest_KEY && req.SortOrder != pb.RangeRequest_DESCEND
 	if byKey && !HasRevisionFilters(req) && !req.KeysOnly && !req.CountOnly {
@@ -210,7 +210,7 @@ func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Encoded) (count int64
 	return resp.Count, resp.More, e.encode(resp.Kvs)
 }
 
-// encode takes key-values that the index alone has made.
+// encode appends key-values that were built from the index to e.stored.
 func (e *Encoder) encode(kvs []*mvccpb.KeyValue) error {
 	size := 0
 	for _, kv := range kvs {
@@ -228,7 +228,7 @@ func (e *Encoder) encode(kvs []*mvccpb.KeyValue) error {
 	return nil
 }
 
-// findByKey is find for keys that come as they lie in the index.
+// findByKey is the fast path of find for results in index order.
 func (e *Encoder) findByKey(v *View, req *pb.RangeRequest) (count int64, more bool, err error) {
 	rev, err := v.readRevision(req.Revision)
 	if err != nil {

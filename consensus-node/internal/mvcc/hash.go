@@ -10,24 +10,23 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// bucketName goes into the hash first, as in etcd.
+// bucketName is hashed first, as in etcd.
 const bucketName = "key"
 
-// KVHash is what HashKV answers.
+// KVHash is the result of HashKV.
 type KVHash struct {
 	Hash            uint32
 	CompactRevision int64
-	Revision        int64 // up to which changes went into the hash
+	Revision        int64 // highest revision included in the hash
 }
 
-// Hash returns etcd's HashKV (CRC-32C over the "key" bucket) of the changes up
-// to revision rev; 0 means the newest. stored yields keys and values of the
-// bucket in key order, at least those that the view's index holds; more do no
-// harm: those above rev and those that compaction has yet to drop are left out,
-// so that nodes agree whatever they have already dropped.
+// Hash returns etcd's HashKV (CRC-32C over the "key" bucket) of the changes up to revision rev; 0
+// means the latest. stored must yield, in key order, at least the bucket entries that the view's
+// index holds. Entries above rev and those that compaction has yet to drop are skipped, so nodes
+// agree regardless of their compaction progress.
 //
-// Errors: ErrGRPCCompacted, ErrGRPCFutureRev, ErrBucketKey, and ErrBucketOrder
-// for changes that stored should have and does not.
+// It returns ErrGRPCCompacted, ErrGRPCFutureRev, ErrBucketKey, or ErrBucketOrder if a change is
+// missing from stored.
 func (v *View) Hash(rev int64, stored iter.Seq2[[]byte, []byte]) (KVHash, error) {
 	switch {
 	case rev > 0 && rev < v.compact:
@@ -56,8 +55,8 @@ func (v *View) Hash(rev int64, stored iter.Seq2[[]byte, []byte]) (KVHash, error)
 type hasher struct {
 	sum          hash.Hash32
 	compact, rev int64
-	kept         []Revision // up to compact, those still to come
-	seq          sequence   // above compact
+	kept         []Revision // revisions at or below compact that are still expected
+	seq          sequence   // checks the revisions above compact for gaps
 }
 
 func (h *hasher) add(key, value []byte) error {
@@ -85,7 +84,7 @@ func (h *hasher) add(key, value []byte) error {
 	return nil
 }
 
-// end finds what should have come by now.
+// end returns ErrBucketOrder, wrapped, if an expected revision has not been seen.
 func (h *hasher) end() error {
 	if len(h.kept) > 0 {
 		return fmt.Errorf("%w: %d_%d is missing", ErrBucketOrder, h.kept[0].Main, h.kept[0].Sub)
@@ -93,13 +92,12 @@ func (h *hasher) end() error {
 	return h.seq.end(h.rev)
 }
 
-// kept returns, in order, the revisions up to the compact revision that go
-// into a hash up to rev: for each key what it holds at rev. If no key exists
-// at rev, etcd leaves nothing out, which is then what a finished compaction
-// keeps but for tombstones.
+// kept returns the sorted revisions at or below the compact revision that belong in a hash up to
+// rev: each key's current revision as of rev. If no key exists at rev, etcd skips nothing, so the
+// result is what a finished compaction keeps, without tombstones.
 func (v *View) kept(rev int64) []Revision {
 	if rev < 0 {
-		return nil // etcd lets it pass, and nothing is up to it
+		return nil // etcd accepts a negative revision, which covers no changes
 	}
 	kept, exist := v.heldAt(rev)
 	if !exist {
@@ -109,10 +107,10 @@ func (v *View) kept(rev int64) []Revision {
 	return kept
 }
 
-// heldAt returns what keys hold at rev and got by the last compaction, and
-// whether any key exists at rev at all. A key that the change at rev deleted
-// and put again counts for none, as in etcd, whose index looks at the first of
-// a key's lives that had not ended before rev.
+// heldAt returns each key's current revision as of rev, if it is at or below the compact revision,
+// and reports whether any key exists at rev. A key that rev deleted and recreated does not count as
+// existing. This matches etcd, whose index uses the key's first generation that did not end before
+// rev.
 func (v *View) heldAt(rev int64) (held []Revision, exist bool) {
 	v.tree.Scan(func(e entry) bool {
 		h := e.slot.Load()

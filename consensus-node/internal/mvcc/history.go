@@ -5,39 +5,37 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// Changes reads stored changes in the order of their revisions, from and to
-// included, until fn returns an error, which Scan then returns. It must see at
-// least what the View's index holds (see the package comment). kv is fn's only
-// during the call; of a tombstone the key matters alone.
+// Changes reads stored changes. Scan calls fn for each change in [from, to] in revision order and
+// stops at fn's first error, which it returns. It must see at least the changes in the View's index
+// (see the package comment). kv is valid only during the call; for a tombstone only its key is
+// used.
 type Changes interface {
 	Scan(from, to Revision, fn func(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
 }
 
-// HistoryOptions says which events History gives.
+// HistoryOptions selects the events that History returns.
 type HistoryOptions struct {
-	// Match has the keys whose events are wanted; nil means all.
+	// Match is the set of keys whose events are wanted; nil means all keys.
 	Match *Ranges
-	// ScanMax bounds the main revisions that are read one by one; 0: no bound.
+	// ScanMax limits the number of main revisions scanned in one call; 0 means no limit.
 	ScanMax int64
 }
 
-// History calls fn for each revision from from to to, both included, that has
-// matching events, with those events in order, until fn returns false: it does
-// not take that revision then. The slice is fn's only during the call, the
-// events may be kept.
+// History calls fn for each revision in [from, to] that has matching events, passing those events
+// in order. If fn returns false, History stops and that revision counts as not consumed. The slice
+// is valid only during the call, but fn may retain the events.
 //
-// It returns up to which revision fn has everything. That is less than to if fn
-// had enough, or if there was too much for one call: go on from there.
+// It returns the revision up to which fn has consumed all events. That is less than to if fn
+// stopped or ScanMax was reached; the caller continues from there.
 //
-// All that is stored in between is read: see Past for few keys.
+// History reads every stored change in the interval. Past is cheaper for a small set of keys.
 //
-// Event.Prev is set as in Effects, except for events at the compact revision
-// itself: what was before them is compacted.
+// Event.Prev is set as in Effects, except for events at the compact revision, whose predecessors
+// are compacted.
 //
-// Errors: ErrGRPCCompacted if from is below the compact revision,
-// ErrGRPCFutureRev if to is above the view's; ErrBucketOrder, wrapped, if a
-// revision is missing among those that were read, and what src returns: events
-// are never left out silently.
+// It returns ErrGRPCCompacted if from is below the compact revision, ErrGRPCFutureRev if to is above
+// the view's revision, a wrapped ErrBucketOrder if the scan finds a gap, and any error from src.
+// Events are never omitted silently.
 func (v *View) History(src Changes, from, to int64, opts HistoryOptions, fn func(rev int64, events []Event) bool) (reached int64, err error) {
 	from = max(from, 1)
 	if err := v.checkHistory(from, to); err != nil || from > to {
@@ -71,12 +69,12 @@ type replay struct {
 	v       *View
 	opts    HistoryOptions
 	fn      func(int64, []Event) bool
-	seq     sequence // of all changes above the compact revision
-	events  []Event  // of the main revision that is being read
-	stopped int64    // the revision that fn did not take; 0: it took all
+	seq     sequence // checks the changes above the compact revision for gaps
+	events  []Event  // events of the current main revision
+	stopped int64    // revision that fn rejected; 0 if none
 }
 
-// finish gives what is left to give, and says how far that went.
+// finish flushes the pending events and returns the revision up to which fn consumed all events.
 func (r *replay) finish(to int64, err error) (reached int64, _ error) {
 	if r.stopped == 0 && err != nil {
 		return 0, err
@@ -90,19 +88,20 @@ func (r *replay) finish(to int64, err error) (reached int64, _ error) {
 	return to, nil
 }
 
-// ended gives the events before those of a revision, and says whether that was enough.
+// ended flushes the pending events if next starts a new main revision, and reports whether fn
+// stopped.
 func (r *replay) ended(next Revision) bool {
 	return len(r.events) > 0 && r.events[0].Kv.ModRevision != next.Main && !r.flush()
 }
 
-// errStop ends a scan whose reader has had enough.
+// errStop aborts a scan after fn has returned false.
 type errStop struct{}
 
 func (errStop) Error() string { return "mvcc: the reader has stopped" }
 
 func (r *replay) add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 	if rev.Main <= r.v.compact && !r.held(rev, kv.Key) {
-		return nil // compacted, and not dropped yet
+		return nil // compacted but not yet dropped
 	}
 	if r.ended(rev) {
 		return errStop{}
@@ -119,7 +118,7 @@ func (r *replay) add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 	return nil
 }
 
-// kept copies a key-value that is ours only for a moment, its bytes into one array.
+// kept returns a deep copy of a borrowed key-value. The key and value share one allocation.
 func kept(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 	data := append(append(make([]byte, 0, len(kv.Key)+len(kv.Value)), kv.Key...), kv.Value...)
 	return &mvccpb.KeyValue{
@@ -128,7 +127,7 @@ func kept(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 	}
 }
 
-// held says whether the index, compacted as far as the view says, has rev.
+// held reports whether rev is the key's last record at or below the view's compact revision.
 func (r *replay) held(rev Revision, key []byte) bool {
 	h := lookup(r.v.tree, key)
 	if h == nil {
@@ -138,13 +137,13 @@ func (r *replay) held(rev Revision, key []byte) bool {
 	return ok && rec.rev == rev
 }
 
-// match says whether events of key are asked for. An empty key is the mark of
-// a raised revision (see Loader.Add) and no change.
+// match reports whether events for key are wanted. An empty key marks a revision bump (see
+// Loader.Add) and is not a change.
 func (r *replay) match(key []byte) bool {
 	return len(key) > 0 && (r.opts.Match == nil || r.opts.Match.Contain(key))
 }
 
-// event adds an event to those of the main revision that is being read.
+// event appends an event to those of the current main revision.
 func (r *replay) event(rev Revision, tombstone bool, kv *mvccpb.KeyValue) {
 	ev := Event{Type: mvccpb.Event_PUT, Kv: kv}
 	if tombstone {
@@ -160,7 +159,7 @@ func (r *replay) event(rev Revision, tombstone bool, kv *mvccpb.KeyValue) {
 	r.events = append(r.events, ev)
 }
 
-// flush gives the events of one main revision and says whether to go on.
+// flush passes the events of one main revision to fn and reports whether to continue.
 func (r *replay) flush() bool {
 	if len(r.events) == 0 {
 		return true

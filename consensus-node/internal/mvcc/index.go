@@ -9,8 +9,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// record is what the index knows of one change of a key. Version 0 marks a
-// tombstone, whose create revision is 0 too.
+// record is the index's metadata for one change of a key. A tombstone has version 0 and create
+// revision 0.
 type record struct {
 	rev     Revision
 	create  int64
@@ -19,17 +19,15 @@ type record struct {
 
 func (r record) tombstone() bool { return r.version == 0 }
 
-// history is what the index knows of one key, oldest first: older, then last.
-// It is immutable once it is in a tree. A successor may share older's array
-// and append behind its end: there is one writer and one line of successors,
-// so no two of them ever append at the same place.
+// history lists the records of one key, oldest first: older, then last. It is immutable once it is
+// in a tree. A successor may share older's array and append past its end. This is safe because
+// there is one writer and one chain of successors, so no two append at the same position.
 //
-// Trees of several Views share a key's slot, and a View may meet a history that
-// goes on after the View's revision. It must ask with at and before, and never
-// look at last.
+// The trees of several Views share a key's slot, so a View may see a history that extends past its
+// revision. It must therefore use at and before, and never assume that last is visible to it.
 type history struct {
 	last  record
-	lease int64 // of last; 0 for none and for tombstones
+	lease int64 // lease of last; 0 for no lease and for tombstones
 	older []record
 }
 
@@ -59,8 +57,8 @@ func (h *history) before(main int64) (record, bool) {
 	return record{}, false
 }
 
-// between calls fn for the key's records from main revision from to to, both
-// included, in order, until it returns false.
+// between calls fn in order for each record with a main revision in [from, to], until fn returns
+// false.
 func (h *history) between(from, to int64, fn func(record) bool) {
 	for i := firstAfter(h.older, from-1); i < len(h.older) && h.older[i].rev.Main <= to; i++ {
 		if !fn(h.older[i]) {
@@ -72,7 +70,7 @@ func (h *history) between(from, to int64, fn func(record) bool) {
 	}
 }
 
-// ends says whether a tombstone at revision main is among what the index has of the key.
+// ends reports whether h contains a tombstone at revision main.
 func (h *history) ends(main int64) bool {
 	if h.last.rev.Main == main && h.last.tombstone() {
 		return true
@@ -94,14 +92,14 @@ func firstAfter(recs []record, main int64) int {
 func (h *history) next(r record, lease int64) *history {
 	n := &history{last: r, lease: lease}
 	if h != nil {
-		n.older = append(h.older, h.last) //nolint:gocritic // the versions of one history share their past
+		n.older = append(h.older, h.last) //nolint:gocritic // successive histories share the array on purpose
 	}
 	return n
 }
 
-// trim returns the successor of h without its first n records, nil if none is
-// left. The rest moves to an array of its own, so that the old one is freed,
-// unless most of it is still in use: long histories are trimmed bit by bit.
+// trim returns the successor of h without its first n records, or nil if none remain. The remaining
+// records are copied so that the old array can be freed, unless most of it is still in use: long
+// histories are trimmed in many small steps.
 func (h *history) trim(n int) *history {
 	switch {
 	case n > len(h.older):
@@ -116,10 +114,9 @@ func (h *history) trim(n int) *history {
 	return &history{last: h.last, lease: h.lease, older: rest}
 }
 
-// slot is where a key's history is found. The writer puts successors into it
-// in place: that spares a put to a known key the copy of tree nodes, and no
-// View can tell, since histories grow at their end. Compaction, which takes
-// from the front, gives the key a new slot instead.
+// slot points to a key's current history. The writer replaces the history in place, so a put to an
+// indexed key copies no tree nodes. Views are unaffected because histories only grow at the end.
+// Compaction removes records from the front, so it gives the key a new slot instead.
 type slot struct{ atomic.Pointer[history] }
 
 func newSlot(h *history) *slot {
@@ -128,8 +125,8 @@ func newSlot(h *history) *slot {
 	return s
 }
 
-// entry is an element of the tree. The key lies in the node beside the pointer
-// so that a search touches the key bytes and nothing else of the entry.
+// entry is an element of the tree. The key is stored in the tree node, next to the slot pointer, so
+// that a search dereferences only the key bytes.
 type entry struct {
 	key  string
 	slot *slot
@@ -137,8 +134,8 @@ type entry struct {
 
 type tree = btree.BTreeG[entry]
 
-// treeDegree makes nodes of 15 to 31 entries: smaller than what searching alone
-// would like, since the first new key in a node after a View copies it.
+// treeDegree gives nodes of 15 to 31 entries. That is smaller than is best for searching, because
+// the first insertion into a node after a View is taken copies the node.
 const treeDegree = 16
 
 func newTree() *tree {
@@ -161,14 +158,14 @@ func lookup(t *tree, key []byte) *history {
 	return h
 }
 
-// borrow views key as a string without copying it. The result must not
-// outlive the call it is made for: the bytes belong to somebody else.
+// borrow returns key as a string without copying it. The caller does not own the bytes, so the
+// result must not outlive the call that it is made for.
 func borrow(key []byte) string {
-	return unsafe.String(unsafe.SliceData(key), len(key)) //nolint:gosec // saves an allocation for each lookup
+	return unsafe.String(unsafe.SliceData(key), len(key)) //nolint:gosec // saves an allocation per lookup
 }
 
-// span is a range of keys as requests give it: end empty means the one key,
-// end "\x00" means every key from key on, anything else is exclusive.
+// span is a key range in request form. An empty end means the single key, "\x00" means all keys
+// from key on, and any other end is exclusive.
 type span struct{ key, end []byte }
 
 func (s span) single() bool { return len(s.end) == 0 }

@@ -1,16 +1,16 @@
 package mvcc
 
-// Ops are the operations of one request, or of several, as etcd counts them: a comparison reads a range, and so does what asks for a
-// previous key-value, whether or not anybody waits for the answer.
+// Ops counts the operations of one or more requests as etcd does. A comparison counts as a range,
+// as does an operation that needs the previous key-value, even if the response is not used.
 type Ops struct {
 	Ranges, Puts, Deletes int
-	// Txns are the requests of more than one operation.
+	// Txns counts the requests with more than one operation.
 	Txns int
-	// PutBytes is the size of the keys and values put.
+	// PutBytes is the total size of the keys and values written.
 	PutBytes int
 }
 
-// Add adds more operations.
+// Add adds the counts in more to o.
 func (o *Ops) Add(more Ops) {
 	o.Ranges += more.Ranges
 	o.Puts += more.Puts
@@ -19,7 +19,7 @@ func (o *Ops) Add(more Ops) {
 	o.PutBytes += more.PutBytes
 }
 
-// request gives the operations of one request.
+// request returns o with Txns set for a single request.
 func (o Ops) request() Ops {
 	if o.Ranges+o.Puts+o.Deletes > 1 {
 		o.Txns = 1

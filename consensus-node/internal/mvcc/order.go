@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// ranked is an entry by its number, with the bytes of its key that count at
-// present: the eight behind what all keys of the list have in common, or fewer
-// and zeros.
+// ranked is an entry's index with its current sort key: the eight key bytes that follow the list's
+// common prefix, padded with zeros.
 type ranked struct {
 	head uint64
 	at   uint32
@@ -17,9 +16,8 @@ type ranked struct {
 
 const headBytes = 8
 
-// order gives the entries in the order of their keys. It compares numbers and
-// goes to the keys, which lie anywhere, once for each eight bytes in which they
-// differ.
+// order returns the entries sorted by key. The keys are scattered in memory, so it compares
+// integers and reads each key only once per eight distinguishing bytes.
 func (l *entries) order() []ranked {
 	list := make([]ranked, l.count)
 	for i := range list {
@@ -29,17 +27,17 @@ func (l *entries) order() []ranked {
 	return list
 }
 
-// fewRanked is the length of a list for which comparing the keys is cheap enough.
+// fewRanked is the longest list that is sorted by comparing keys directly.
 const fewRanked = 32
 
-// sort sorts a list whose keys agree up to from. scratch is as long as the list.
+// sort sorts a list whose keys share their first from bytes. scratch must be as long as list.
 func (l *entries) sort(list, scratch []ranked, from int) {
 	if len(list) <= fewRanked {
 		slices.SortFunc(list, func(a, b ranked) int { return strings.Compare(l.at(a.at).key, l.at(b.at).key) })
 		return
 	}
 	common, longest := l.common(list, from)
-	if common >= longest { // they differ by the zeros at their ends
+	if common >= longest { // the keys differ only in trailing zeros
 		slices.SortFunc(list, func(a, b ranked) int { return cmp.Compare(len(l.at(a.at).key), len(l.at(b.at).key)) })
 		return
 	}
@@ -62,8 +60,8 @@ func (l *entries) sort(list, scratch []ranked, from int) {
 	}
 }
 
-// common tells up to where the keys of a list agree, which they are known to do
-// up to from, and how long the longest is. Where a key has ended, zeros count.
+// common returns the lengths of the keys' common prefix, which is known to be at least from, and of
+// the longest key. Keys shorter than from count as padded with zeros.
 func (l *entries) common(list []ranked, from int) (n, longest int) {
 	if len(list) == 0 {
 		return from, from
@@ -83,8 +81,7 @@ func (l *entries) common(list []ranked, from int) (n, longest int) {
 	return n, longest
 }
 
-// sortByHead sorts by one byte after the other, the last first, where the list
-// is long enough for that.
+// sortByHead sorts list by head, using an LSD radix sort for long lists.
 func sortByHead(list, scratch []ranked) {
 	const long = 1 << 9
 	if len(list) < long {
@@ -102,7 +99,7 @@ func sortByHead(list, scratch []ranked) {
 	for digit := range counts {
 		places := &counts[digit]
 		if places[byte(from[0].head>>(8*digit))] == uint32(len(list)) {
-			continue // all have the same
+			continue // this byte is the same in all entries
 		}
 		sum := uint32(0)
 		for value, count := range places {

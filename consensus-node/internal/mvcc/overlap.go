@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// touched is what a list of operations, with those nested in it, writes.
+// touched holds the keys and ranges written by a list of operations, including nested ones.
 type touched struct {
 	puts map[string]struct{}
 	dels intervals
@@ -18,9 +18,9 @@ type touched struct {
 // or put one that they delete. Two branches of one nested transaction may put
 // the same key, since only one of them runs.
 //
-// It finds neither more nor less than etcd: a delete nested after a nested put
-// of its key is let pass, and so is any overlap with a delete up to the end of
-// the key space, whose range end "\x00" etcd takes literally here.
+// It accepts exactly what etcd accepts. That includes a nested delete after a nested put of the
+// same key, and any overlap with a delete to the end of the key space, because etcd treats the
+// range end "\x00" literally in this check.
 func checkOverlap(ops []*pb.RequestOp) (touched, error) {
 	t := touched{puts: make(map[string]struct{})}
 	for _, op := range ops {
@@ -68,8 +68,8 @@ func (t *touched) nested(req *pb.TxnRequest) error {
 	return nil
 }
 
-// put adds a key that must be neither deleted nor put yet, except by the other
-// branch of the same transaction.
+// put records a put of key. It returns ErrGRPCDuplicateKey if the key is deleted or was already
+// put, unless that put is in other, the opposite branch of the same transaction.
 func (t *touched) put(key string, other map[string]struct{}) error {
 	_, twice := t.puts[key]
 	_, fine := other[key]
@@ -80,7 +80,7 @@ func (t *touched) put(key string, other map[string]struct{}) error {
 	return nil
 }
 
-// interval holds the keys from begin up to and without end.
+// interval is the half-open key range [begin, end).
 type interval struct{ begin, end string }
 
 func deleted(req *pb.DeleteRangeRequest) interval {
@@ -90,8 +90,8 @@ func deleted(req *pb.DeleteRangeRequest) interval {
 	return interval{string(req.Key), string(req.RangeEnd)}
 }
 
-// intervals are disjoint and sorted, so that many operations cost no square of
-// comparisons.
+// intervals is a sorted list of disjoint intervals, which keeps the number of comparisons below
+// quadratic.
 type intervals []interval
 
 func (s *intervals) add(iv interval) {
@@ -107,7 +107,8 @@ func (s *intervals) add(iv interval) {
 	*s = slices.Replace(list, from, to, iv)
 }
 
-// union may take over either list. A hundred thousand intervals take one pass, where to add them one by one would move all those behind each.
+// union merges two lists in one pass and may reuse either. Adding up to a hundred thousand
+// intervals one by one would shift the tail of the list each time.
 func (s intervals) union(other intervals) intervals {
 	if len(other) == 0 {
 		return s

@@ -2,35 +2,33 @@ package mvcc
 
 import "slices"
 
-// Past is what happened to few keys, as the index knows it: History for them,
-// without reading anything else. Make one with View.Past; one goroutine at a
-// time may use it.
+// Past is the change history of a small set of keys, taken from the index. Unlike History, it reads
+// no stored changes. Create one with View.Past. It is not safe for concurrent use.
 type Past struct {
-	changes []Change // those that were not told yet, in order
+	changes []Change // changes not yet consumed, in order
 	upTo    int64
-	compact int64 // that of the view it was made of
+	compact int64 // compact revision of the originating view
 }
 
-// Change is what the index knows of an event. The key-value of a put is stored
-// under Rev.
+// Change is the index's metadata for an event. The key-value of a put is stored under Rev.
 type Change struct {
 	Rev     Revision
 	Key     string
 	Deleted bool
-	// Prev is as in an Event of History.
+	// Prev has the same meaning as Event.Prev in History.
 	Prev Revision
 }
 
 const (
-	// fewKeys is how many keys the index is asked for at most: for more of them it is cheaper to read all that is stored.
+	// fewKeys limits the keys visited in the index. Beyond it, scanning the bucket is cheaper.
 	fewKeys = 4096
-	// changesMax is how many changes a Past has at most, and some more that share the last revision.
+	// changesMax limits the changes in a Past. It is exceeded only to complete the last revision.
 	changesMax = 4096
 )
 
-// Past gives what happened to the keys from revision from to to, both included,
-// or up to an earlier revision if that was much. It is nil, without an error, if
-// there are more than some thousand keys. The errors are those of History.
+// Past returns the changes to keys in the revisions [from, to], ending at an earlier revision if
+// there are too many. It returns nil and no error if more than fewKeys indexed keys match. Its
+// errors are those of History.
 func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 	from = max(from, 1)
 	if err := v.checkHistory(from, to); err != nil {
@@ -39,7 +37,7 @@ func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 	p := &Past{upTo: to, compact: v.compact}
 	visited := 0
 	if !keys.each(v.tree, func(e entry, h *history) bool {
-		if e.key != "" { // the mark of a raised revision, see Loader.Add
+		if e.key != "" { // an empty key marks a revision bump; see Loader.Add
 			p.take(v, e.key, h, from)
 		}
 		if len(p.changes) >= 4*changesMax {
@@ -48,16 +46,16 @@ func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 		visited++
 		return visited <= fewKeys
 	}) {
-		return nil, nil // it says so
+		return nil, nil // too many keys
 	}
 	p.cut()
-	if cap(p.changes) > changesMax+changesMax/2 { // it may take long until they are told
+	if cap(p.changes) > changesMax+changesMax/2 { // the Past may be kept for a long time
 		p.changes = slices.Clone(p.changes)
 	}
 	return p, nil
 }
 
-// take adds what happened to a key. One that has changed very often decides alone how far the Past goes.
+// take appends the changes of one key. If the key alone exceeds changesMax, take lowers p.upTo.
 func (p *Past) take(v *View, key string, h *history, from int64) {
 	begin := len(p.changes)
 	h.between(from, p.upTo, func(r record) bool {
@@ -66,7 +64,7 @@ func (p *Past) take(v *View, key string, h *history, from int64) {
 			return false
 		}
 		if r.rev.Main > v.compact || v.left(h, r) {
-			if n := len(p.changes); n == cap(p.changes) { // by quarters it would leave four times its size as garbage
+			if n := len(p.changes); n == cap(p.changes) { // append's 25% growth would leave four times the size as garbage
 				p.changes = append(make([]Change, 0, max(1, 2*n)), p.changes...)
 			}
 			p.changes = append(p.changes, Change{Rev: r.rev, Key: key, Deleted: r.tombstone(), Prev: v.previous(h, r)})
@@ -75,7 +73,7 @@ func (p *Past) take(v *View, key string, h *history, from int64) {
 	})
 }
 
-// previous is Change.Prev for a record of a history.
+// previous returns Change.Prev for the record r of h.
 func (v *View) previous(h *history, r record) Revision {
 	if r.rev.Main > v.compact && r.create != r.rev.Main {
 		if p, ok := h.at(r.rev.Main - 1); ok {
@@ -85,13 +83,14 @@ func (v *View) previous(h *history, r record) Revision {
 	return Revision{}
 }
 
-// left says whether a record at or below the compact revision is what compaction left of its key.
+// left reports whether r, at or below the compact revision, is the key's last such record.
 func (v *View) left(h *history, r record) bool {
 	last, ok := h.before(v.compact + 1)
 	return ok && last.rev == r.rev
 }
 
-// cut sorts the changes, and leaves the first changesMax up to where the Past goes, and those of the same revision as the last of them.
+// cut sorts the changes and truncates them at p.upTo, which it first lowers to the revision of
+// change number changesMax. It never splits a revision.
 func (p *Past) cut() {
 	slices.SortFunc(p.changes, func(a, b Change) int { return a.Rev.Compare(b.Rev) })
 	if len(p.changes) > changesMax {
@@ -100,20 +99,19 @@ func (p *Past) cut() {
 	p.changes = p.changes[:p.behind(p.upTo)]
 }
 
-// behind is the place of the first change above a main revision.
+// behind returns the index of the first change above revision main.
 func (p *Past) behind(main int64) int {
 	n, _ := slices.BinarySearchFunc(p.changes, Revision{Main: main + 1}, func(c Change, r Revision) int { return c.Rev.Compare(r) })
 	return n
 }
 
-// Told says whether there is no more.
+// Told reports whether all changes have been consumed.
 func (p *Past) Told() bool { return len(p.changes) == 0 }
 
-// Next calls fn with the changes of one revision after the other, until it
-// returns false: the next call begins with that revision then. reached is up to
-// which revision fn has taken everything. The view may be newer than the one it
-// was made of, but ok is false, and nothing was told, if there was a compaction
-// since: make a new one.
+// Next calls fn with the changes of each revision in turn. If fn returns false, Next stops and the
+// next call starts at that revision. reached is the revision up to which fn has consumed all
+// changes. v may be newer than the originating view, but if there has been a compaction since, Next
+// returns ok == false without calling fn and the caller must create a new Past.
 func (p *Past) Next(v *View, fn func(changes []Change) bool) (reached int64, ok bool) {
 	if v.compact != p.compact {
 		return 0, false

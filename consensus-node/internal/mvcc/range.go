@@ -8,24 +8,21 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// Range answers a range request. The response's header holds the view's
-// revision and nothing else. vals is not asked for anything if the request is
-// count_only, or keys_only and not sorted by value.
+// Range executes a range request. The response header contains only the view's revision. vals is
+// not used if the request is count_only, or keys_only and not sorted by value.
 //
-// Errors: ErrGRPCFutureRev, ErrGRPCCompacted, ErrGRPCInvalidSortOption, and
-// what vals returns.
+// It returns ErrGRPCFutureRev, ErrGRPCCompacted, ErrGRPCInvalidSortOption, or an error from vals.
 func (v *View) Range(req *pb.RangeRequest, vals Values) (*pb.RangeResponse, error) {
 	return v.rangeKeys(req, vals, true)
 }
 
-// RangePage is Range for one page of a longer answer: it stops at the limit
-// and counts only what it returns, so that reading a large range page by page
-// costs one pass in all.
+// RangePage is like Range for one page of a larger result. It stops at the limit and counts only
+// the keys that it returns, so paging through a large range scans it once in total.
 func (v *View) RangePage(req *pb.RangeRequest, vals Values) (*pb.RangeResponse, error) {
 	return v.rangeKeys(req, vals, false)
 }
 
-// hit is a key that a range found, and its value once that is loaded.
+// hit is a key matched by a range, with its key-value once loaded.
 type hit struct {
 	key string
 	record
@@ -47,8 +44,8 @@ func (s *snapshot) rangeKeys(req *pb.RangeRequest, vals Values, count bool) (*pb
 	return resp, nil
 }
 
-// rangeHits answers a range but for the key-values, which are those of the
-// hits. There are none where the index alone has the answer.
+// rangeHits returns a range's response without its key-values, and the hits to load them from. If
+// the index alone can answer the request, the response is complete and there are no hits.
 func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb.RangeResponse, []hit, error) {
 	rev, err := s.readRevision(req.Revision)
 	if err != nil {
@@ -63,8 +60,8 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 	hits, total := s.collect(req, rev, count)
 	byValue := req.SortTarget == pb.RangeRequest_VALUE
 	if byValue {
-		// etcd's keys_only answer is made from the stored key-value in this
-		// case only, so it alone carries the lease.
+		// This is the only case in which etcd builds a keys_only response from the stored
+		// key-values, so it is the only one that includes the lease.
 		if err := loadHits(hits, vals); err != nil {
 			return nil, nil, err
 		}
@@ -97,8 +94,8 @@ func (s *snapshot) count(keys span, rev int64) int64 {
 	return n
 }
 
-// collect finds the keys of a range request in key order, filtered. The total
-// counts every key of the range, whatever limit and filters say, as etcd does.
+// collect returns the keys that match a range request and its filters, in key order. As in etcd,
+// total counts every key in the range, regardless of the limit and filters.
 func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []hit, total int64) {
 	limit, keep := collectLimit(req), revisionFilter(req)
 	span{req.Key, req.RangeEnd}.each(s.tree, func(e entry, h *history) bool {
@@ -119,10 +116,9 @@ func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []
 	return hits, total
 }
 
-// collectLimit is how many keys must be looked at in key order: one above the
-// limit, to know whether there are more, and all if a later step reorders or
-// drops some. Order NONE counts as key order whatever the target is: etcd then
-// cuts in key order first and sorts what is left.
+// collectLimit returns how many keys to collect in key order: one more than the limit, to detect
+// further keys, or all if a later step reorders or drops some. Order NONE counts as key order for
+// any target, because etcd then truncates in key order before it sorts.
 func collectLimit(req *pb.RangeRequest) int64 {
 	if req.Limit <= 0 || req.Limit == math.MaxInt64 || HasRevisionFilters(req) ||
 		!IsKeyOrder(req.SortTarget, req.SortOrder) {
@@ -131,15 +127,14 @@ func collectLimit(req *pb.RangeRequest) int64 {
 	return req.Limit + 1
 }
 
-// IsKeyOrder says whether etcd takes a sort option for ascending key order, in
-// which it needs no more keys than the limit.
+// IsKeyOrder reports whether etcd treats a sort option as ascending key order, which lets it stop
+// reading at the limit.
 func IsKeyOrder(target pb.RangeRequest_SortTarget, order pb.RangeRequest_SortOrder) bool {
 	return order == pb.RangeRequest_NONE ||
 		(target == pb.RangeRequest_KEY && order == pb.RangeRequest_ASCEND)
 }
 
-// HasRevisionFilters says whether any minimum or maximum of a mod or create
-// revision is set.
+// HasRevisionFilters reports whether req sets a minimum or maximum mod or create revision.
 func HasRevisionFilters(req *pb.RangeRequest) bool {
 	return req.MinModRevision != 0 || req.MaxModRevision != 0 ||
 		req.MinCreateRevision != 0 || req.MaxCreateRevision != 0
@@ -158,7 +153,7 @@ func revisionFilter(req *pb.RangeRequest) func(record) bool {
 	}
 }
 
-// loadHits reads the values that are not there yet.
+// loadHits loads the key-values that are not loaded yet.
 func loadHits(hits []hit, vals Values) error {
 	for i := range hits {
 		if hits[i].kv != nil {
@@ -173,8 +168,8 @@ func loadHits(hits []hit, vals Values) error {
 	return nil
 }
 
-// keysOnly makes the answer from the index alone; three allocations whatever
-// the number of keys.
+// keysOnly builds key-values without values from the hits, in three allocations regardless of
+// their number.
 func keysOnly(hits []hit) []*mvccpb.KeyValue {
 	size := 0
 	for i := range hits {

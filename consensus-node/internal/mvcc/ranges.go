@@ -1,17 +1,17 @@
 package mvcc
 
-// Ranges is a set of keys, made of ranges as requests give them. To ask for a
-// key costs one search, however many ranges there are. The zero value has no
-// key; once it is made any goroutine may ask it.
+// Ranges is a set of keys built from ranges in request form. A lookup is one binary search,
+// regardless of the number of ranges. The zero value is empty. Once built, it is safe for
+// concurrent reads.
 type Ranges struct {
-	// bounded are the ranges with an end. They may reach beyond open.
+	// bounded holds the ranges that have an end. They may overlap the unbounded range.
 	bounded intervals
-	// open is where a range without an end begins; nil: there is none.
+	// open is the start of the unbounded range, or nil if there is none.
 	open *string
 }
 
-// Add adds a range: end empty for the one key, "\x00" for all keys from key on,
-// else exclusive. One that ends before it begins adds nothing.
+// Add adds a range. An empty end means the single key, "\x00" means all keys from key on, and any
+// other end is exclusive. A range that ends before it begins is ignored.
 func (r *Ranges) Add(key, end []byte) {
 	begin := string(key)
 	switch s := (span{key, end}); {
@@ -24,14 +24,14 @@ func (r *Ranges) Add(key, end []byte) {
 	}
 }
 
-// Contain says whether a key is in any of the ranges.
+// Contain reports whether key is in any of the ranges.
 func (r *Ranges) Contain(key []byte) bool {
 	k := borrow(key)
 	return r.open != nil && k >= *r.open || r.bounded.contain(k)
 }
 
-// each calls fn for every entry of the tree whose key is in the set, once each,
-// until it returns false; then it returns false.
+// each calls fn once for every tree entry whose key is in the set. It stops and returns false as
+// soon as fn returns false.
 func (r *Ranges) each(t *tree, fn func(e entry, h *history) bool) bool {
 	for _, i := range r.bounded {
 		if i.end == i.begin+"\x00" {
@@ -63,5 +63,5 @@ func (r *Ranges) each(t *tree, fn func(e entry, h *history) bool) bool {
 	return more
 }
 
-// after says whether a key belongs to the range without an end.
+// after reports whether key is in the unbounded range.
 func (r *Ranges) after(key string) bool { return r.open != nil && key >= *r.open }

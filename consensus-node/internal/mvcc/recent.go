@@ -5,30 +5,30 @@ import (
 	"sync/atomic"
 )
 
-// recentMin and recentMax bound how many keys are remembered, both powers of two: some 50 bytes each.
+// recentMin and recentMax limit the number of cached keys, at about 50 bytes each. Both must be
+// powers of two.
 const (
 	recentMin = 1 << 8
 	recentMax = 1 << 16
 )
 
-// recent remembers where the keys lie that were written lately. Most writes go
-// to a key that was written before, and a search through the tree reads a dozen
-// keys from all over the memory.
+// recent is a two-way set-associative cache of the tree entries of recently written keys. Most
+// writes go to an existing key, and a tree search reads a dozen keys scattered in memory.
 //
-// The writer alone adds to it, and forgets a key that the tree loses or gives
-// another slot. The State's Views look into it too.
+// Only the writer modifies the cache. It evicts a key when the key leaves the tree or gets a new
+// slot. The State's Views also read the cache.
 type recent struct {
 	seed maphash.Seed
-	// sets hold the last two keys of each hash.
+	// sets is indexed by key hash.
 	sets []set
 }
 
-// set holds two keys whose hashes lead to it.
+// set holds the two most recently added keys that hash to it.
 type set [2]atomic.Pointer[remembered]
 
-// remembered is an entry of the tree. An older View's tree may have another
-// slot for the key, of before a compaction: since is the compact revision when
-// the entry was noted, and Views of a lower one must not use it.
+// remembered is a cached tree entry. since is the compact revision when it was cached. A View with
+// a lower compact revision must not use the entry, because its tree may hold the slot that the key
+// had before that compaction.
 type remembered struct {
 	entry
 
@@ -39,7 +39,8 @@ func newRecent(places int) *recent {
 	return &recent{seed: maphash.MakeSeed(), sets: make([]set, places/2)}
 }
 
-// grown has room for four times as many keys, so that few push out another, within the bounds.
+// grown returns r, or a larger copy, with capacity for four times keys (at most recentMax) so that
+// evictions are rare.
 func (r *recent) grown(keys int) *recent {
 	n := 2 * len(r.sets)
 	for n < recentMax && n < 4*keys {
@@ -72,7 +73,7 @@ func (s *set) find(key string) *remembered {
 	return nil
 }
 
-// add takes a key that is not there.
+// add inserts an entry whose key is not in the set.
 func (s *set) add(e *remembered) {
 	if last := s[0].Load(); last != nil {
 		s[1].Store(last)
@@ -88,7 +89,7 @@ func (s *set) forget(key string) {
 	}
 }
 
-// find is find in the State's tree, for a key that is about to be written.
+// find returns the entry and history of a key that is about to be written, and caches the entry.
 func (s *State) find(key []byte) (entry, *history) {
 	if r := s.recent.set(borrow(key)).find(borrow(key)); r != nil {
 		return r.entry, r.slot.Load()
@@ -100,13 +101,14 @@ func (s *State) find(key []byte) (entry, *history) {
 	return e, h
 }
 
-// remember takes an entry of the tree that is not remembered.
+// remember caches a tree entry that is not yet cached.
 func (s *State) remember(e entry) {
 	s.recent = s.recent.grown(s.tree.Len())
 	s.recent.set(e.key).add(&remembered{entry: e, since: s.compact})
 }
 
-// lookup returns the history of key, nil if the index has none. In a View it may be the history of a key that was made later.
+// lookup returns the history of key, or nil if the index has none. For a View it may return the
+// history of a key that was created after the View was taken.
 func (s *snapshot) lookup(key []byte) *history {
 	if r := s.recent.set(borrow(key)).find(borrow(key)); r != nil && r.since <= s.compact {
 		return r.slot.Load()
@@ -114,7 +116,8 @@ func (s *snapshot) lookup(key []byte) *history {
 	return lookup(s.tree, key)
 }
 
-// histories calls fn for the history of each key of a span in key order until it returns false. That of a single key is the one that lookup gives.
+// histories calls fn with the history of each key in the span, in key order, until fn returns
+// false. A single key is resolved with lookup.
 func (s *snapshot) histories(keys span, fn func(*history) bool) {
 	if !keys.single() {
 		keys.each(s.tree, func(_ entry, h *history) bool { return fn(h) })

@@ -7,12 +7,12 @@ import (
 	"fmt"
 )
 
-// Revision names one change: Main counts the write requests that changed
-// something, Sub the changes within one, from 0. A new store is at Main 1 and
-// the first change is 2_0, as in etcd.
+// Revision identifies one change. Main counts the write requests that changed something, and Sub
+// counts the changes within a request from 0. As in etcd, a new store is at Main 1 and the first
+// change is 2_0.
 type Revision struct{ Main, Sub int64 }
 
-// Compare orders revisions by Main, then Sub: -1, 0 or 1.
+// Compare orders revisions by Main, then Sub, and returns -1, 0 or 1.
 func (r Revision) Compare(o Revision) int {
 	if c := cmp.Compare(r.Main, o.Main); c != 0 {
 		return c
@@ -20,7 +20,7 @@ func (r Revision) Compare(o Revision) int {
 	return cmp.Compare(r.Sub, o.Sub)
 }
 
-// Less says whether r comes before o.
+// Less reports whether r comes before o.
 func (r Revision) Less(o Revision) bool { return r.Compare(o) < 0 }
 
 const (
@@ -28,12 +28,11 @@ const (
 	tombstoneMark = 't'
 )
 
-// ErrBucketOrder is returned, wrapped, for a "key" bucket that no history can
-// have left behind: revisions out of order or missing, or values at odds with
-// their revision.
+// ErrBucketOrder is returned, wrapped, for a corrupt "key" bucket: revisions are out of order or
+// missing, or a value is inconsistent with its revision.
 var ErrBucketOrder = errors.New("mvcc: revision bucket is damaged")
 
-// ErrBucketKey is returned for bytes that are no key of etcd's "key" bucket.
+// ErrBucketKey is returned for bytes that are not a valid key of etcd's "key" bucket.
 var ErrBucketKey = errors.New("mvcc: malformed key of the revision bucket")
 
 // AppendBucketKey appends the bytes under which a change is stored in etcd's
@@ -49,8 +48,7 @@ func AppendBucketKey(dst []byte, rev Revision, tombstone bool) []byte {
 	return dst
 }
 
-// ParseBucketKey is the reverse of AppendBucketKey. It returns ErrBucketKey
-// for anything that AppendBucketKey could not have made.
+// ParseBucketKey is the inverse of AppendBucketKey. It returns ErrBucketKey for malformed input.
 func ParseBucketKey(b []byte) (rev Revision, tombstone bool, err error) {
 	switch {
 	case len(b) == bucketKeyLen+1 && b[bucketKeyLen] == tombstoneMark:
@@ -66,14 +64,14 @@ func ParseBucketKey(b []byte) (rev Revision, tombstone bool, err error) {
 	return rev, tombstone, nil
 }
 
-// sequence checks that a run of changes has no hole: above the compact
-// revision every main revision has changes, numbered from sub revision 0.
+// sequence checks a run of changes for gaps. Above the compact revision, every main revision has
+// changes, numbered consecutively from sub revision 0.
 type sequence struct{ at Revision }
 
-// sequenceFrom starts a run whose first change is that of main revision first.
+// sequenceFrom returns a sequence that expects main revision first as its first change.
 func sequenceFrom(first int64) sequence { return sequence{Revision{Main: first - 1}} }
 
-// add takes the next change; it returns ErrBucketOrder, wrapped, for a hole.
+// add records the next change. It returns ErrBucketOrder, wrapped, if there is a gap.
 func (s *sequence) add(rev Revision) error {
 	if rev != (Revision{s.at.Main, s.at.Sub + 1}) && rev != (Revision{Main: s.at.Main + 1}) {
 		return fmt.Errorf("%w: %d_%d follows %d_%d", ErrBucketOrder, rev.Main, rev.Sub, s.at.Main, s.at.Sub)
@@ -82,7 +80,7 @@ func (s *sequence) add(rev Revision) error {
 	return nil
 }
 
-// end checks that the run came as far as main revision last.
+// end returns ErrBucketOrder, wrapped, if the run has not reached main revision last.
 func (s *sequence) end(last int64) error {
 	if s.at.Main < last {
 		return fmt.Errorf("%w: revision %d is missing", ErrBucketOrder, s.at.Main+1)

@@ -9,9 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// hitOrder sorts hits through package sort on purpose: its algorithm is not
-// stable, but for equal input it makes the same exchanges wherever it runs, so
-// keys that tie come out in the order in which etcd puts them.
+// hitOrder deliberately uses package sort. Its algorithm is unstable but deterministic, so keys
+// that tie end up in the same order as in etcd.
 type hitOrder struct {
 	hits []hit
 	less func(a, b *hit) bool
@@ -21,8 +20,7 @@ func (o *hitOrder) Len() int           { return len(o.hits) }
 func (o *hitOrder) Swap(i, j int)      { o.hits[i], o.hits[j] = o.hits[j], o.hits[i] }
 func (o *hitOrder) Less(i, j int) bool { return o.less(&o.hits[i], &o.hits[j]) }
 
-// sortHits sorts hits, which come in key order. A target other than the key
-// without an order means ascending.
+// sortHits sorts hits, which must be in key order. Order NONE means ascending.
 func sortHits(hits []hit, target pb.RangeRequest_SortTarget, order pb.RangeRequest_SortOrder) error {
 	if err := checkSort(target, order); err != nil {
 		return err
@@ -56,8 +54,7 @@ func hitLess(target pb.RangeRequest_SortTarget) func(a, b *hit) bool {
 	}
 }
 
-// checkSort returns ErrGRPCInvalidSortOption for numbers that the API does not
-// name.
+// checkSort returns ErrGRPCInvalidSortOption for an unknown sort target or order.
 func checkSort(target pb.RangeRequest_SortTarget, order pb.RangeRequest_SortOrder) error {
 	if _, ok := pb.RangeRequest_SortOrder_name[int32(order)]; !ok {
 		return rpctypes.ErrGRPCInvalidSortOption

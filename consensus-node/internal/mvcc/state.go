@@ -8,11 +8,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// State is the key space that the writer changes. Its methods are for one
-// goroutine at a time; the Views it hands out are for any.
+// State is the mutable key space. It is not safe for concurrent use, but its Views are.
 type State struct {
 	snapshot
-	view   *View // of the present state, nil if none was asked for yet
+	view   *View // cached View of the current state; nil until requested
 	sweep  sweep
 	freed  freed
 	writer writer
@@ -23,8 +22,8 @@ func New() *State {
 	return &State{snapshot: snapshot{tree: newTree(), recent: newRecent(recentMin), rev: 1, compact: -1}, freed: freed{max: freedMax, swept: -1, gone: -1}}
 }
 
-// View returns the key space as it is now. It copies nothing; as long as
-// nothing changes it returns the same View.
+// View returns an immutable snapshot of the key space without copying its contents. It returns the
+// same View until the State changes.
 func (s *State) View() *View {
 	if s.view == nil {
 		s.view = &View{s.snapshot}
@@ -39,8 +38,8 @@ func (s *State) Revision() int64 { return s.rev }
 // CompactRevision returns the revision of the last compaction, -1 for none.
 func (s *State) CompactRevision() int64 { return s.compact }
 
-// Leased calls fn for every key that hangs on a lease, in key order: what a
-// lease table needs after a restart.
+// Leased calls fn for every key that is attached to a lease, in key order. It is used to rebuild
+// the lease table after a restart.
 func (s *State) Leased(fn func(key string, lease int64)) {
 	s.tree.Scan(func(e entry) bool {
 		if h := e.slot.Load(); h.lease != 0 {
@@ -50,31 +49,30 @@ func (s *State) Leased(fn func(key string, lease int64)) {
 	})
 }
 
-// Leases tells which leases exist at this point of the log.
+// Leases reports which leases exist at the current log position.
 type Leases interface{ Exists(id int64) bool }
 
-// Env is what a write sees besides the State.
+// Env holds the inputs of a write other than the State and the request.
 type Env struct {
 	Values Values
-	Leases Leases // nil: there are none
-	// SkipReads leaves out of the response what only a client wants to see:
-	// the results of ranges and previous key-values. For nodes on which nobody
-	// waits for the answer. What is written is the same. Put and Txn give no
-	// response at all.
+	Leases Leases // nil means that no leases exist
+	// SkipReads omits the reads that only serve the response: range results and previous
+	// key-values. Put and Txn then return a nil response. It does not affect what is written, and
+	// is meant for nodes on which no client waits for the response.
 	SkipReads bool
 }
 
-// Write is one entry of etcd's "key" bucket: KeyValue encoded, under the bucket
-// key of Rev and Tombstone.
+// Write is one entry of etcd's "key" bucket: the encoded KeyValue, stored under the bucket key for
+// Rev and Tombstone.
 type Write struct {
 	Rev       Revision
 	Tombstone bool
-	// Key is that of a tombstone, which has no KV: one request may make millions.
+	// Key is set instead of KV for a tombstone, because one request may create millions of them.
 	Key string
 	KV  *mvccpb.KeyValue
 }
 
-// KeyValue returns what is stored: of a tombstone the key alone.
+// KeyValue returns the key-value to store. For a tombstone it contains only the key.
 func (w *Write) KeyValue() *mvccpb.KeyValue {
 	if w.KV != nil {
 		return w.KV
@@ -85,19 +83,19 @@ func (w *Write) KeyValue() *mvccpb.KeyValue {
 // Event is one change as watchers see it.
 type Event struct {
 	Type mvccpb.Event_EventType
-	// Kv is as in etcd's event: of a deletion it holds key and mod revision. In
-	// Effects a deletion has none: the key is in the Write.
+	// Kv is as in etcd's event: for a deletion it holds the key and mod revision. In Effects it is
+	// nil for a deletion, whose key is in the corresponding Write.
 	Kv *mvccpb.KeyValue
-	// PrevKv is what the key held before this main revision, if the request had
-	// read it anyway; nil says nothing.
+	// PrevKv is the key-value before this main revision, if the request had to read it anyway. Nil
+	// does not imply that the key was absent.
 	PrevKv *mvccpb.KeyValue
-	// Prev is the revision of what the key held before this main revision. It
-	// is zero if the key did not exist, and in History also if that is compacted.
+	// Prev is the key's last revision before this main revision. It is zero if the key did not
+	// exist or, in History, if that revision is compacted.
 	Prev Revision
 }
 
-// creates says whether the event makes the key. It has nothing before it then,
-// as in etcd, also if the same main revision deleted the key before.
+// creates reports whether the event creates the key. As in etcd, such an event has no previous
+// key-value, even if the same main revision deleted the key first.
 func (e Event) creates() bool {
 	return e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision
 }
@@ -107,31 +105,31 @@ func (e Event) Proto() *mvccpb.Event {
 	return &mvccpb.Event{Type: e.Type, Kv: e.Kv, PrevKv: e.PrevKv}
 }
 
-// LeaseKey says that a key hangs on a lease.
+// LeaseKey identifies the attachment of a key to a lease.
 type LeaseKey struct {
 	ID  int64
 	Key []byte
 }
 
-// Effects is what one write request changed, for the caller to store and
-// publish. All slices are in the order of sub revisions. They are the caller's
-// for good, but Writes and Events of a single change until the State's next write.
+// Effects describes the changes of one write request, for the caller to store and publish. All
+// slices are in sub revision order. The caller owns them, except that for a single change Writes
+// and Events are valid only until the State's next write.
 type Effects struct {
-	Revision int64 // of all changes; 0 if there are none
+	Revision int64 // main revision of the changes; 0 if there are none
 	Writes   []Write
 	Events   []Event
-	// Detach and Attach are net of what the request did and undid: a key is at
-	// most once in each. Detach goes first.
+	// Detach and Attach are the net lease changes of the request, so a key appears at most once in
+	// each. Detach must be applied first.
 	Detach, Attach []LeaseKey
-	// Ops are the operations carried out, of which some changed nothing.
+	// Ops counts the executed operations, including those that changed nothing.
 	Ops Ops
 }
 
-// Put stores a key-value. The response's header holds the revision; with
-// SkipReads it is nil.
+// Put stores a key-value. The response header contains the revision. With SkipReads the response
+// is nil.
 //
-// Errors, in etcd's order: ErrGRPCLeaseNotFound, then ErrGRPCKeyNotFound for
-// ignore_value or ignore_lease of a key that does not exist.
+// It returns, in etcd's order, ErrGRPCLeaseNotFound and then ErrGRPCKeyNotFound for ignore_value or
+// ignore_lease on a key that does not exist.
 func (s *State) Put(req *pb.PutRequest, env Env) (*pb.PutResponse, Effects, error) {
 	if err := s.checkPut(req, env.Leases); err != nil {
 		return nil, Effects{}, err
@@ -144,8 +142,8 @@ func (s *State) Put(req *pb.PutRequest, env Env) (*pb.PutResponse, Effects, erro
 	return resp, w.finish(), nil
 }
 
-// DeleteRange deletes the keys of a range, each under a sub revision in key
-// order. Deleting nothing raises no revision.
+// DeleteRange deletes the keys in a range, assigning sub revisions in key order. The revision does
+// not advance if nothing is deleted.
 func (s *State) DeleteRange(req *pb.DeleteRangeRequest, env Env) (*pb.DeleteRangeResponse, Effects, error) {
 	w := s.write(env)
 	resp, err := w.deleteRange(req)
@@ -155,9 +153,8 @@ func (s *State) DeleteRange(req *pb.DeleteRangeRequest, env Env) (*pb.DeleteRang
 	return resp, w.finish(), nil
 }
 
-// DeleteKeys deletes those of the keys that exist, in one revision and in key
-// order: what is left to do when leases are revoked. The caller's slice is not
-// changed.
+// DeleteKeys deletes the given keys in one revision and in key order, skipping those that do not
+// exist. It is used when leases are revoked, and does not modify keys.
 func (s *State) DeleteKeys(keys [][]byte) Effects {
 	keys = slices.Clone(keys)
 	slices.SortFunc(keys, slices.Compare)
@@ -171,7 +168,7 @@ func (s *State) DeleteKeys(keys [][]byte) Effects {
 	return w.finish()
 }
 
-// checkPut is what must hold of the state before a put, alone or in a Txn.
+// checkPut checks the preconditions of a put, standalone or in a Txn, against the state.
 func (s *snapshot) checkPut(req *pb.PutRequest, leases Leases) error {
 	if req.Lease != 0 && (leases == nil || !leases.Exists(req.Lease)) {
 		return rpctypes.ErrGRPCLeaseNotFound

@@ -11,16 +11,16 @@ import (
 // ErrTxnWrites is returned by Encoder.Txn for a transaction that may write.
 var ErrTxnWrites = errors.New("mvcc: a view cannot run a transaction with writes")
 
-// IsTxnReadOnly says whether Encoder.Txn runs it: every operation of
-// both branches is a range. As in etcd one with a nested transaction, whatever
-// that does, is a write: it is bound by what bounds writes.
+// IsTxnReadOnly reports whether every operation in both branches is a range, as Encoder.Txn
+// requires. As in etcd, a transaction that nests another always counts as a write and is subject
+// to the limits on writes.
 func IsTxnReadOnly(req *pb.TxnRequest) bool {
 	return everyOp(req, func(op *pb.RequestOp) bool { return op.GetRequestRange() != nil })
 }
 
-// IsTxnSerializable says whether the transaction may be answered without a
-// read index. As in etcd that takes every operation of both branches to be a
-// serializable range; a nested transaction is none.
+// IsTxnSerializable reports whether the transaction may be served without a read index. As in etcd,
+// every operation in both branches must be a serializable range, which excludes nested
+// transactions.
 func IsTxnSerializable(req *pb.TxnRequest) bool {
 	return everyOp(req, func(op *pb.RequestOp) bool { return op.GetRequestRange().GetSerializable() })
 }
@@ -36,13 +36,12 @@ func everyOp(req *pb.TxnRequest, holds func(*pb.RequestOp) bool) bool {
 	return true
 }
 
-// Txn runs a transaction. All comparisons, also those of nested transactions,
-// see the state before it; its operations see each other in order. All its
-// changes share one main revision; without changes the revision stays. With
-// SkipReads the response is nil.
+// Txn executes a transaction. All comparisons, including nested ones, see the state before the
+// transaction, and each operation sees the effects of earlier ones. All changes share one main
+// revision; without changes the revision does not advance. With SkipReads the response is nil.
 //
-// Errors, found on the chosen branches before anything is written:
-// ErrGRPCFutureRev and ErrGRPCCompacted of ranges, and those of Put.
+// The chosen branches are checked before anything is written. Txn returns ErrGRPCFutureRev or
+// ErrGRPCCompacted for a range, and the errors of Put.
 func (s *State) Txn(req *pb.TxnRequest, env Env) (*pb.TxnResponse, Effects, error) {
 	b, err := s.choose(req, env.Values)
 	if err != nil {
@@ -60,7 +59,7 @@ func (s *State) Txn(req *pb.TxnRequest, env Env) (*pb.TxnResponse, Effects, erro
 		resp.Header.Revision = w.snapshot().rev
 	}
 	eff := w.finish()
-	// As in etcd the comparisons are a transaction of their own.
+	// As in etcd, the comparisons are counted as a separate transaction.
 	eff.Ops.Add(Ops{Ranges: b.compared}.request())
 	return resp, eff, nil
 }
@@ -71,7 +70,7 @@ type branch struct {
 	succeeded bool
 	ops       []*pb.RequestOp
 	nested    []branch
-	compared  int // comparisons made, with those of nested ones
+	compared  int // comparisons evaluated, including nested ones
 }
 
 func (s *snapshot) choose(req *pb.TxnRequest, vals Values) (branch, error) {
@@ -97,12 +96,13 @@ func (s *snapshot) choose(req *pb.TxnRequest, vals Values) (branch, error) {
 	return b, nil
 }
 
-// txnCheck finds what would fail on the chosen branches before any of it runs.
+// txnCheck validates the chosen branches before any operation runs.
 type txnCheck struct {
 	now    *snapshot
 	leases Leases
-	// gone is the lowest key from which on an operation before the present one deletes all; nil: there is none. CheckTxn lets no other delete go
-	// before a put of its key.
+	// gone is the lowest start key of the preceding deletes that extend to the end of the key
+	// space, or nil if there are none. CheckTxn rejects any other delete that precedes a put of the
+	// same key.
 	gone []byte
 }
 
@@ -138,9 +138,9 @@ func (t *txnCheck) readable(req *pb.RangeRequest) error {
 	return checkSort(req.SortTarget, req.SortOrder)
 }
 
-// put also refuses ignore_value and ignore_lease of a key that the transaction
-// deletes before: a delete up to the end of the key space passes etcd's check
-// for overlaps, and etcd then crashes.
+// put extends checkPut to reject ignore_value and ignore_lease on a key that the transaction has
+// already deleted. A delete to the end of the key space passes etcd's overlap check, and etcd then
+// crashes.
 func (t *txnCheck) put(req *pb.PutRequest) error {
 	if err := t.now.checkPut(req, t.leases); err != nil {
 		return err
@@ -151,8 +151,8 @@ func (t *txnCheck) put(req *pb.PutRequest) error {
 	return nil
 }
 
-// branch runs a branch that txnCheck has passed. The response is nil if nobody
-// reads it. Its header stays empty: etcd fills only the outermost one.
+// branch executes a branch that has passed txnCheck. With SkipReads the response is nil. Its header
+// is left empty because etcd fills in only the outermost one.
 func (w *writer) branch(b branch) (*pb.TxnResponse, error) {
 	var resp *pb.TxnResponse
 	if !w.env.SkipReads {
@@ -199,7 +199,7 @@ func responseOp(result any) *pb.ResponseOp {
 	return op
 }
 
-// rangeOp reads nothing, and gives nil, if nobody reads the response.
+// rangeOp executes a range inside a transaction. With SkipReads it reads nothing and returns nil.
 func (w *writer) rangeOp(req *pb.RangeRequest) (*pb.RangeResponse, error) {
 	w.ops.Ranges++
 	if w.env.SkipReads {

@@ -8,10 +8,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// Values gives the key-value that was stored under a revision, from the
-// database or from what is not committed yet. The result is shared: neither
-// side changes it afterwards. An error means that storage is in trouble, also
-// when the revision is not there, since the index knows that it must be.
+// Values returns the key-value stored under a revision, from the database or from uncommitted
+// writes. The result is shared and must not be modified by either side. Any error is a storage
+// failure, including a missing revision, because only indexed revisions are requested.
 type Values interface {
 	Value(rev Revision) (*mvccpb.KeyValue, error)
 }
@@ -23,16 +22,16 @@ type View struct{ snapshot }
 // Revision returns the newest main revision that the view holds.
 func (v *View) Revision() int64 { return v.rev }
 
-// CompactRevision returns the revision of the last compaction: reads below it
-// fail. It is -1 if there never was one, as etcd has it.
+// CompactRevision returns the revision of the last compaction, below which reads fail. As in etcd,
+// it is -1 if there has been none.
 func (v *View) CompactRevision() int64 { return v.compact }
 
 // Keys returns the number of keys that exist at Revision.
 func (v *View) Keys() int64 { return v.live }
 
-// Visits returns how many keys a read from key to end goes through, at any
-// revision: those that are deleted and not compacted yet too, and at least one.
-// It does not count beyond limit.
+// Visits returns the number of index entries that a read of the range visits at any revision,
+// including deleted keys that are not yet compacted. The result is at least 1, and counting stops
+// at limit.
 func (v *View) Visits(key, end []byte, limit int) int {
 	n := 0
 	if keys := (span{key, end}); !keys.single() {
@@ -44,8 +43,7 @@ func (v *View) Visits(key, end []byte, limit int) int {
 	return max(n, 1)
 }
 
-// snapshot is the part that reads need, common to a View and to a State in
-// the midst of a write.
+// snapshot holds the state that reads need. It is used by View, and by State during a write.
 type snapshot struct {
 	tree    *tree
 	recent  *recent
@@ -54,8 +52,8 @@ type snapshot struct {
 	live    int64
 }
 
-// readRevision returns the revision that a request for rev reads, by etcd's
-// rules: 0 and below mean the newest.
+// readRevision returns the revision that a request for rev reads. As in etcd, 0 and below mean the
+// latest.
 func (s *snapshot) readRevision(rev int64) (int64, error) {
 	if rev > s.rev {
 		return 0, rpctypes.ErrGRPCFutureRev
@@ -69,7 +67,7 @@ func (s *snapshot) readRevision(rev int64) (int64, error) {
 	return rev, nil
 }
 
-// load reads the value of a revision and says which one if that fails.
+// load returns the key-value stored under rev. Its errors include the revision.
 func load(vals Values, rev Revision) (*mvccpb.KeyValue, error) {
 	kv, err := vals.Value(rev)
 	if err != nil {

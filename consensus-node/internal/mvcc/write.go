@@ -7,26 +7,26 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// writer carries out one write request. It changes the State's tree at once
-// and its revision at finish. As Values it also gives what the request itself
-// has written, so that later parts of a Txn see it.
+// writer executes one write request. It updates the State's tree immediately and the State's
+// revision in finish. It implements Values including the request's own writes, so that later
+// operations of a Txn see them.
 type writer struct {
 	s    *State
 	env  Env
 	main int64
 	eff  Effects
 	ops  Ops
-	// moved says that the request has moved a key between leases that it had written before.
+	// moved is set if the request changed the lease of a key that it had already written.
 	moved bool
-	// Most requests make one change; its effects lie here, not in an allocation
-	// of their own.
+	// one backs the effects of a request with a single change, the common case, to avoid
+	// allocations.
 	one struct {
 		write [1]Write
 		event [1]Event
 	}
 }
 
-// write begins a request. There is one at a time, so they share a writer.
+// write starts a request. Requests run one at a time, so the writer is reused.
 func (s *State) write(env Env) *writer {
 	w := &s.writer
 	*w = writer{s: s, env: env, main: s.rev + 1}
@@ -40,7 +40,7 @@ func (w *writer) finish() Effects {
 		w.eff.Detach, w.eff.Attach = netMoves(w.eff.Detach, w.eff.Attach)
 	}
 	eff := w.eff
-	w.env, w.eff = Env{}, Effects{} // a State outlives what it is given, and what it gives
+	w.env, w.eff = Env{}, Effects{} // do not let the long-lived State retain the inputs or results
 	if len(eff.Writes) == 0 {
 		return Effects{Ops: w.ops.request()}
 	}
@@ -59,8 +59,8 @@ func (w *writer) Value(rev Revision) (*mvccpb.KeyValue, error) {
 	return w.env.Values.Value(rev)
 }
 
-// snapshot is the key space with what the request has written so far. etcd
-// moves to the next revision with the first change, not before.
+// snapshot returns the key space including the request's writes so far. As in etcd, the revision
+// advances only with the first change.
 func (w *writer) snapshot() snapshot {
 	now := w.s.snapshot
 	if len(w.eff.Writes) > 0 {
@@ -73,7 +73,7 @@ func (w *writer) nextRevision() Revision {
 	return Revision{Main: w.main, Sub: int64(len(w.eff.Writes))}
 }
 
-// put stores a key-value; checkPut has passed. The response is nil if nobody reads it.
+// put stores a key-value that has passed checkPut. With SkipReads the response is nil.
 func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	w.ops.Puts++
 	w.ops.PutBytes += len(req.Key) + len(req.Value)
@@ -118,7 +118,7 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	return &out.resp, nil
 }
 
-// store puts kv on top of h, the history of e; nil if the key was not found.
+// store appends kv to h, the history of e. h is nil if the key is not in the index.
 func (w *writer) store(e entry, h *history, kv, prev *mvccpb.KeyValue) {
 	rev := w.nextRevision()
 	if h == nil || h.last.tombstone() {
@@ -137,7 +137,7 @@ func (w *writer) store(e entry, h *history, kv, prev *mvccpb.KeyValue) {
 	e.slot.Store(next)
 }
 
-// deleteRange reads what the response needs before it changes anything.
+// deleteRange deletes a range. It loads the previous key-values before it changes anything.
 func (w *writer) deleteRange(req *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	w.ops.Deletes++
 	if req.PrevKv {
@@ -174,7 +174,7 @@ func (w *writer) deleteRange(req *pb.DeleteRangeRequest) (*pb.DeleteRangeRespons
 	return resp, nil
 }
 
-// remove puts a tombstone on top of h, the history of e, a key that exists.
+// remove appends a tombstone to h, the history of e. The key must exist.
 func (w *writer) remove(e entry, h *history, prev *mvccpb.KeyValue) {
 	rev := w.nextRevision()
 	w.s.live--
@@ -186,8 +186,8 @@ func (w *writer) remove(e entry, h *history, prev *mvccpb.KeyValue) {
 	e.slot.Store(h.next(record{rev: rev}, 0))
 }
 
-// event adds an event with what was there before this main revision; prev is
-// what was there just now, which may be the request's own.
+// event appends ev, linked to the key's state before this main revision. prev is the most recent
+// key-value, if loaded, and is ignored if this request wrote it.
 func (w *writer) event(ev Event, h *history, prev *mvccpb.KeyValue) {
 	if ev.creates() {
 		h, prev = nil, nil
@@ -203,7 +203,7 @@ func (w *writer) event(ev Event, h *history, prev *mvccpb.KeyValue) {
 	w.eff.Events = append(w.eff.Events, ev)
 }
 
-// moveLease notes that key goes from the lease it hung on to another one.
+// moveLease records that key moves from its current lease to the lease to; 0 means no lease.
 func (w *writer) moveLease(h *history, key []byte, to int64) {
 	var from int64
 	if h != nil {
@@ -221,13 +221,14 @@ func (w *writer) moveLease(h *history, key []byte, to int64) {
 	}
 }
 
-// netMoves leaves out what was done and undone. One request may do that with a hundred thousand keys, so it takes no search for each.
+// netMoves removes the attachments and detachments that cancel out. It uses a map because one
+// request may move a hundred thousand keys.
 func netMoves(detach, attach []LeaseKey) (detached, attached []LeaseKey) {
 	type move struct {
 		id  int64
 		key string
 	}
-	net := make(map[move]int, len(attach)) // 1 for what is attached in the end, -1 for what is detached
+	net := make(map[move]int, len(attach)) // net effect: 1 for attached, -1 for detached
 	for _, l := range attach {
 		net[move{l.ID, borrow(l.Key)}]++
 	}
