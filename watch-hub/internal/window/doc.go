@@ -1,12 +1,15 @@
-// Package window knows where a follower of the feed of changes stands: its position, what it misses, and the newest changes,
-// kept up to a bound in bytes. watch-hub/DESIGN.md has the whole contract between client, proxy, hub and node.
+// Package window tracks a consumer's position in the change feed, detects gaps, and keeps the most
+// recent changes up to a size limit. watch-hub/DESIGN.md describes the full contract between
+// client, proxy, hub and node.
 //
-// A Follower takes in messages in whatever order they come, from whatever publisher, and gives out accepted intervals: each
-// revision once, in order, whole. What it misses it says with Need; how and when to fetch is the caller's business,
-// and what was fetched comes in by Receive like any other message.
+// A Follower receives messages in any order and from any publisher, and returns accepted intervals
+// that contain each revision once, in order and complete. Need reports missing revisions. The
+// caller decides how and when to fetch them, and passes the result to Receive like any other
+// message.
 //
-// A Window holds the accepted revisions of (Base, Position] and drops the oldest past its bound. It never holds a hole.
+// A Window holds the accepted revisions in (Base, Last] and evicts the oldest when it exceeds its
+// limit. It never contains a gap.
 //
-// Both are pure: no clock, no goroutine, no network. Neither is safe for concurrent use. Revisions are shared with the
-// messages they came in; nobody changes them.
+// Neither type uses a clock, goroutines or the network, and neither is safe for concurrent use.
+// Revisions are shared with the messages that carried them and must not be modified.
 package window

@@ -7,50 +7,52 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Version is the format version of messages that a Follower understands.
+// Version is the message format version that a Follower accepts.
 const Version = 1
 
-// Interval is accepted changes: everything in (From, To].
+// Interval holds all accepted changes in (From, To].
 type Interval struct {
 	From, To  int64
 	Revisions []*feedv1.Revision
 }
 
-// Cause is why something is missing; it is the value of a metric's label.
+// Cause describes how a gap was detected. It is used as a metric label value.
 type Cause string
 
-// The causes.
+// Causes of a gap.
 const (
-	// Hole: a message begins beyond the position.
+	// Hole means that a message starts beyond the position.
 	Hole Cause = "hole"
-	// BodyLess: an interval was announced without its changes.
+	// BodyLess means that an interval was announced without its changes.
 	BodyLess Cause = "body_less"
-	// Heartbeat: a publisher has told more than was heard.
+	// Heartbeat means that a heartbeat shows published revisions that were not received.
 	Heartbeat Cause = "heartbeat"
-	// Reset: a publisher's state jumped.
+	// Reset means that a publisher's state jumped ahead.
 	Reset Cause = "reset"
-	// Behind: a head is known beyond what any publisher has told; it may be on its way.
+	// Behind means that the head is beyond every published revision seen so far. The missing
+	// revisions may still be in flight.
 	Behind Cause = "behind"
 )
 
-// Need is an interval that is known to be missing: (After, UpTo].
+// Need is a missing interval, (After, UpTo].
 type Need struct {
 	After, UpTo int64
 	Cause       Cause
 }
 
-// Limits bound what a Follower keeps of messages that cannot be accepted yet.
+// Limits bounds the memory that a Follower uses for messages that it cannot accept yet.
 type Limits struct {
-	// PendingBytes bounds messages from beyond a hole; past it they are dropped and fetched with the hole.
+	// PendingBytes limits the messages buffered beyond a gap. Further messages are dropped and
+	// fetched together with the gap.
 	PendingBytes int
-	// PartsBytes bounds parts that wait for their others.
+	// PartsBytes limits the buffered parts of incomplete messages.
 	PartsBytes int
 }
 
-// DefaultLimits are what a hub uses.
+// DefaultLimits returns the limits that a hub uses.
 func DefaultLimits() Limits { return Limits{PendingBytes: 16 << 20, PartsBytes: 64 << 20} }
 
-// Follower is a position in the feed. Make one with NewFollower.
+// Follower tracks a position in the feed. Create one with NewFollower.
 type Follower struct {
 	limits    Limits
 	clusterID uint64
@@ -61,44 +63,46 @@ type Follower struct {
 	compact   int64
 	hasLeader bool
 
-	// wanted is the highest revision that is certainly missing, if above the position, and why.
+	// If wanted is above the position, it is the highest revision known to be missing, and cause is
+	// how the gap was detected.
 	wanted int64
 	cause  Cause
 
-	pending      []*feedv1.Message // whole, from beyond the position, by previous revision
+	pending      []*feedv1.Message // complete messages beyond a gap, by previous revision
 	pendingBytes int
 	parts        parts
 	refused      uint64
 }
 
-// NewFollower makes a follower of one cluster that has no position yet: the first message gives it one.
+// NewFollower returns a Follower for the given cluster. The first valid message sets its position.
 func NewFollower(clusterID uint64, limits Limits) *Follower {
 	return &Follower{limits: limits, clusterID: clusterID, parts: parts{bytesMax: limits.PartsBytes}}
 }
 
-// Started tells whether there is a position.
+// Started reports whether the follower has a position.
 func (f *Follower) Started() bool { return f.started }
 
-// Position is up to where everything was accepted.
+// Position returns the revision up to which all changes have been accepted.
 func (f *Follower) Position() int64 { return f.position }
 
-// Head is the highest revision known to exist.
+// Head returns the highest revision known to exist.
 func (f *Follower) Head() int64 { return max(f.head, f.position) }
 
-// Compact is the highest compact revision heard of.
+// Compact returns the highest compact revision seen.
 func (f *Follower) Compact() int64 { return f.compact }
 
-// HasLeader is what the last message said.
+// HasLeader reports whether the publisher of the last valid message had a leader.
 func (f *Follower) HasLeader() bool { return f.hasLeader }
 
-// Refused counts the messages of another cluster, another version, or with changes outside their interval.
+// Refused returns the number of messages rejected for a wrong cluster ID, a wrong version or
+// malformed contents, such as changes outside their interval.
 func (f *Follower) Refused() uint64 { return f.refused }
 
-// Know takes in that a revision exists, which a publisher may have yet to tell.
+// Know records that revision head exists, although it may not have been published yet.
 func (f *Follower) Know(head int64) { f.head = max(f.head, head) }
 
-// Receive takes in a message and gives what can be accepted now, in order: the message's own changes above the position, and
-// what waited behind a hole that they fill.
+// Receive processes m and returns the newly accepted intervals in order: m's changes above the
+// position, followed by any buffered messages that have become contiguous.
 func (f *Follower) Receive(m *feedv1.Message) []Interval {
 	if !f.valid(m) {
 		f.refused++
@@ -140,7 +144,8 @@ func (f *Follower) Receive(m *feedv1.Message) []Interval {
 	return f.drain([]Interval{f.accept(m)})
 }
 
-// Need says what is missing, if anything: what is certainly lost first, then what a head only hints at.
+// Need returns the missing interval, or false if there is none. A confirmed gap takes priority over
+// one inferred only from the head.
 func (f *Follower) Need() (Need, bool) {
 	switch {
 	case !f.started:
@@ -153,14 +158,15 @@ func (f *Follower) Need() (Need, bool) {
 	return Need{}, false
 }
 
-// Jump gives up what lies between the position and a later one, because no history has it any more.
+// Jump skips ahead to position, for use when no node has the history before it. It returns the
+// buffered intervals that can now be accepted.
 func (f *Follower) Jump(position int64) []Interval {
 	f.started = true
 	f.position = max(f.position, position)
 	return f.drain(nil)
 }
 
-// valid checks what the rest relies on.
+// valid reports whether m has the expected version and cluster ID and is well formed.
 func (f *Follower) valid(m *feedv1.Message) bool {
 	if m.GetVersion() != Version || m.GetClusterId() != f.clusterID || m.GetPreviousRevision() > m.GetLastRevision() ||
 		m.GetPreviousRevision() < 0 || m.GetPart() > m.GetParts() || (m.GetParts() > 0 && m.GetPart() == 0) || m.GetParts() > partsMax {
@@ -169,7 +175,7 @@ func (f *Follower) valid(m *feedv1.Message) bool {
 	return inOrder(m)
 }
 
-// inOrder tells whether a message's revisions increase within its interval.
+// inOrder reports whether m's revisions are strictly increasing and within its interval.
 func inOrder(m *feedv1.Message) bool {
 	before := m.GetPreviousRevision()
 	for _, r := range m.GetRevisions() {
@@ -181,7 +187,7 @@ func inOrder(m *feedv1.Message) bool {
 	return true
 }
 
-// want notes that everything up to a revision exists and is missing if it is above the position.
+// want records that everything above the position, up to revision, is missing.
 func (f *Follower) want(revision int64, cause Cause) {
 	if revision <= f.position || revision <= f.wanted {
 		return
@@ -192,7 +198,8 @@ func (f *Follower) want(revision int64, cause Cause) {
 	f.wanted = revision
 }
 
-// accept moves the position over a message that begins at or below it.
+// accept advances the position past m, which must start at or below it, and returns the new
+// changes.
 func (f *Follower) accept(m *feedv1.Message) Interval {
 	i := Interval{From: f.position, To: m.GetLastRevision(), Revisions: m.GetRevisions()}
 	for len(i.Revisions) > 0 && i.Revisions[0].GetRevision() <= f.position {
@@ -202,7 +209,8 @@ func (f *Follower) accept(m *feedv1.Message) Interval {
 	return i
 }
 
-// keep holds a message from beyond a hole. Past the bound it is wanted like the hole itself.
+// keep buffers a message that lies beyond a gap. If the buffer is full, it extends the gap to
+// include the message instead.
 func (f *Follower) keep(m *feedv1.Message) {
 	size := m.SizeVT() + overhead
 	if f.pendingBytes+size > f.limits.PendingBytes {
@@ -213,13 +221,13 @@ func (f *Follower) keep(m *feedv1.Message) {
 		return cmp.Or(cmp.Compare(a.GetPreviousRevision(), b.GetPreviousRevision()), cmp.Compare(a.GetLastRevision(), b.GetLastRevision()))
 	})
 	if at < len(f.pending) && f.pending[at].GetPreviousRevision() == m.GetPreviousRevision() && f.pending[at].GetLastRevision() == m.GetLastRevision() {
-		return // a repetition
+		return // duplicate
 	}
 	f.pending = slices.Insert(f.pending, at, m)
 	f.pendingBytes += size
 }
 
-// drain accepts what waited and can follow now.
+// drain accepts the buffered messages that have become contiguous and appends them to accepted.
 func (f *Follower) drain(accepted []Interval) []Interval {
 	n := 0
 	for ; n < len(f.pending) && f.pending[n].GetPreviousRevision() <= f.position; n++ {

@@ -6,14 +6,14 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// partsMax bounds the parts of one message.
+// partsMax is the maximum number of parts in one message.
 const partsMax = 1 << 16
 
-// setsMax bounds the changes whose parts are awaited at a time.
+// setsMax is the maximum number of messages being reassembled at once.
 const setsMax = 8
 
-// parts joins changes that came in parts. Parts of two publishers, of two runs of one, or of two starting points never
-// join. What stays incomplete is found missing later and fetched.
+// parts reassembles multi-part messages. Parts are combined only if they have the same publisher,
+// publisher run and interval. An incomplete message is later detected as a gap and fetched.
 type parts struct {
 	bytesMax int
 	sets     []*set // oldest first
@@ -26,7 +26,7 @@ type setKey struct {
 	parts          uint32
 }
 
-// set is the parts of one message that have come.
+// set holds the parts of one message received so far.
 type set struct {
 	key   setKey
 	parts []*feedv1.Message
@@ -34,7 +34,7 @@ type set struct {
 	bytes int
 }
 
-// join takes in a part and gives the whole message when it was the last one missing.
+// join adds the part m. It returns the reassembled message, or nil if parts are still missing.
 func (p *parts) join(m *feedv1.Message) *feedv1.Message {
 	key := setKey{m.GetPublisher(), m.GetPublisherRun(), m.GetPreviousRevision(), m.GetLastRevision(), m.GetParts()}
 	i := slices.IndexFunc(p.sets, func(s *set) bool { return s.key == key })
@@ -60,7 +60,7 @@ func (p *parts) join(m *feedv1.Message) *feedv1.Message {
 	return s.whole()
 }
 
-// forget drops what lies at or below a position.
+// forget drops incomplete messages that end at or below position.
 func (p *parts) forget(position int64) {
 	p.sets = slices.DeleteFunc(p.sets, func(s *set) bool {
 		if s.key.last > position {
@@ -76,7 +76,7 @@ func (p *parts) drop(i int) {
 	p.sets = slices.Delete(p.sets, i, i+1)
 }
 
-// whole joins the parts; a revision that goes on in the next part becomes one.
+// whole returns the reassembled message, merging revisions that span several parts.
 func (s *set) whole() *feedv1.Message {
 	first := s.parts[0]
 	m := &feedv1.Message{

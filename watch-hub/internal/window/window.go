@@ -9,13 +9,14 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// What a revision and each of its events cost in memory beside their encoded size, roughly: structs, slices and their headers.
+// Approximate memory overhead of a revision and of an event beyond their encoded size: structs,
+// slices and slice headers.
 const (
 	overhead   = 256
 	eventBytes = 250
 )
 
-// Window is the newest accepted revisions. Make one with New.
+// Window holds the most recently accepted revisions. Create one with New.
 type Window struct {
 	bytesMax  int
 	base      int64 // covers (base, last]
@@ -23,20 +24,20 @@ type Window struct {
 	revisions []*feedv1.Revision
 	sizes     []int
 	bytes     int
-	// byKey are the places of the events of long revisions, in the order of their keys, made when first needed.
+	// byKey maps a large revision to its event indexes, sorted by key. It is built lazily.
 	byKey map[int64][]int32
 }
 
-// New makes an empty window that keeps about bytesMax bytes, and always the last revision.
+// New returns an empty Window that holds about bytesMax bytes. The last revision is always kept.
 func New(bytesMax int) *Window { return &Window{bytesMax: bytesMax} }
 
-// Reset empties the window and lets it begin at a position.
+// Reset empties the window and restarts it at position.
 func (w *Window) Reset(position int64) {
 	w.base, w.last, w.bytes = position, position, 0
 	w.revisions, w.sizes, w.byKey = nil, nil, nil
 }
 
-// Append adds an accepted interval; it must begin at Last.
+// Append adds an accepted interval, which must start at Last.
 func (w *Window) Append(i Interval) {
 	for _, r := range i.Revisions {
 		size := r.SizeVT() + overhead + eventBytes*max(len(r.GetEvents())-1, 0)
@@ -53,21 +54,22 @@ func (w *Window) Append(i Interval) {
 		w.revisions[drop] = nil
 		drop++
 	}
-	// append moves to a new array from time to time, which lets the dropped front go.
+	// The evicted prefix of each array is freed when append next reallocates it.
 	w.revisions, w.sizes = w.revisions[drop:], w.sizes[drop:]
 }
 
-// Base is the position from which on the window holds everything.
+// Base returns the exclusive lower bound of the revisions in the window.
 func (w *Window) Base() int64 { return w.base }
 
-// Last is the position up to which the window holds everything.
+// Last returns the inclusive upper bound of the revisions in the window.
 func (w *Window) Last() int64 { return w.last }
 
-// Bytes is what the window holds, about.
+// Bytes returns the approximate size of the window.
 func (w *Window) Bytes() int { return w.bytes }
 
-// After gives the interval that begins at a position not below Base and not above Last, up to a bound in revisions and in bytes,
-// but at least one revision if there is any, and ends at or below upTo.
+// After returns the interval that starts at position and ends at or below upTo. The position must
+// be in [Base, Last]. The result is limited by revisionsMax and bytesMax, but contains at least one
+// revision if any is available.
 func (w *Window) After(position, upTo int64, revisionsMax, bytesMax int) Interval {
 	first, end := w.search(position), w.search(upTo)
 	n, bytes := first, 0
@@ -82,12 +84,13 @@ func (w *Window) After(position, upTo int64, revisionsMax, bytesMax int) Interva
 	return i
 }
 
-// search gives the place of the first revision above a position.
+// search returns the index of the first revision above position.
 func (w *Window) search(position int64) int {
 	return sort.Search(len(w.revisions), func(i int) bool { return w.revisions[i].GetRevision() > position })
 }
 
-// ValueAt gives the encoded key-value that the change of key at exactly that revision left, if the window holds it.
+// ValueAt returns the encoded key-value written to key at exactly the given revision. It returns
+// false if the window has no such change or the change is a deletion.
 func (w *Window) ValueAt(key string, revision int64) ([]byte, bool) {
 	i := w.search(revision - 1)
 	if i == len(w.revisions) || w.revisions[i].GetRevision() != revision {
@@ -99,10 +102,11 @@ func (w *Window) ValueAt(key string, revision int64) ([]byte, bool) {
 	return nil, false
 }
 
-// fewEvents is how many events are searched one by one.
+// fewEvents is the maximum number of events that are searched linearly.
 const fewEvents = 64
 
-// change gives the last change of a key in a revision, which is the one that stays; nil if there is none.
+// change returns the last event for key in r, which determines its final value, or nil if there is
+// none.
 func (w *Window) change(r *feedv1.Revision, key string) *feedv1.Event {
 	events := r.GetEvents()
 	if len(events) <= fewEvents {
