@@ -1,10 +1,11 @@
-// Package match finds the registrations that a change belongs to.
+// Package match finds the registrations that match a change.
 //
-// Registrations that want the same (range, filter, previous values) form a Group, and a change is matched once against the
-// groups, however many registrations each has. Single keys are found by a map, ranges by a tree of intervals in O(log n + hits).
+// Registrations with the same range, filters and previous-value option form a Group. A change is
+// matched once per group, however many registrations the group has. Single keys are looked up in a
+// map, and ranges in an interval tree in O(log n + matches).
 //
-// It promises that Match gives each group with at least one wanted event exactly once, with the wanted revisions in order,
-// and that adding and removing cost O(log n) however many registrations there are, and a step for each stream that wants the
-// same. It asks its caller for non-overlapping use: an Index is not safe for concurrent use. Lists of ids and of revisions that
-// it gives out are never changed afterwards, so they may be sent without a copy.
+// Match yields each group with at least one matching event exactly once, with its revisions in
+// order. Adding or removing a registration takes O(log n), plus one step per stream in its group.
+// An Index is not safe for concurrent use. It never modifies the ID and revision slices that it
+// yields, so they can be sent without copying.
 package match

@@ -2,24 +2,25 @@ package match
 
 import "slices"
 
-// Group is all registrations of one spec. There may be millions of groups with one registration each.
+// Group holds all registrations with the same Spec. It is kept small because there may be millions
+// of groups with one registration each.
 type Group struct {
 	Range
 	noPut, noDelete, previousKV bool
-	// match is this group's place in scratch.matches, counted from one, while it is there.
+	// match is the group's 1-based index in scratch.matches, or 0 if it is not there.
 	match int32
-	// stream and id are the registration that the group began with, as long as it was never joined by another: more is nil then. Neither changes, for
-	// the id may have been given out.
+	// stream and id identify the group's only registration while more() is nil. They never change,
+	// because Streams may have exposed id.
 	stream uint64
 	id     [1]uint64
-	rest   *rest // nil: nothing of it
+	rest   *rest // nil until needed
 }
 
-// rest is what few groups have.
+// rest holds the fields that few groups need.
 type rest struct {
-	// next is a group with the same range and other filters; there are at most eight.
+	// next links the groups with the same range but different options, at most eight in all.
 	next *Group
-	// more are all registrations, by stream.
+	// more lists all of the group's registrations, by stream.
 	more *members
 }
 
@@ -43,14 +44,14 @@ func (g *Group) more() *members {
 	return g.rest.more
 }
 
-// link puts a group before others of the same range, if there are any.
+// link sets the next group with the same range, which may be nil.
 func (g *Group) link(next *Group) {
 	if next != nil || g.rest != nil {
 		g.changed().next = next
 	}
 }
 
-// changed is the rest, to be changed.
+// changed returns g.rest for modification, allocating it if necessary.
 func (g *Group) changed() *rest {
 	if g.rest == nil {
 		g.rest = &rest{}
@@ -58,22 +59,22 @@ func (g *Group) changed() *rest {
 	return g.rest
 }
 
-// members are a group's registrations on one stream.
+// members holds a group's registrations on one stream.
 type members struct {
 	stream uint64
-	// ids never change where they were given out: they may be followed by more, but not be replaced.
+	// Once Streams has exposed ids, it may be appended to but not modified in place.
 	ids []uint64
-	// at are positions in ids, nil as long as they were never more than fewMax.
+	// at maps an ID to its index in ids. It is nil until len(ids) first exceeds fewMax.
 	at map[uint64]int
-	// next are those on another stream.
+	// next holds the registrations of another stream.
 	next   *members
-	shared bool // ids were given out
+	shared bool // Streams has exposed ids
 }
 
-// fewMax is how many ids are searched one by one.
+// fewMax is the maximum number of IDs that are searched linearly.
 const fewMax = 8
 
-// position of an id in ids, -1 if it is not there.
+// position returns the index of id in m.ids, or -1 if it is absent.
 func (m *members) position(id uint64) int {
 	if m.at == nil {
 		return slices.Index(m.ids, id)
@@ -97,7 +98,7 @@ func (m *members) append(id uint64) {
 	}
 }
 
-// drop takes out the id at a position; the last takes its place.
+// drop removes the ID at index i by moving the last ID into its place.
 func (m *members) drop(i int) {
 	if m.shared {
 		m.ids, m.shared = slices.Clone(m.ids), false
@@ -113,13 +114,13 @@ func (m *members) drop(i int) {
 	m.ids = m.ids[:last]
 }
 
-// Spec is what the group's registrations want.
+// Spec returns the Spec shared by the group's registrations.
 func (g *Group) Spec() Spec {
 	return Spec{Range: g.Range, NoPut: g.noPut, NoDelete: g.noDelete, PreviousKV: g.previousKV}
 }
 
-// Streams calls yield with each stream that has registrations in the group, and with their ids. The order of streams is
-// not defined; the ids are never changed afterwards.
+// Streams calls yield for each stream that has registrations in the group, in unspecified order.
+// The ids slice is never modified afterwards.
 func (g *Group) Streams(yield func(stream uint64, ids []uint64)) {
 	if g.more() == nil {
 		yield(g.stream, g.id[:])
@@ -136,7 +137,7 @@ func (g *Group) empty() bool {
 	return more != nil && len(more.ids) == 0
 }
 
-// without takes a group out of those that are linked, and gives the first.
+// without removes gone from the list that starts at g and returns the new head.
 func (g *Group) without(gone *Group) *Group {
 	if g == gone {
 		return g.next()
@@ -171,7 +172,8 @@ func (g *Group) add(stream, id uint64) bool {
 	return true
 }
 
-// remove takes a registration out. A group that is empty then is not used again.
+// remove removes a registration and reports whether it was present. A group that becomes empty must
+// not be reused.
 func (g *Group) remove(stream, id uint64) bool {
 	if g.more() == nil {
 		if g.stream != stream || g.id[0] != id {

@@ -4,21 +4,21 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Index holds registrations and matches changes against them. Make one with NewIndex.
+// Index holds registrations and matches changes against them. Create one with NewIndex.
 type Index struct {
-	keys    map[string]*Group // of single keys
+	keys    map[string]*Group // single-key groups
 	ranges  tree
 	count   int
 	scratch scratch
 }
 
-// NewIndex makes an empty index.
+// NewIndex returns an empty Index.
 func NewIndex() *Index { return &Index{keys: map[string]*Group{}} }
 
-// Len is the number of registrations.
+// Len returns the number of registrations.
 func (x *Index) Len() int { return x.count }
 
-// Add adds a registration and gives its group; it does nothing else if it is there already.
+// Add adds a registration, unless it is already present, and returns its group.
 func (x *Index) Add(spec Spec, stream, id uint64) *Group {
 	if g := x.group(spec); g != nil {
 		if g.add(stream, id) {
@@ -37,7 +37,7 @@ func (x *Index) Add(spec Spec, stream, id uint64) *Group {
 	return g
 }
 
-// Remove removes a registration; it does nothing if it is not there.
+// Remove removes a registration if it is present.
 func (x *Index) Remove(spec Spec, stream, id uint64) {
 	g := x.group(spec)
 	if g == nil || !g.remove(stream, id) {
@@ -58,7 +58,7 @@ func (x *Index) Remove(spec Spec, stream, id uint64) {
 	}
 }
 
-// group finds the group of a spec, nil if there is none.
+// group returns the group for spec, or nil if there is none.
 func (x *Index) group(spec Spec) *Group {
 	g := x.keys[spec.Key]
 	if !spec.Single() {
@@ -70,8 +70,9 @@ func (x *Index) group(spec Spec) *Group {
 	return g
 }
 
-// Match calls yield once with each group that wants something of the revisions, and with what it wants. The revisions are
-// shared with the input where a group wants all events of one; nobody may change them.
+// Match calls yield once for each group that matches an event in revisions, passing the matching
+// events by revision. A revision whose events all match is shared with the input and must not be
+// modified.
 func (x *Index) Match(revisions []*feedv1.Revision, yield func(g *Group, wanted []*feedv1.Revision)) {
 	if x.count == 0 {
 		return

@@ -6,29 +6,29 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// scratch is what groups want of the revisions that are being matched. It is no part of the groups: few match at a time, and
-// there may be millions.
+// scratch holds the intermediate results of Match. It is separate from Group because there may be
+// millions of groups and few of them match at a time.
 type scratch struct {
 	matches []matched
-	// touched are those of matches with an event of the present revision.
+	// touched lists the indexes of the matches that have an event in the current revision.
 	touched []int32
 }
 
-// matched is what one group wants.
+// matched holds the results for one group.
 type matched struct {
 	group     *Group
 	revisions []*feedv1.Revision
-	events    []*feedv1.Event // of the present revision
+	events    []*feedv1.Event // in the current revision
 }
 
-// take gives an event to a group and to those linked to it, as far as their filters let it pass.
+// take adds e to the results of g and of each group linked to it, subject to their filters.
 func (s *scratch) take(g *Group, e *feedv1.Event) {
 	for ; g != nil; g = g.next() {
 		if !wants(e, g.noPut, g.noDelete) {
 			continue
 		}
 		if g.match == 0 {
-			s.matches = slices.Grow(s.matches, 1)[:len(s.matches)+1] // what is there keeps its array of events
+			s.matches = slices.Grow(s.matches, 1)[:len(s.matches)+1] // reuse the slot's events array
 			g.match = int32(len(s.matches))
 			s.matches[g.match-1].group = g
 		}
@@ -40,7 +40,7 @@ func (s *scratch) take(g *Group, e *feedv1.Event) {
 	}
 }
 
-// finish ends a revision: a group gets it whole, without a copy, if it wants every event of it.
+// finish completes revision r. A group that matched all of its events shares r without a copy.
 func (s *scratch) finish(r *feedv1.Revision) {
 	for _, i := range s.touched {
 		m := &s.matches[i]
@@ -60,10 +60,10 @@ func (s *scratch) finish(r *feedv1.Revision) {
 	s.touched = s.touched[:0]
 }
 
-// keptMax is how many matches, and how many events of each, leave their memory to later ones.
+// keptMax limits the number of matches, and of events per match, whose memory is kept for reuse.
 const keptMax = 1 << 10
 
-// yield gives out what was matched and forgets it.
+// yield passes each result to the callback and resets s.
 func (s *scratch) yield(yield func(g *Group, wanted []*feedv1.Revision)) {
 	for i := range s.matches {
 		m := &s.matches[i]

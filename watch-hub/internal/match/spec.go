@@ -6,16 +6,17 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// Range is a range of keys in etcd's forms: End empty: one key; "\0": from Key on; otherwise [Key, End).
+// Range is a key range in etcd's encoding: the single key Key if End is empty, all keys from Key on
+// if End is "\x00", and [Key, End) otherwise.
 type Range struct{ Key, End string }
 
-// Single tells whether the range is one key.
+// Single reports whether r is a single key.
 func (r Range) Single() bool { return r.End == "" }
 
-// endless tells whether the range has no upper end.
+// endless reports whether r has no upper bound.
 func (r Range) endless() bool { return r.End == "\x00" }
 
-// Contains tells whether a key lies in the range.
+// Contains reports whether key is in r.
 func (r Range) Contains(key string) bool {
 	switch {
 	case r.Single():
@@ -26,16 +27,17 @@ func (r Range) Contains(key string) bool {
 	return key >= r.Key && key < r.End
 }
 
-// Spec is what a registration wants. Registrations with equal specs share everything.
+// Spec describes what a registration watches. Registrations with equal Specs share a Group.
 type Spec struct {
 	Range
-	// NoPut and NoDelete leave out puts and deletions.
+	// NoPut and NoDelete filter out puts and deletions.
 	NoPut, NoDelete bool
-	// PreviousKV asks for the key-value before each change.
+	// PreviousKV requests the key-value before each change.
 	PreviousKV bool
 }
 
-// SpecOf is the spec of a registration. It shares the registration's bytes, which nobody may change any more.
+// SpecOf returns the Spec of r. The result aliases r's key bytes, which must not be modified
+// afterwards.
 func SpecOf(r *watchv1.Registration) Spec {
 	return Spec{
 		Range: Range{Key: buffers.String(r.GetKey()), End: buffers.String(r.GetRangeEnd())},
@@ -43,7 +45,7 @@ func SpecOf(r *watchv1.Registration) Spec {
 	}
 }
 
-// Wants tells whether the filter lets an event of a key in the range pass.
+// Wants reports whether e passes the filters. It does not check the key range.
 func (s *Spec) Wants(e *feedv1.Event) bool { return wants(e, s.NoPut, s.NoDelete) }
 
 func wants(e *feedv1.Event, noPut, noDelete bool) bool {

@@ -6,14 +6,15 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// tree finds the ranges that contain a key: a treap ordered by (key, end), each node knowing the highest end below it.
-// Priorities come from a counter through a mixing function, so that no choice of keys by clients can unbalance it.
+// tree is an interval tree that finds the ranges containing a key. It is a treap ordered by (key,
+// end), and each node records the highest end in its subtree. Priorities come from a hashed
+// counter, so clients cannot unbalance the tree by their choice of keys.
 type tree struct {
 	root    *node
 	counter uint64
 }
 
-// node is one range; groups with the same range and other filters share it.
+// node is one range, shared by all groups with that range.
 type node struct {
 	Range
 	groups      *Group
@@ -23,7 +24,7 @@ type node struct {
 	top limit
 }
 
-// limit is an upper end: a key, or none at all.
+// limit is the upper bound of a range: a key, or unbounded.
 type limit struct {
 	key     string
 	endless bool
@@ -47,7 +48,7 @@ func (r Range) compare(other Range) int {
 	return strings.Compare(r.End, other.End)
 }
 
-// find gives the groups of a range.
+// find returns the first of the groups with range r, or nil if there is none.
 func (t *tree) find(r Range) *Group {
 	n := t.root
 	for n != nil {
@@ -63,12 +64,12 @@ func (t *tree) find(r Range) *Group {
 	return nil
 }
 
-// stab gives the event to every group whose range contains the key.
+// stab adds e to the results of every group whose range contains key.
 func (n *node) stab(key string, e *feedv1.Event, s *scratch) {
 	for n != nil && n.top.above(key) {
 		n.left.stab(key, e, s)
 		if n.Key > key {
-			return // and so does everything to the right
+			return // all ranges to the right also start after key
 		}
 		if n.limit().above(key) {
 			s.take(n.groups, e)
@@ -127,7 +128,7 @@ func (n *node) remove(g *Group) *node {
 	return n
 }
 
-// join makes one tree of two, of which the first lies before the second.
+// join merges two trees. Every range in a must sort before every range in b.
 func join(a, b *node) *node {
 	switch {
 	case a == nil:
@@ -170,7 +171,7 @@ func (n *node) update() {
 	}
 }
 
-// mix spreads a counter over all bits (the finalizer of SplitMix64).
+// mix hashes a counter value with the SplitMix64 finalizer.
 func mix(x uint64) uint64 {
 	x *= 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
