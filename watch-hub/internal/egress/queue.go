@@ -1,19 +1,23 @@
-// Package egress is what waits to be sent to one proxy.
+// Package egress queues the responses that a hub sends to one proxy.
 //
-// A Queue holds, in order, deliveries, endings, joinings and marks. A mark (a live position) says that everything up to it
-// has been put in before; it becomes the stream-wide interval of a response. Marks that would follow each other become one, and
-// one that has nothing to go with is sent once in a Tick, or when it is wanted: an idle receiver costs next to nothing however many revisions pass by it.
+// A Queue holds an ordered sequence of deliveries, end notices, join notices and watermarks. A
+// watermark is a live position: everything up to it has already been queued. It becomes the
+// stream-wide interval of a response. Consecutive watermarks are merged, and a watermark on its own
+// is sent at most once per Tick unless the receiver asked for it with Want. An idle receiver
+// therefore costs almost nothing, whatever the write rate.
 //
-// It promises that deliveries of one registration keep their order, that no mark is sent before what was put in before it,
-// and that its memory is bounded: past the bound Deliver refuses, and the caller ends the registrations concerned. Endings,
-// joinings and marks are always taken: their number is bounded by the registrations.
+// A registration's deliveries keep their order, and a watermark is never sent ahead of earlier
+// entries. Memory is bounded: Deliver fails when the queue is full, and the caller then ends the
+// affected registrations. End notices, join notices and watermarks are always accepted because the
+// number of registrations bounds their number.
 //
-// The interval of a live delivery is widened downward, at sending, to what the receiver's position is at the lowest when it
-// takes the response: it accepts an interval only if it begins at or below its position, and drops what it has. That is
-// the live position it was told last, or, as it takes the deliveries of a response before the joinings, where a
-// registration that joins in the same response stood before.
+// The receiver accepts an interval only if it starts at or below the receiver's position, and drops
+// events that it already has. Take therefore extends a live delivery's interval down to the lowest
+// position that the receiver can have. That is the last live position sent or, if lower, the
+// earlier position of a registration that joins in the same response, because the receiver
+// processes a response's deliveries before its joins.
 //
-// All methods may be called from any goroutine.
+// All methods are safe for concurrent use.
 package egress
 
 import (
@@ -22,57 +26,60 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 )
 
-// Limits bound a queue.
+// Limits bounds the size of a Queue and its responses.
 type Limits struct {
-	// QueueBytes bounds the deliveries that wait: one more is taken while the sum before it is below the bound.
+	// QueueBytes limits the queued deliveries. A delivery of any size is accepted while the total
+	// is below the limit.
 	QueueBytes int
-	// ResponseBytes bounds the deliveries in one response; a larger one goes alone.
+	// ResponseBytes limits the deliveries in one response. A larger delivery is sent alone.
 	ResponseBytes int
-	// ResponseEntries bounds the entries of one response.
+	// ResponseEntries limits the number of entries in one response.
 	ResponseEntries int
 }
 
-// DefaultLimits are what a hub uses for each proxy.
+// DefaultLimits returns the limits that a hub uses for each proxy.
 func DefaultLimits() Limits {
 	return Limits{QueueBytes: 32 << 20, ResponseBytes: 1 << 20, ResponseEntries: 4096}
 }
 
-// entry is one thing to send; exactly one of the fields is set.
+// entry is one queued item. At most one of delivery, ended, joined and mark is set; Leave queues an
+// empty entry.
 type entry struct {
 	delivery *watchv1.Delivery
 	ended    *watchv1.Ended
 	joined   []uint64
 	mark     int64
 
-	live  bool  // of a delivery
-	from  int64 // of joined: at or below where each of them stood
+	live  bool  // for delivery: its registrations have joined
+	from  int64 // for joined: lower bound of their earlier positions
 	bytes int
 }
 
-// Queue is one stream's queue. Make one with New.
+// Queue is the send queue of one stream. Create one with New.
 type Queue struct {
 	limits Limits
 
 	mu      sync.Mutex
 	entries []entry
 	bytes   int
-	sent    int64 // the live position of the last response
-	marked  int64 // the highest that was put in
-	wanted  int64 // the receiver waits for a mark at or above it
-	// rests: a response was taken since the last Tick.
+	sent    int64 // live position of the last response
+	marked  int64 // highest watermark queued
+	wanted  int64 // the receiver is waiting for a watermark at or above this
+	// rests is true if a response was taken since the last Tick. It throttles lone watermarks.
 	rests   bool
 	armed   bool
 	leaving bool
-	// lagging: it was over half of the bound since it was last below a quarter.
+	// lagging is set when the queue is over half full and cleared when it drains to a quarter.
 	lagging bool
-	// working is for how many more Words what is held back counts as coming.
+	// working is the number of further heartbeats (see Word) that report work in progress.
 	working int
 }
 
-// New makes an empty queue whose receiver has the live position 0.
+// New returns an empty Queue whose receiver is at live position 0.
 func New(limits Limits) *Queue { return &Queue{limits: limits} }
 
-// Start sets the live position that the first response begins with. It counts only before anything was taken out.
+// Start sets the live position at which the first response starts. It has no effect if entries are
+// queued or the position is already set.
 func (q *Queue) Start(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -81,8 +88,8 @@ func (q *Queue) Start(position int64) {
 	}
 }
 
-// Deliver puts in a delivery of the given size in bytes; live says that its registrations are joined. It returns false,
-// and takes nothing, if the queue is at its bound.
+// Deliver queues a delivery of the given size in bytes; live indicates that its registrations have
+// joined. If the queue is full, Deliver queues nothing and returns false.
 func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -95,15 +102,15 @@ func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 	return true
 }
 
-// End puts in the end of a registration.
+// End queues a notice that a registration has ended.
 func (q *Queue) End(e *watchv1.Ended) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.entries = append(q.entries, entry{ended: e})
 }
 
-// Join puts in that a registration is joined from here on; its receiver knows it to have covered everything up to from, or
-// more.
+// Join queues a notice that registration id is now live. The receiver's position for the
+// registration must be at least from.
 func (q *Queue) Join(id uint64, from int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -115,13 +122,13 @@ func (q *Queue) Join(id uint64, from int64) {
 	q.entries = append(q.entries, entry{joined: []uint64{id}, from: from})
 }
 
-// Mark puts in a live position.
+// Mark queues a watermark at the given live position.
 func (q *Queue) Mark(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.working = 0 // nothing before it is held back any more
+	q.working = 0 // no earlier delivery is held back any more
 	if position <= max(q.sent, q.marked) {
-		return // a response with nothing else would be empty
+		return // avoid sending an empty response
 	}
 	q.marked = position
 	if n := len(q.entries); n > 0 && q.entries[n-1].mark > 0 {
@@ -131,24 +138,25 @@ func (q *Queue) Mark(position int64) {
 	q.entries = append(q.entries, entry{mark: position})
 }
 
-// Leave asks the receiver to move elsewhere.
+// Leave asks the receiver to move to another hub.
 func (q *Queue) Leave() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.leaving = true
-	// An entry of its own, so that the queue is not empty until it was told.
+	// An empty entry keeps the queue non-empty until the request has been sent.
 	q.entries = append(q.entries, entry{})
 }
 
-// Lagging tells whether the receiver takes so slowly that nothing but live deliveries should be put in: until it is down
-// to a quarter of the bound.
+// Lagging reports whether the receiver is so slow that only live deliveries should be queued. It
+// stays true until the queue has drained to a quarter of its limit.
 func (q *Queue) Lagging() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.lagging
 }
 
-// Arm tells whether somebody must now see to it that Take is called: true once whenever there is something that must not wait, until Take.
+// Arm reports whether the caller must schedule a call to Take. It returns true if the queue has
+// something to send without delay, and then returns false until the next Take.
 func (q *Queue) Arm() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -159,7 +167,8 @@ func (q *Queue) Arm() bool {
 	return true
 }
 
-// urgent tells whether there is more than a mark that nobody waits for; the caller holds the lock.
+// urgent reports whether the queue holds anything other than a throttled watermark. The caller must
+// hold q.mu.
 func (q *Queue) urgent() bool {
 	if len(q.entries) != 1 || q.entries[0].mark == 0 {
 		return len(q.entries) > 0
@@ -167,22 +176,22 @@ func (q *Queue) urgent() bool {
 	return !q.rests || q.sent < q.wanted
 }
 
-// Tick lets the next mark go by itself.
+// Tick allows the next watermark to be sent on its own.
 func (q *Queue) Tick() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.rests = false
 }
 
-// Want lets marks go by themselves until one has reached a position.
+// Want disables watermark throttling until a watermark at or above position has been sent.
 func (q *Queue) Want(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.wanted = max(q.wanted, position)
 }
 
-// Take gives the next response, or nil if there is nothing, and whether the queue has just stopped lagging. A
-// response is never empty, so each is worth the credit it takes.
+// Take returns the next response, or nil if the queue is empty, and whether the queue has just
+// stopped lagging. A response is never empty, so no flow-control credit is wasted.
 func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -212,7 +221,7 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	return response, relieved
 }
 
-// put adds an entry to a response; low is the lowest position that the receiver of a live delivery may have.
+// put adds e to response. low is the lowest position that the receiver of a live delivery can have.
 func put(response *watchv1.HubResponse, e *entry, low int64) {
 	switch {
 	case e.delivery != nil:
@@ -229,7 +238,7 @@ func put(response *watchv1.HubResponse, e *entry, low int64) {
 	}
 }
 
-// drop takes the first n entries off; what is left moves to the front so that the array is used again.
+// drop removes the first n entries and moves the others to the front to reuse the array.
 func (q *Queue) drop(n int) {
 	left := copy(q.entries, q.entries[n:])
 	clear(q.entries[left:])
@@ -240,18 +249,21 @@ func (q *Queue) drop(n int) {
 	}
 }
 
-// workingWords is for how many Words a Working is good; there is one a second at most.
+// workingWords is the number of heartbeats that one call to Working applies to. Heartbeats are sent
+// at most once per second.
 const workingWords = 6
 
-// Working says that deliveries, and the marks behind them, are held back, and that what they wait for is coming.
+// Working records that deliveries and the watermarks after them are held back, and that the values
+// they need are being fetched.
 func (q *Queue) Working() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.working = workingWords
 }
 
-// Word gives a response that says no more than that the hub is there. Its interval is empty, or the end of the last one again while the hub is
-// working: the receiver takes a hub that stands still without anything to tell for one that is behind.
+// Word returns a heartbeat response. Its interval is normally empty. After Working, it repeats the
+// end of the last interval instead, because the receiver treats a hub that sends only empty
+// intervals without advancing as lagging.
 func (q *Queue) Word() *watchv1.HubResponse {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -263,14 +275,14 @@ func (q *Queue) Word() *watchv1.HubResponse {
 	return response
 }
 
-// Sent is the live position of the last response.
+// Sent returns the live position of the last response.
 func (q *Queue) Sent() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.sent
 }
 
-// Bytes is what waits, in bytes of deliveries.
+// Bytes returns the total size of the queued deliveries.
 func (q *Queue) Bytes() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
