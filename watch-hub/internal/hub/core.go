@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// Config is what a Core needs to know.
+// Config configures a Core.
 type Config struct {
 	ClusterID   uint64
 	WindowBytes int
@@ -18,71 +18,76 @@ type Config struct {
 	Follower    window.Limits
 }
 
-// Core is the state of a hub. Make one with New.
+// Core is the state of a hub. Create one with New.
 type Core struct {
 	limits   Limits
 	follower *window.Follower
 	window   *window.Window
-	// position is the live position: everything up to it was matched for the live registrations.
+	// position is the live position. All changes up to it have been matched against the live
+	// registrations.
 	position int64
 	live     *match.Index
 	streams  map[uint64]*stream
-	closed   []*stream // whose registrations are still being removed
+	closed   []*stream // closed streams whose registrations are still being removed
 
 	unplaced map[*registration]struct{}
 	futures  line
-	ready    line            // for the sweep that runs or comes next
-	late     line            // for the sweep after it
-	again    []*registration // wait for the next Tick
+	ready    line            // waiting for the current or next sweep
+	late     line            // waiting for the sweep after that
+	again    []*registration // retried at the next Tick
 	sweep    *pass
 	passes   map[uint64]*pass
 	lastPass uint64
-	// near is for those that miss little before the window, far for the others.
+	// near serves registrations that start at most PassSpan before the window, far the others.
 	near, far lane
 
 	waiters map[keyAt][]waiter
 	toLook  []keyAt
-	dropped int // deliveries that outgrew their room
+	dropped int // number of deliveries dropped for growing too large
 
 	effects    []Effect
 	dispatched []Dispatched
-	overflowed []refusal // scratch of one dispatch
+	overflowed []refusal // scratch space for dispatch
 }
 
-// refusal is registrations whose delivery was not taken: there was no room for it, or, where compact is set, no message could carry it.
+// refusal lists registrations whose delivery was rejected. If compact is set, the delivery was too
+// large for any message; otherwise a buffer was full.
 type refusal struct {
 	stream  *stream
 	ids     []uint64
 	compact int64
 }
 
-// stream is one proxy's stream.
+// stream is the state of one proxy's stream.
 type stream struct {
 	id    uint64
 	queue *egress.Queue
-	// live are the registrations that joined: nothing is kept of them but the group that they are in. regs are the others.
+	// live holds the registrations that have joined, which need only their group. regs holds all
+	// others.
 	live   map[uint64]*match.Group
 	regs   map[uint64]*registration
 	parked map[*registration]struct{}
 
-	// held are intervals with deliveries that wait for previous values, oldest first; current is of the one that is being
-	// dispatched. heldGroups counts deliveries per group in both.
+	// held lists the intervals whose deliveries wait for previous values, oldest first. current
+	// collects such deliveries for the interval being dispatched. heldGroups counts the deliveries
+	// in both, by group.
 	held       []heldInterval
 	current    []*delivery
 	heldGroups map[match.Spec]int
 	heldBytes  int
-	// pastBytes is what passes hold for the stream, for the same reason.
+	// pastBytes is the size of the catch-up deliveries that wait for previous values.
 	pastBytes int
-	// excess is by how much previous values have made the deliveries of both larger than they were counted, except whole; see grow.
+	// excess is how far previous values have grown the held live and catch-up deliveries beyond
+	// their estimates. The delivery in whole is exempt; see grow.
 	excess int
 	whole  *delivery
-	// large is the range of the last delivery that was dropped, largeBytes the size of its values: a watch that is registered anew
-	// need not find that out again.
+	// large is the range of the last dropped delivery and largeBytes the mean size of its previous
+	// values. A watch that registers again starts with this estimate.
 	large      match.Range
 	largeBytes int
 }
 
-// New makes a core without a position.
+// New returns a Core that has no position yet.
 func New(config Config) *Core {
 	return &Core{
 		limits:   config.Limits,
@@ -98,7 +103,7 @@ func New(config Config) *Core {
 	}
 }
 
-// Take gives the effects of the calls since the last Take.
+// Take returns the effects accumulated since the last Take.
 func (c *Core) Take() []Effect {
 	c.flushLookUps()
 	effects := c.effects
@@ -106,7 +111,8 @@ func (c *Core) Take() []Effect {
 	return effects
 }
 
-// Dispatched yields the intervals that went to the live registrations since the last call, and lets them go.
+// Dispatched yields the intervals dispatched to live registrations since the last call, and then
+// discards them.
 func (c *Core) Dispatched(yield func(Dispatched) bool) {
 	for _, d := range c.dispatched {
 		if !yield(d) {
@@ -117,13 +123,13 @@ func (c *Core) Dispatched(yield func(Dispatched) bool) {
 	c.dispatched = c.dispatched[:0]
 }
 
-// Need says what the live position misses, if anything.
+// Need returns the missing interval after the live position, or false if there is none.
 func (c *Core) Need() (window.Need, bool) { return c.follower.Need() }
 
-// HasLeader is what the feed last said.
+// HasLeader reports whether the publisher of the last feed message had a leader.
 func (c *Core) HasLeader() bool { return c.follower.HasLeader() }
 
-// Stats is what a Core measures.
+// Stats holds a Core's statistics.
 type Stats struct {
 	Streams, Registrations, Live int
 	Position, Head, WindowBase   int64
@@ -131,7 +137,7 @@ type Stats struct {
 	Refused                      uint64
 }
 
-// Stats gives the present figures.
+// Stats returns the current statistics.
 func (c *Core) Stats() Stats {
 	s := Stats{
 		Streams: len(c.streams), Live: c.live.Len(),
@@ -144,7 +150,7 @@ func (c *Core) Stats() Stats {
 	return s
 }
 
-// Open begins a stream, under an id that was never used before.
+// Open adds a stream. The id must not have been used before.
 func (c *Core) Open(id uint64, queue *egress.Queue) {
 	c.streams[id] = &stream{
 		id: id, queue: queue, live: map[uint64]*match.Group{}, parked: map[*registration]struct{}{}, heldGroups: map[match.Spec]int{},
@@ -154,7 +160,8 @@ func (c *Core) Open(id uint64, queue *egress.Queue) {
 	}
 }
 
-// Close ends a stream. Its registrations get nothing more; Work removes them, a bounded number at a time.
+// Close closes a stream. Its registrations receive no further changes, and Work removes them in
+// bounded batches.
 func (c *Core) Close(id uint64) {
 	st := c.streams[id]
 	if st == nil {
@@ -165,7 +172,7 @@ func (c *Core) Close(id uint64) {
 	c.closed = append(c.closed, st)
 }
 
-// removeClosed removes some registrations of closed streams.
+// removeClosed removes up to StepRegistrations registrations of closed streams.
 func (c *Core) removeClosed() {
 	removed := 0
 	for len(c.closed) > 0 {
@@ -181,13 +188,13 @@ func (c *Core) removeClosed() {
 	}
 }
 
-// Register adds a registration to a stream. An id that the stream has already is passed over.
+// Register adds a registration to a stream. It ignores an ID that the stream already has.
 func (c *Core) Register(streamID uint64, asked *watchv1.Registration) {
 	st := c.streams[streamID]
 	if st == nil || st.has(asked.GetId()) {
 		return
 	}
-	if c.follower.Started() && asked.GetNextRevision()-1 == c.position { // as of most, which need nothing but that
+	if c.follower.Started() && asked.GetNextRevision()-1 == c.position { // common case: no catch-up needed
 		c.joinAt(st, asked.GetId(), match.SpecOf(asked), c.position)
 		return
 	}
@@ -199,17 +206,17 @@ func (c *Core) Register(streamID uint64, asked *watchv1.Registration) {
 	c.place(r)
 }
 
-// Cancel ends a registration.
+// Cancel removes a registration.
 func (c *Core) Cancel(streamID, id uint64) {
 	if st := c.streams[streamID]; st != nil {
 		c.remove(st, id)
 	}
 }
 
-// Know takes in that a revision exists.
+// Know records that revision head exists.
 func (c *Core) Know(head int64) { c.follower.Know(head) }
 
-// Receive takes in a message of the feed or of an unfiltered history.
+// Receive processes a message from the feed or from an unfiltered history request.
 func (c *Core) Receive(m *feedv1.Message) {
 	before := c.follower.Started()
 	accepted := c.follower.Receive(m)
@@ -221,7 +228,7 @@ func (c *Core) Receive(m *feedv1.Message) {
 	}
 }
 
-// begin gives the hub its first position.
+// begin sets the hub's initial position.
 func (c *Core) begin(position int64) {
 	c.position = position
 	c.window.Reset(position)
@@ -234,9 +241,9 @@ func (c *Core) begin(position int64) {
 	}
 }
 
-// LiveCompacted takes in that no node has the history that Need asked for: the live registrations end, and the position
-// jumps to where history begins. It does nothing, and returns false, while no compact revision beyond the position is
-// known.
+// LiveCompacted handles the case that no node has the history requested by Need. It ends the live
+// registrations as compacted and moves the position to the start of the remaining history. It does
+// nothing and returns false if the known compact revision does not explain the gap.
 func (c *Core) LiveCompacted() bool {
 	compact := c.follower.Compact()
 	if compact-1 <= c.position {
@@ -262,7 +269,7 @@ func (c *Core) LiveCompacted() bool {
 	return true
 }
 
-// Relieved takes in that a stream's queue has room again.
+// Relieved resumes the parked registrations of a stream whose queue has capacity again.
 func (c *Core) Relieved(streamID uint64) {
 	st := c.streams[streamID]
 	if st == nil {
@@ -274,7 +281,7 @@ func (c *Core) Relieved(streamID uint64) {
 	}
 }
 
-// Watched tells whether there is any registration.
+// Watched reports whether the hub has any registrations.
 func (c *Core) Watched() bool {
 	for _, st := range c.streams {
 		if st.count() > 0 {
@@ -284,12 +291,13 @@ func (c *Core) Watched() bool {
 	return false
 }
 
-// Tick tries again what had to wait for something to be learned, and lets streams without deliveries hear where the hub stands.
+// Tick retries the registrations whose history pass hit a compaction, and allows streams without
+// deliveries to send a watermark.
 func (c *Core) Tick() {
 	for _, st := range c.streams {
 		st.queue.Tick()
 		if len(st.regs) == 0 {
-			st.regs = nil // a map keeps the size that it once had
+			st.regs = nil // maps do not shrink
 		}
 	}
 	again := c.again

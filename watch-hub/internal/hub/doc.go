@@ -1,30 +1,39 @@
-// Package hub is the pure core of a watch-hub: it knows every registration of every proxy stream, where each stands, and what the
-// feed has said.
+// Package hub is the state machine of a watch-hub. It tracks the change feed and the position of
+// every registration on every proxy stream, and performs no I/O.
 //
-// A registration goes through places:
+// A registration is in one of these states (see the place type):
 //
 //	unplaced   the hub has no position yet
-//	future     it starts beyond the live position: it joins, without earlier changes, when that position is reached
-//	ready      what it misses is in the window: it waits for the sweep
-//	near, far  what it misses is older than the window, by little or by much: it waits for a history pass among its like
-//	awaiting   a history pass of its range is on its way to where it stands, and will take it along
-//	passing    a pass delivers to it, in steps
-//	held       what the sweep has for it lacks previous values: it waits for them, and then for the next sweep
-//	parked     its proxy takes too slowly for catching up, or very much is held for it: it waits until that is less
-//	live       every accepted interval is matched for it and covers it
+//	future     starts beyond the live position; joins when that is reached, without earlier changes
+//	ready      its missing changes are in the window; waits for the sweep
+//	late       like ready, but waits for the sweep after the current one
+//	near, far  starts shortly or long before the window; waits in that queue for a history pass
+//	awaiting   waits for a running history pass over its range to reach its position
+//	again      its history pass hit a compaction; is retried at the next Tick
+//	passing    receives changes from a pass, step by step
+//	held       its delivery from the sweep waits for previous values; then needs the next sweep
+//	parked     paused by backpressure: its proxy is slow, or too much is held for its stream
+//	live       is matched against every accepted interval
 //
-// The sweep is one walk over the window for all registrations that are ready, and a history pass one request to a node for
-// many ranges: neither costs more because more registrations ask. Both push bounded steps, so live traffic goes on between
-// them, and a registration turns from passing to live at one moment, between two intervals, so nothing is lost or doubled.
-// A step is shorter where previous values are expected to be large, and a delivery that they make far larger than expected is
-// dropped and made again in such steps.
+// A pass is a catch-up scan shared by many registrations. The sweep is the pass over the window,
+// for all ready registrations. A history pass reads many ranges from a node in one request. Neither
+// scan is repeated for each registration. Both run in bounded steps so that live traffic continues
+// in between. A registration switches from passing to live atomically between two intervals, so no
+// change is lost or duplicated. Steps are shorter when previous values are expected to be large. A
+// delivery that grows far beyond its estimate is dropped and retried in shorter steps.
 //
-// # What it asks of its caller
+// # Caller's responsibilities
 //
-// One goroutine at a time calls in. After every call it carries out Take's effects, in order; after calls that may have left
-// something to do it calls Work until that says no, other calls in between. A StartHistory is answered by History messages,
-// each after the Processed of the one before, and one HistoryEnded; each key of a LookUp by one Values, a few megabytes at a
-// time, unless Wanted has left it out: that is asked before going on with a LookUp. Both are tried again by the caller
-// until they succeed. Need says what the live position misses; what was fetched for it goes to Receive. Queues are
-// emptied by others, and Relieved is called when a Take of one says so. Tick comes every 100 ms or so.
+// A Core is not safe for concurrent use. After every call, the caller must execute the effects
+// returned by Take, in order. After a call that may have created work, it must call Work until that
+// returns false; other calls may be interleaved.
+//
+// The caller answers a StartHistory with calls to History, each after the Processed effect for the
+// previous message, and then one call to HistoryEnded. It answers each key of a LookUp once through
+// Values, a few megabytes at a time. Before continuing a LookUp it calls Wanted and skips the keys
+// that are no longer needed. It retries both kinds of request until they succeed.
+//
+// Need reports a gap after the live position; the caller fetches it and passes it to Receive. Other
+// goroutines drain the queues, and the caller calls Relieved when a queue's Take reports that it
+// has stopped lagging. The caller calls Tick about every 100 ms.
 package hub

@@ -7,23 +7,24 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Effect is something for the caller to do: one of the types below.
+// Effect is an action for the caller to perform: StartHistory, Processed, StopHistory or LookUp.
 type Effect interface{ effect() }
 
-// StartHistory asks for the changes of (After, UpTo] in some ranges; the answers bear Pass.
+// StartHistory requests the changes to Ranges in (After, UpTo]. The caller identifies the results
+// by Pass.
 type StartHistory struct {
 	Pass        uint64
 	After, UpTo int64
 	Ranges      []*consensusv1.KeyRange
 }
 
-// Processed says that a message of a pass was taken in: the next one may come.
+// Processed signals that a pass has consumed its last message and is ready for the next.
 type Processed struct{ Pass uint64 }
 
-// StopHistory says that a pass needs no more; nothing may come for it from now on.
+// StopHistory cancels a pass. The caller must deliver nothing further for it.
 type StopHistory struct{ Pass uint64 }
 
-// LookUp asks for key-values as they were after exactly these revisions.
+// LookUp requests the key-values written at exactly the given revisions.
 type LookUp struct{ Keys []*consensusv1.KeyAt }
 
 func (StartHistory) effect() {}
@@ -31,43 +32,47 @@ func (Processed) effect()    {}
 func (StopHistory) effect()  {}
 func (LookUp) effect()       {}
 
-// Dispatched is one interval that went to the live registrations.
+// Dispatched describes one interval that was dispatched to the live registrations.
 type Dispatched struct {
 	From, To  int64
 	Revisions []*feedv1.Revision
-	// Deliveries is how many were put into queues for it.
+	// Deliveries is the number of deliveries created for the interval.
 	Deliveries int
 }
 
-// Limits bound the work of a Core.
+// Limits bounds the work and memory of a Core.
 type Limits struct {
-	// StepRevisions and StepBytes bound one step of the sweep. StepRegistrations bounds how many registrations it takes in or places,
-	// and how many of closed streams are removed beside it.
+	// StepRevisions and StepBytes limit one step of the sweep. StepRegistrations limits how many
+	// registrations a step adds or places, and separately how many it removes from closed streams.
 	StepRevisions, StepBytes, StepRegistrations int
-	// Passes bounds the history requests at a time, PassRanges the ranges in one, and PassSpan how far apart the starting
-	// positions of registrations that share one may lie. Those that begin within PassSpan of the window have as many requests again.
+	// Passes limits concurrent history requests and PassRanges the ranges in each. PassSpan is the
+	// maximum distance between the start positions of registrations that share a request.
+	// Registrations that start within PassSpan of the window have their own quota of Passes.
 	Passes, PassRanges int
 	PassSpan           int64
-	// HeldBytes bounds what waits for previous values, per stream: live changes, and as much again of past ones. A step plans for half
-	// as much in previous values for a group; values beyond all plans may take twice as much.
+	// HeldBytes limits the deliveries per stream that wait for previous values, separately for live
+	// and catch-up deliveries. A step plans for at most HeldBytes/2 of previous values per group.
+	// Values beyond the estimates may use another 2*HeldBytes.
 	HeldBytes int
-	// LookUpKeys bounds the keys of one LookUp.
+	// LookUpKeys limits the number of keys in one LookUp.
 	LookUpKeys int
-	// RequestBytes bounds the keys of one StartHistory or LookUp; a longer one goes alone.
+	// RequestBytes limits the total key size of one StartHistory or LookUp. A larger key or range
+	// is requested alone.
 	RequestBytes int
-	// DeliveryBytes bounds the changes in a delivery, with their previous values.
+	// DeliveryBytes limits the size of the changes in a delivery, including previous values.
 	DeliveryBytes int
 }
 
-// DefaultLimits are what a hub uses.
+// DefaultLimits returns the limits that a hub uses.
 func DefaultLimits() Limits {
 	return Limits{
 		StepRevisions: 1024, StepBytes: 1 << 20, StepRegistrations: 2000,
 		Passes: 4, PassRanges: 256, PassSpan: 4096,
 		HeldBytes: 16 << 20, LookUpKeys: 512, RequestBytes: 1 << 20,
-		DeliveryBytes: math.MaxInt32 - 64<<20, // of what gRPC sends, with room for whom it is for
+		DeliveryBytes: math.MaxInt32 - 64<<20, // gRPC's message limit, less space for registration IDs
 	}
 }
 
-// ReasonOverflow is the reason of an Ended that is no compaction: the proxy took so slowly that its queue was full.
+// ReasonOverflow is the reason in an Ended notice when a registration ends because its stream's
+// buffers are full, rather than because of a compaction.
 const ReasonOverflow = "overflow"

@@ -7,18 +7,20 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// lane is history passes and those who wait for one. Nobody waits for a pass of another lane.
+// lane is a queue of registrations together with the history passes that serve it. A registration
+// never waits for a pass in another lane.
 type lane struct {
 	behind line
-	// fetching is the pass that has begun last for a range.
+	// fetching maps a range to the most recently started pass that reads it.
 	fetching map[match.Range]*pass
 	passes   int
 }
 
-// due tells whether somebody waits for a pass that could begin.
+// due reports whether a registration is waiting and another pass may start.
 func (l *lane) due(passesMax int) bool { return l.behind.len() > 0 && l.passes < passesMax }
 
-// forget takes a history pass off the list, and places those that waited for it to come to them.
+// forget unregisters a history pass and places the registrations that were waiting for it to reach
+// them.
 func (c *Core) forget(p *pass) {
 	delete(c.passes, p.id)
 	p.lane.passes--
@@ -34,13 +36,13 @@ func (c *Core) forget(p *pass) {
 	}
 }
 
-// comes tells whether a pass is on its way to where a registration stands.
+// comes reports whether a running pass over r's range will reach r's position.
 func (l *lane) comes(r *registration) bool {
 	p := l.fetching[r.spec.Range]
 	return p != nil && r.covered >= p.matched() && r.covered <= p.upTo
 }
 
-// await lets a registration wait for the pass that comes to it, if there is one.
+// await makes r wait for the running pass that will reach it, and reports whether there is one.
 func (l *lane) await(r *registration) bool {
 	if !l.comes(r) {
 		return false
@@ -51,7 +53,7 @@ func (l *lane) await(r *registration) bool {
 	return true
 }
 
-// gather takes in those that a pass comes to with its next step.
+// gather adds to p the waiting registrations that its next step, ending at upTo, will reach.
 func (c *Core) gather(p *pass, upTo int64) {
 	for r := p.awaits.first(); r != nil && r.covered < upTo; r = p.awaits.first() {
 		p.awaits.remove(r)
@@ -64,7 +66,8 @@ func (c *Core) gather(p *pass, upTo int64) {
 	}
 }
 
-// stepPasses takes on the history passes whose message was too much for one step, and tells whether there were any.
+// stepPasses advances the history passes whose last message did not fit into one step. It reports
+// whether there were any.
 func (c *Core) stepPasses() (stepped bool) {
 	for _, p := range c.passes {
 		if p.step == nil && p.position < p.rest.To {
@@ -75,7 +78,7 @@ func (c *Core) stepPasses() (stepped bool) {
 	return stepped
 }
 
-// startPasses asks for history for those that wait for it, as far as the bounds allow.
+// startPasses starts history passes for the registrations queued in l, up to the limit.
 func (c *Core) startPasses(l *lane) {
 	for l.behind.len() > 0 {
 		first := l.behind.first()
@@ -87,7 +90,7 @@ func (c *Core) startPasses(l *lane) {
 		if l.passes >= c.limits.Passes {
 			return
 		}
-		l.behind.turn = first.turn + 1 // or those that begin further back could go before it for ever
+		l.behind.turn = first.turn + 1 // keep later arrivals that start further back from starving the queue
 		c.lastPass++
 		p := newPass(c.lastPass, first.covered)
 		p.upTo, p.lane = c.position, l
@@ -106,7 +109,7 @@ func (c *Core) startPasses(l *lane) {
 	}
 }
 
-// board lets a history pass take along as many of those that wait as one request may ask for, and gives their ranges.
+// board adds to p as many queued registrations as fit into one request, and returns their ranges.
 func (c *Core) board(p *pass) map[match.Range]struct{} {
 	l := p.lane
 	ranges, bytes := map[match.Range]struct{}{}, 0
@@ -131,7 +134,8 @@ func (c *Core) board(p *pass) map[match.Range]struct{} {
 	return ranges
 }
 
-// History takes in a message of a pass: changes in its ranges, and an interval that covers everything.
+// History processes a message for pass id. The message holds only the changes in the pass's ranges,
+// but its interval also covers revisions without such changes.
 func (c *Core) History(id uint64, m *feedv1.Message) {
 	p := c.passes[id]
 	if p == nil || p.step != nil {
@@ -147,7 +151,7 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 	c.historyStep(p, i)
 }
 
-// historyStep takes a history pass a step into an interval, and keeps what is left of it.
+// historyStep advances a history pass by one step into i and saves the remainder.
 func (c *Core) historyStep(p *pass, i window.Interval) {
 	c.gather(p, i.To)
 	c.passStep(p, i)
@@ -161,7 +165,8 @@ func (c *Core) historyStep(p *pass, i window.Interval) {
 	}
 }
 
-// processed ends a step of a history pass, and with the last its message. Once the window holds what is missing the pass has done its work.
+// processed follows each step of a history pass. It ends the pass if the window holds the remaining
+// changes, and otherwise requests the next message once the current one is consumed.
 func (c *Core) processed(p *pass) {
 	switch {
 	case c.passes[p.id] != p:
@@ -173,7 +178,7 @@ func (c *Core) processed(p *pass) {
 	}
 }
 
-// endPass places a history pass's registrations.
+// endPass ends a history pass and places its registrations.
 func (c *Core) endPass(p *pass) {
 	c.forget(p)
 	for r := range p.regs {
@@ -182,7 +187,8 @@ func (c *Core) endPass(p *pass) {
 	}
 }
 
-// HistoryEnded takes in that a pass got all it asked for, or that no node has what comes next because it is compacted.
+// HistoryEnded records that pass id has received everything it requested or, if
+// compacted is true, that no node has the remaining history.
 func (c *Core) HistoryEnded(id uint64, compacted bool) {
 	p := c.passes[id]
 	if p == nil {
@@ -200,7 +206,7 @@ func (c *Core) HistoryEnded(id uint64, compacted bool) {
 			c.endCompacted(r.stream, r.id, compact)
 			continue
 		}
-		// Either it starts above what is compacted, or the hub has not heard of the compaction yet.
+		// Either r starts above the compacted history, or the hub has not seen the compaction yet.
 		r.place = placeAgain
 		c.again = append(c.again, r)
 	}

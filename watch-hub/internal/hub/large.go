@@ -8,17 +8,19 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// How large a previous value is shows only when it has come. So a step is planned by the size of those that came before, and a delivery
-// is dropped if it grows far beyond the plan: its registrations try again with what they have learned.
+// The size of a previous value is unknown until it arrives, so steps are planned from the sizes of
+// earlier values. A delivery that grows far beyond the estimate is dropped, and its registrations
+// retry with a higher estimate.
 
-// share is what a group wants of a step, and how large it expects a value to be that is looked up.
+// share holds a group's matches in one step and the estimated size of a fetched previous value.
 type share struct {
 	group      *match.Group
 	revisions  []*feedv1.Revision
 	valueBytes int
 }
 
-// plan matches an interval for a pass, as far as the previous values of each group fit into a step, and says how far that is.
+// plan matches i for a pass and shortens the step until the previous values of every group fit. It
+// returns the matches and the end of the step.
 func (c *Core) plan(p *pass, i window.Interval) (shares []share, to int64) {
 	to = i.To
 	p.index.Match(i.Revisions, func(g *match.Group, wanted []*feedv1.Revision) {
@@ -44,7 +46,8 @@ func (c *Core) plan(p *pass, i window.Interval) (shares []share, to int64) {
 	return slices.DeleteFunc(shares, func(s share) bool { return len(s.revisions) == 0 }), to
 }
 
-// fit lowers the end of a step to where the previous values of a share would be too much. Its first revision always fits.
+// fit returns the end of the step, at most to, that keeps the previous values of s within the
+// limit. The first revision always fits.
 func (c *Core) fit(s share, to int64) int64 {
 	bytes := 0
 	for n, r := range s.revisions {
@@ -61,7 +64,7 @@ func (c *Core) fit(s share, to int64) int64 {
 	return to
 }
 
-// expected is what its previous value will add to an event.
+// expected returns the estimated number of bytes that its previous value will add to e.
 func (c *Core) expected(e *feedv1.Event, valueBytes int) int {
 	if !lacksPrevious(e) {
 		return 0
@@ -72,7 +75,7 @@ func (c *Core) expected(e *feedv1.Event, valueBytes int) int {
 	return valueBytes
 }
 
-// split gives the revisions up to a position, and those after it.
+// split returns the revisions up to and including at, and those after it.
 func split(revisions []*feedv1.Revision, at int64) (upTo, after []*feedv1.Revision) {
 	n := len(revisions)
 	for n > 0 && revisions[n-1].GetRevision() > at {
@@ -81,11 +84,11 @@ func split(revisions []*feedv1.Revision, at int64) (upTo, after []*feedv1.Revisi
 	return revisions[:n], revisions[n:]
 }
 
-// excessMax bounds the previous values that nobody has planned for.
+// excessMax returns the per-stream limit for previous values beyond the estimates.
 func (c *Core) excessMax() int { return 2 * c.limits.HeldBytes }
 
-// grow counts what a held delivery has become, and tells whether its stream has room for it. As a revision cannot be cut, one delivery of
-// a single revision at a time is not counted.
+// grow charges the growth of a held delivery to its stream and reports whether the stream is within
+// its limit. A revision cannot be split, so one single-revision delivery at a time is exempt.
 func (c *Core) grow(d *delivery) bool {
 	st, more := d.stream, d.size()-d.held-d.excess
 	if more <= 0 || st.whole == d {
@@ -104,7 +107,7 @@ func (c *Core) grow(d *delivery) bool {
 	return true
 }
 
-// uncount takes back what grow has counted.
+// uncount releases the bytes charged by grow.
 func (d *delivery) uncount() {
 	d.stream.excess -= d.excess
 	d.excess = 0
@@ -113,7 +116,7 @@ func (d *delivery) uncount() {
 	}
 }
 
-// drop gives up a held delivery that has outgrown the room of its stream.
+// drop abandons a held delivery that has exceeded its stream's limit.
 func (c *Core) drop(d *delivery) {
 	c.dropped++
 	d.dropped = true
@@ -124,11 +127,11 @@ func (c *Core) drop(d *delivery) {
 	}
 	d.uncount()
 	c.giveUp(refusal{d.stream, d.ids, 0})
-	d.ids, d.payload = nil, &payload{} // it keeps its place among the held, and waits for nothing
+	d.ids, d.payload = nil, &payload{} // d stays in the held list but no longer blocks it
 }
 
-// learn tells the registrations of a past delivery what to expect of the next values. After a drop it is at least twice as much, so that
-// they come down to steps of one revision if nothing else helps.
+// learn updates the value size estimates of the registrations in a catch-up delivery. After a drop
+// the estimate at least doubles, up to HeldBytes, so repeated drops lead to steps of one revision.
 func (c *Core) learn(d *delivery) {
 	st, seen := d.stream, d.payload.valueBytes()
 	for _, id := range d.ids {

@@ -9,18 +9,18 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// delivery is one interval's changes for registrations of one group on one stream.
+// delivery holds one interval's changes for the registrations of one group on one stream.
 type delivery struct {
 	stream   *stream
 	spec     match.Spec
 	from, to int64
 	ids      []uint64
 	payload  *payload
-	// held is what it counted when it was held, excess what it has grown beyond that.
+	// held is the size charged when the delivery was held back, and excess its growth since then.
 	held, excess int
-	// live: it is of no pass. dropped: it grew too much.
+	// live is true if the delivery is not part of a pass. dropped is true if it grew too large.
 	live, dropped bool
-	// pass is the history pass that waits until it is delivered.
+	// pass is the history pass blocked on this delivery, if any.
 	pass *pass
 }
 
@@ -29,20 +29,22 @@ func (d *delivery) message() *watchv1.Delivery {
 }
 
 const (
-	deliveryBytes     = 64 // of a delivery beside its changes, about
-	registrationBytes = 10 // an id at its longest
+	deliveryBytes     = 64 // approximate size of a delivery without its changes
+	registrationBytes = 10 // maximum encoded size of an ID
 )
 
 func (d *delivery) size() int { return deliveryBytes + registrationBytes*len(d.ids) + d.payload.size() }
 
-// heldInterval is what of one interval waits for previous values, and the mark that must not pass it.
+// heldInterval holds the deliveries of one interval that wait for previous values, and the
+// watermark to send after them.
 type heldInterval struct {
 	deliveries []*delivery
 	mark       int64
 }
 
-// accept matches an accepted interval for the live registrations. It is cut where futures begin, so that those join between
-// two revisions and get nothing from before.
+// accept matches an accepted interval against the live registrations. It splits the interval where
+// future registrations start, so that they join between two revisions and receive no earlier
+// changes.
 func (c *Core) accept(i window.Interval) {
 	c.window.Append(i)
 	revisions := i.Revisions
@@ -70,14 +72,14 @@ func (c *Core) joinFutures() {
 	}
 }
 
-// dispatch moves the live position.
+// dispatch delivers revisions to the live registrations and advances the live position.
 func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	from, count := c.position, 0
 	c.live.Match(revisions, func(g *match.Group, wanted []*feedv1.Revision) {
 		payload := c.payload(g, wanted, func(st *stream) int { return st.heldBytes })
 		g.Streams(func(id uint64, ids []uint64) {
 			st := c.streams[id]
-			if st == nil { // it was closed
+			if st == nil { // the stream was closed
 				return
 			}
 			count++
@@ -89,7 +91,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	for _, refused := range c.overflowed {
 		c.giveUp(refused)
 	}
-	clear(c.overflowed) // or it would keep the queue of a stream that is closed
+	clear(c.overflowed) // do not retain the queues of closed streams
 	c.overflowed = c.overflowed[:0]
 	c.position = to
 	for _, st := range c.streams {
@@ -98,12 +100,12 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	c.dispatched = append(c.dispatched, Dispatched{From: from, To: to, Revisions: revisions, Deliveries: count})
 }
 
-// deliverLive puts a delivery into its stream's queue, or holds it back while it, or an earlier one of the same group,
-// waits for previous values.
+// deliverLive queues d on its stream, or holds it back while it or an earlier delivery of the same
+// group waits for previous values. It records a rejected delivery in c.overflowed.
 func (c *Core) deliverLive(d *delivery) {
 	st := d.stream
 	switch {
-	case d.payload.fromWindow > c.excessMax() && len(d.payload.revisions) > 1: // the sweep will cut it
+	case d.payload.fromWindow > c.excessMax() && len(d.payload.revisions) > 1: // the sweep will split it
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
@@ -124,13 +126,14 @@ func (c *Core) deliverLive(d *delivery) {
 	}
 }
 
-// mark ends an interval for a stream: everything up to the position has been put in, or is held.
+// mark ends an interval on a stream, once every delivery up to position is queued or held. It
+// queues the watermark, or defers it until the held deliveries are released.
 func (c *Core) mark(st *stream, position int64) {
 	switch {
 	case len(st.current) > 0:
 		st.held = append(st.held, heldInterval{deliveries: st.current, mark: position})
 		st.current = nil
-		if len(st.held) == 1 { // it goes on as values come, not as changes do
+		if len(st.held) == 1 { // renewed when values arrive, not when changes do
 			st.queue.Working()
 		}
 	case len(st.held) > 0:
@@ -140,7 +143,7 @@ func (c *Core) mark(st *stream, position int64) {
 	}
 }
 
-// release puts in what was held and is complete now, in order.
+// release queues the held intervals that are now complete, in order.
 func (c *Core) release(st *stream) {
 	for len(st.held) > 0 {
 		for _, d := range st.held[0].deliveries {
@@ -165,8 +168,8 @@ func (c *Core) release(st *stream) {
 	}
 }
 
-// present leaves of the ids those that are still registered: what was given up while a delivery was held must not get it, as it
-// may have missed the one before.
+// present returns the ids that are still registered. A registration that ended while a delivery was
+// held must not receive it, because it may have missed the previous one.
 func (st *stream) present(ids []uint64) []uint64 {
 	gone := func(id uint64) bool { return !st.has(id) }
 	if !slices.ContainsFunc(ids, gone) {
@@ -175,8 +178,9 @@ func (st *stream) present(ids []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), gone)
 }
 
-// giveUp ends registrations whose changes were not taken. Where there was no room for them, the proxy registers anew from where it stands. Where no
-// message could carry them, the client's watch ends as if they were compacted: their stream would end for all who watch, again and again.
+// giveUp ends the registrations whose delivery was rejected. After an overflow, the proxy registers
+// them again from its own position. If the delivery was too large for any message, the watches end
+// as compacted, because sending it would repeatedly break the stream for all of its watchers.
 func (c *Core) giveUp(refused refusal) {
 	for _, id := range refused.ids {
 		switch {

@@ -5,36 +5,41 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// pass is a walk over past changes for many registrations at once: the sweep over the window, or one over a node's history.
+// pass is a catch-up scan shared by many registrations. It reads either the window (the sweep) or a
+// node's history.
 type pass struct {
-	id uint64 // 0: the sweep
-	// position is how far it has come.
+	id uint64 // 0 for the sweep
+	// position is the revision up to which the pass has delivered.
 	position int64
-	// from is at or below what each proxy knows its registration to have covered: the beginning of what deliveries state.
-	// (It may lie below where the pass began: of revisions without a match the proxy was not told.)
+	// from is the start of every delivery's interval, at or below the proxy's position for each
+	// registration. It may be below the start of the pass, because the proxy is not notified of
+	// revisions without a match.
 	from  int64
-	upTo  int64 // of a history pass
-	lane  *lane // of a history pass
+	upTo  int64 // history pass only
+	lane  *lane // history pass only
 	index *match.Index
 	regs  map[*registration]struct{}
-	// reach is at or above the covered position of each registration: below it some have had what others have not.
+	// reach is an upper bound of the registrations' covered positions. Up to reach, some
+	// registrations may already have the changes.
 	reach int64
-	// step is the one of a history pass that waits for previous values.
+	// step is the step of a history pass that is waiting for previous values, if any.
 	step *step
-	// rest is what a history pass has not matched yet of its last message.
+	// rest is the part of a history pass's last message that has not been matched yet.
 	rest window.Interval
-	// awaits are registrations of a history pass' ranges that stand further on: they go along when it has come to them.
+	// awaits holds registrations on the ranges of a history pass that start further ahead. They are
+	// added when the pass reaches them.
 	awaits line
 }
 
 // step is one interval of a pass.
 type step struct {
 	to int64
-	// held counts deliveries that wait for previous values.
+	// held is the number of deliveries that wait for previous values.
 	held int
-	// refused are those for whom there was no room, and those whose delivery no message could carry.
+	// refused lists the registrations whose delivery overflowed a buffer or was too large for any
+	// message.
 	refused []refusal
-	// lagging: a proxy that got something takes too slowly for more.
+	// lagging is true if the queue of a stream that received a delivery is lagging.
 	lagging bool
 }
 
@@ -42,7 +47,8 @@ func newPass(id uint64, start int64) *pass {
 	return &pass{id: id, position: start, from: start, index: match.NewIndex(), regs: map[*registration]struct{}{}}
 }
 
-// matched is up to where changes were matched: a registration that comes later has missed them.
+// matched returns the revision up to which the pass has matched changes. A registration added now
+// would miss those changes.
 func (p *pass) matched() int64 {
 	if p.step != nil {
 		return p.step.to
@@ -58,7 +64,8 @@ func (p *pass) add(r *registration) {
 	p.reach = max(p.reach, r.covered)
 }
 
-// leave takes a registration out of its pass, with what it has got there. A history pass without registrations ends.
+// leave removes r from its pass and records its progress. It stops a history pass that has no
+// registrations left.
 func (c *Core) leave(r *registration) {
 	p := r.pass
 	r.covered = max(r.covered, p.position)
@@ -71,7 +78,8 @@ func (c *Core) leave(r *registration) {
 	}
 }
 
-// Work does one bounded step of catching up and of removing what closed streams left, and tells whether there is more to do at once.
+// Work performs one bounded step of catch-up and of cleanup after closed streams. It reports
+// whether more work is ready.
 func (c *Core) Work() bool {
 	c.removeClosed()
 	stepped := c.stepPasses()
@@ -91,8 +99,9 @@ func (c *Core) catchUp() bool {
 	return c.sweep != nil || c.ready.len()+c.late.len() > 0 || c.near.due(c.limits.Passes) || c.far.due(c.limits.Passes)
 }
 
-// passStep matches an interval for a pass, or as much of it as fits, and delivers it. Where previous values are missing, a history pass waits
-// for them before it goes on; the sweep, which is for all proxies, goes on without those who want them.
+// passStep matches and delivers as much of i as fits into one step. If previous values are missing,
+// a history pass waits for them. The sweep serves all proxies, so it continues without the
+// registrations that need them.
 func (c *Core) passStep(p *pass, i window.Interval) {
 	shares, to := c.plan(p, i)
 	s := &step{to: to}
@@ -102,7 +111,7 @@ func (c *Core) passStep(p *pass, i window.Interval) {
 		payload := c.payload(g, share.revisions, func(st *stream) int { return st.pastBytes })
 		g.Streams(func(id uint64, ids []uint64) {
 			st := c.streams[id]
-			if st == nil { // it was closed
+			if st == nil { // the stream was closed
 				return
 			}
 			if p.reach >= to {
@@ -143,7 +152,8 @@ func (c *Core) passStep(p *pass, i window.Interval) {
 	c.finishStep(p, s)
 }
 
-// deliverPast puts a delivery of a pass into its queue, and notes in the step who did not get it.
+// deliverPast queues a catch-up delivery and records in s the registrations that did not receive
+// it.
 func (c *Core) deliverPast(s *step, d *delivery) {
 	d.ids = d.stream.present(d.ids)
 	switch {
@@ -158,7 +168,7 @@ func (c *Core) deliverPast(s *step, d *delivery) {
 	s.lagging = s.lagging || d.stream.queue.Lagging()
 }
 
-// below leaves of the ids those whose covered position lies below a revision.
+// below returns the ids whose covered position is below to.
 func (st *stream) below(ids []uint64, to int64) []uint64 {
 	var left []uint64
 	for _, id := range ids {
@@ -169,7 +179,8 @@ func (st *stream) below(ids []uint64, to int64) []uint64 {
 	return left
 }
 
-// finishStep moves a pass on. Registrations for which there was no room, or whose queue has become too long for catching up, are parked.
+// finishStep advances p past step s. It parks registrations whose delivery overflowed or whose
+// queue is lagging, and ends those whose delivery was too large for any message.
 func (c *Core) finishStep(p *pass, s *step) {
 	p.step = nil
 	for _, refused := range s.refused {
@@ -200,7 +211,8 @@ func (c *Core) park(r *registration) {
 	r.stream.parked[r] = struct{}{}
 }
 
-// resume delivers what was held of a pass, now that its previous values have come, or refuses it if it was dropped.
+// resume queues a held catch-up delivery whose previous values have arrived, or rejects it if it
+// was dropped.
 func (c *Core) resume(d *delivery) {
 	d.stream.pastBytes -= d.held
 	d.uncount()

@@ -8,22 +8,23 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 )
 
-// payload is what a group wants of an interval; it is shared by the group's deliveries.
+// payload holds a group's matches in one interval. The group's deliveries share it.
 type payload struct {
 	revisions []*feedv1.Revision
-	// missing counts the previous values that are being looked up.
+	// missing is the number of previous values still being fetched.
 	missing int
 	bytes   int
-	// waiting are the deliveries that wait for them.
+	// waiting lists the deliveries that wait for those values.
 	waiting []*delivery
-	// fromWindow and fromNodes are the bytes of previous values that came from there, answers the number of the latter.
+	// fromWindow and fromNodes are the bytes of previous values from each source. answers is the
+	// number of values from nodes.
 	fromWindow, fromNodes, answers int
 }
 
-// valueBytes is the mean size of the values that were looked up.
+// valueBytes returns the mean size of the values fetched from nodes.
 func (p *payload) valueBytes() int { return p.fromNodes / max(p.answers, 1) }
 
-const eventBytes = 32 // of an event beside its keys and values, about
+const eventBytes = 32 // approximate size of an event without its keys and values
 
 func (p *payload) size() int {
 	if p.bytes == 0 {
@@ -36,7 +37,7 @@ func (p *payload) size() int {
 	return p.bytes
 }
 
-// end is the revision behind the last one.
+// end returns the revision after the payload's last one.
 func (p *payload) end() int64 { return p.revisions[len(p.revisions)-1].GetRevision() + 1 }
 
 type keyAt struct {
@@ -44,15 +45,16 @@ type keyAt struct {
 	revision int64
 }
 
-// waiter is an event that waits for its previous value. The event is the payload's own.
+// waiter is an event that waits for its previous value. The event is a copy owned by the payload.
 type waiter struct {
 	payload *payload
 	event   *feedv1.Event
 }
 
-// payload makes what a group gets of the revisions that it wants. Where the group wants previous values and an event does not
-// carry its own, the event is copied and filled from the window, or marked as missing and looked up. What every stream would refuse, as it
-// holds too much already, is not copied: very many groups may want the same large deletion.
+// payload builds g's payload from its matching revisions. If g wants previous values, each event
+// that lacks one is copied and either filled from the window or scheduled for a lookup. Nothing is
+// copied if a lookup is needed and every stream already holds too much to accept the delivery,
+// because a great many groups may match the same large deletion.
 func (c *Core) payload(g *match.Group, revisions []*feedv1.Revision, holds func(*stream) int) *payload {
 	p := &payload{revisions: revisions}
 	if !g.Spec().PreviousKV {
@@ -65,7 +67,7 @@ func (c *Core) payload(g *match.Group, revisions []*feedv1.Revision, holds func(
 		}
 		if !copied {
 			if !c.room(g, holds) && slices.ContainsFunc(revisions[i:], c.mustLook) {
-				p.missing = 1 // and stays so
+				p.missing = 1 // never resolved
 				return p
 			}
 			p.revisions, copied = slices.Clone(revisions), true
@@ -73,7 +75,7 @@ func (c *Core) payload(g *match.Group, revisions []*feedv1.Revision, holds func(
 		p.revisions[i] = c.fill(p, r)
 	}
 	if len(c.toLook) >= c.limits.LookUpKeys {
-		c.flushLookUps() // what others want of a few keys is not asked for with all these
+		c.flushLookUps() // keep small lookups of other groups out of this large one
 	}
 	return p
 }
@@ -82,7 +84,7 @@ func lacksPrevious(e *feedv1.Event) bool {
 	return e.GetPreviousModRevision() > 0 && len(e.GetPreviousKv()) == 0
 }
 
-// room tells whether any stream of a group may hold more.
+// room reports whether any of g's streams can hold more deliveries.
 func (c *Core) room(g *match.Group, holds func(*stream) int) bool {
 	room := false
 	g.Streams(func(id uint64, _ []uint64) {
@@ -92,7 +94,7 @@ func (c *Core) room(g *match.Group, holds func(*stream) int) bool {
 	return room
 }
 
-// mustLook tells whether a previous value of a revision has to be looked up.
+// mustLook reports whether r needs a previous value that must be fetched from a node.
 func (c *Core) mustLook(r *feedv1.Revision) bool {
 	return slices.ContainsFunc(r.GetEvents(), func(e *feedv1.Event) bool {
 		if !lacksPrevious(e) {
@@ -103,7 +105,8 @@ func (c *Core) mustLook(r *feedv1.Revision) bool {
 	})
 }
 
-// fill copies a revision and finds the previous values of its events.
+// fill returns a copy of r with previous values from the window, and schedules lookups for the
+// others.
 func (c *Core) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 	filled := &feedv1.Revision{
 		Revision: r.GetRevision(), Events: make([]*feedv1.Event, len(r.GetEvents())),
@@ -132,7 +135,7 @@ func (c *Core) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 	return filled
 }
 
-// flushLookUps turns what is to be looked up into effects.
+// flushLookUps batches the scheduled lookups into LookUp effects.
 func (c *Core) flushLookUps() {
 	var look LookUp
 	bytes := 0
@@ -144,20 +147,21 @@ func (c *Core) flushLookUps() {
 			look, bytes = LookUp{}, 0
 		}
 	}
-	c.toLook = nil // a large deletion makes it long
+	c.toLook = nil // release the array, which a large deletion can make huge
 }
 
-// wanted tells whether any registration would get the value. Once that is not so it stays so.
+// wanted reports whether any registration still needs the value. Once false, it stays false.
 func (w waiter) wanted() bool {
 	return slices.ContainsFunc(w.payload.waiting, func(d *delivery) bool {
 		for len(d.ids) > 0 && !d.stream.has(d.ids[0]) {
-			d.ids = d.ids[1:] // or each key would go through all that are gone
+			d.ids = d.ids[1:] // avoid rescanning removed registrations for every key
 		}
 		return len(d.ids) > 0
 	})
 }
 
-// Wanted leaves of the unanswered keys of a LookUp those that somebody still waits for. The others count as answered.
+// Wanted returns the unanswered keys of a LookUp that a registration still needs. It treats the
+// other keys as answered.
 func (c *Core) Wanted(keys []*consensusv1.KeyAt) []*consensusv1.KeyAt {
 	var wanted, others []*consensusv1.KeyAt
 	for _, k := range keys {
@@ -173,7 +177,8 @@ func (c *Core) Wanted(keys []*consensusv1.KeyAt) []*consensusv1.KeyAt {
 	return wanted
 }
 
-// give hands an event its previous value. Deliveries that have no room for it are dropped, those of passes go on if it was the last.
+// give sets the previous value of w's event. It drops deliveries that exceed their stream's limit,
+// and resumes catch-up deliveries if this was their last missing value.
 func (c *Core) give(w waiter, kv []byte) {
 	p := w.payload
 	if len(p.waiting) == 0 {
@@ -194,12 +199,13 @@ func (c *Core) give(w waiter, kv []byte) {
 		}
 	}
 	if p.waiting = slices.DeleteFunc(p.waiting, func(d *delivery) bool { return d.dropped }); len(p.waiting) == 0 {
-		p.revisions = nil // or its other waiters would keep the values that have come
+		p.revisions = nil // keep the remaining waiters from retaining the fetched values
 	}
 }
 
-// Values takes in an answer for keys of a LookUp: one encoded key-value for each, empty if it is compacted. Values that do not fit into a delivery
-// are left out as if they were: no message could carry it, and its stream would end for all who watch, again and again.
+// Values processes results for keys of a LookUp: one encoded key-value per key, empty if it was
+// compacted. A value that would make a delivery too large for any message is omitted as if
+// compacted, because sending it would repeatedly break the stream for all of its watchers.
 func (c *Core) Values(keys []*consensusv1.KeyAt, kvs [][]byte) {
 	for i, k := range keys {
 		at := keyAt{string(k.GetKey()), k.GetModRevision()}
@@ -213,7 +219,7 @@ func (c *Core) Values(keys []*consensusv1.KeyAt, kvs [][]byte) {
 		delete(c.waiters, at)
 	}
 	if len(c.waiters) == 0 {
-		c.waiters = map[keyAt][]waiter{} // a map keeps the size that it once had
+		c.waiters = map[keyAt][]waiter{} // maps do not shrink
 	}
 	for _, st := range c.streams {
 		c.release(st)

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 )
 
-// place is where a registration is; see the package comment.
+// place is the state of a registration; see the package comment.
 type place uint8
 
 const (
@@ -25,22 +25,22 @@ const (
 	placeParked
 )
 
-// registration is one client watch that has not joined yet.
+// registration is a client watch that is not live yet.
 type registration struct {
 	id     uint64
 	spec   match.Spec
 	stream *stream
-	// covered is up to where the proxy was told, or told us, everything; while passing, the pass's position counts if it
-	// is higher.
+	// covered is the revision up to which the proxy needs no more changes. During a pass, the
+	// pass's position applies if it is higher.
 	covered int64
-	// first is the covered position that it began with: the proxy's own is never lower.
+	// first is the initial value of covered. The proxy's own position is never lower.
 	first int64
 	place place
 	pass  *pass
-	// at is the position in the line of its place, turn the line's when it came.
+	// at is the index in the heap of its line, and turn is the line's turn when it was added.
 	at   int
 	turn uint64
-	// valueBytes is how large it expects a previous value to be that is looked up.
+	// valueBytes is the estimated size of a previous value fetched from a node.
 	valueBytes int
 }
 
@@ -53,10 +53,11 @@ func newRegistration(st *stream, r *watchv1.Registration) *registration {
 	return made
 }
 
-// line is registrations that wait, by covered position.
+// line is a priority queue of waiting registrations, ordered by turn and then covered position.
 type line struct {
 	heap registrations
-	// turn goes before the position: those that come after it was raised wait behind the others.
+	// turn is the current round. Registrations added after it is raised queue behind all earlier
+	// ones.
 	turn uint64
 }
 
@@ -76,7 +77,7 @@ func (l *line) add(r *registration) {
 
 func (l *line) remove(r *registration) { heap.Remove(&l.heap, r.at) }
 
-// registrations is a heap that tells each where it is, so that one can be taken out of the middle.
+// registrations is a heap that records each element's index, so that any element can be removed.
 type registrations []*registration
 
 func (h registrations) Len() int { return len(h) }
@@ -93,14 +94,14 @@ func (h registrations) Swap(i, j int) {
 	h[i].at, h[j].at = i, j
 }
 
-// Push is of heap.Interface.
+// Push implements heap.Interface.
 func (h *registrations) Push(x any) {
-	r := x.(*registration) //nolint:forcetypeassert // line pushes nothing else
+	r := x.(*registration) //nolint:forcetypeassert // line pushes only *registration
 	r.at = len(*h)
 	*h = append(*h, r)
 }
 
-// Pop is of heap.Interface.
+// Pop implements heap.Interface.
 func (h *registrations) Pop() any {
 	last := len(*h) - 1
 	r := (*h)[last]
@@ -109,7 +110,7 @@ func (h *registrations) Pop() any {
 	return r
 }
 
-// place finds the place for a registration that is in none.
+// place assigns r a state according to its position. r must not be in any queue or pass.
 func (c *Core) place(r *registration) {
 	switch {
 	case !c.follower.Started():
@@ -144,16 +145,17 @@ func (c *Core) join(r *registration) {
 	c.joinAt(r.stream, r.id, r.spec, r.first)
 }
 
-// joinAt makes live what needs everything after first, which is covered up to the live position.
+// joinAt makes a registration live. It started after revision first and must have caught up to the
+// live position.
 func (c *Core) joinAt(st *stream, id uint64, spec match.Spec, first int64) {
 	st.live[id] = c.live.Add(spec, st.id, id)
 	st.queue.Join(id, first)
 }
 
-// count is the number of the stream's registrations.
+// count returns the number of registrations on the stream.
 func (st *stream) count() int { return len(st.live) + len(st.regs) }
 
-// ids yields the stream's registrations.
+// ids yields the IDs of the stream's registrations.
 func (st *stream) ids(yield func(id uint64) bool) {
 	for id := range st.regs {
 		if !yield(id) {
@@ -169,7 +171,8 @@ func (st *stream) ids(yield func(id uint64) bool) {
 
 func (st *stream) has(id uint64) bool { return st.live[id] != nil || st.regs[id] != nil }
 
-// remove takes a registration out of its place and its stream, and tells whether it was there.
+// remove removes a registration from its stream and from any queue or pass. It reports whether the
+// registration existed.
 func (c *Core) remove(st *stream, id uint64) bool {
 	if g := st.live[id]; g != nil {
 		c.live.Remove(g.Spec(), st.id, id)

@@ -1,6 +1,7 @@
 package hub
 
-// startSweep begins a sweep at the lowest covered position of those that wait for one.
+// startSweep starts a sweep at the lowest covered position of the waiting registrations. It reports
+// whether a sweep was started.
 func (c *Core) startSweep() bool {
 	if c.ready.len() == 0 {
 		c.ready, c.late = c.late, c.ready
@@ -13,14 +14,14 @@ func (c *Core) startSweep() bool {
 			c.sweep = newPass(0, r.covered)
 			return true
 		}
-		// The window has moved on while it waited.
+		// The window moved past r while it waited.
 		c.ready.remove(r)
 		c.place(r)
 	}
 	return false
 }
 
-// sweepStep takes the sweep a bounded step on, and to its end if that is reached.
+// sweepStep advances the sweep by one bounded step, and ends it if it is complete.
 func (c *Core) sweepStep() {
 	p := c.sweep
 	if p.position < c.window.Base() {
@@ -31,7 +32,7 @@ func (c *Core) sweepStep() {
 	taken := 0
 	for r := c.ready.first(); r != nil && r.covered < i.To; r = c.ready.first() {
 		if taken == c.limits.StepRegistrations {
-			return // nothing is matched before all are in
+			return // add all registrations before matching the interval
 		}
 		taken++
 		c.ready.remove(r)
@@ -47,8 +48,8 @@ func (c *Core) sweepStep() {
 	}
 }
 
-// endSweep places the sweep's registrations: those that have everything join, between two intervals. Where there are too many for one
-// step the sweep goes on with the others.
+// endSweep places the sweep's registrations; those that have caught up become live, between two
+// intervals. If there are too many for one step, the sweep continues with the remainder.
 func (c *Core) endSweep() {
 	placed := 0
 	for r := range c.sweep.regs {
@@ -60,7 +61,8 @@ func (c *Core) endSweep() {
 		c.place(r)
 	}
 	c.sweep = nil
-	// What waited for this sweep from behind its end waits for the next one, with those that came too late.
+	// Registrations that this sweep did not reach wait for the next one, together with the late
+	// ones.
 	for r := c.ready.first(); r != nil; r = c.ready.first() {
 		c.ready.remove(r)
 		r.place = placeLate
