@@ -1,9 +1,10 @@
-// Package engine runs the core of a watch-hub: one goroutine owns it, takes in what sources and proxies say, carries out its
-// effects, and lets it catch registrations up in between.
+// Package engine runs a hub.Core. A single goroutine owns the core, passes it input from the feed
+// and the proxies, executes its effects, and runs catch-up work in between.
 //
-// Each proxy's stream has a queue of its own, filled by that goroutine without waiting and emptied by the stream's own sender by
-// credit, so a slow proxy delays no other and costs bounded memory.
+// Each proxy stream has its own queue. The engine goroutine fills it without blocking and the
+// stream's sender drains it under credit-based flow control, so a slow proxy uses bounded memory
+// and delays no other proxy.
 //
-// Engine implements the Hub service. It promises that a stream's registrations end with the stream, and that Drain asks every
-// proxy to leave. It asks its caller to run Run; streams that come before wait.
+// Engine implements the Hub service. A stream's registrations end with the stream, and Drain asks
+// every proxy to leave. The caller must call Run; streams that arrive earlier wait for it.
 package engine

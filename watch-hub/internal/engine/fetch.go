@@ -13,14 +13,15 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// passTask is one history pass on its way.
+// passTask is a running history pass.
 type passTask struct {
 	cancel context.CancelFunc
-	// processed has a token when the core has taken the last message in.
+	// processed is signaled when the core has consumed the last message.
 	processed chan struct{}
 }
 
-// startPass fetches for a pass, one message at a time: the next is read when the core has dealt with the last.
+// startPass fetches history for a pass. It reads the next message only after the core has consumed
+// the previous one.
 func (e *Engine) startPass(ctx context.Context, start hub.StartHistory) {
 	ctx, cancel := context.WithCancel(ctx)
 	p := &passTask{cancel: cancel, processed: make(chan struct{}, 1)}
@@ -28,7 +29,7 @@ func (e *Engine) startPass(ctx context.Context, start hub.StartHistory) {
 	e.config.Metrics.fetches.Inc()
 	e.tasks.Go(func() {
 		defer cancel()
-		// Spread, and a moment for more to come that can go along.
+		// Jitter spreads the requests and gives more registrations time to share the pass.
 		wait(ctx, rand.N(holeDelayMax), nil)
 		err := e.config.Nodes.History(ctx, start.After, start.UpTo, start.Ranges, func(m *feedv1.Message) error {
 			e.post(ctx, func() {
@@ -55,14 +56,16 @@ func (e *Engine) startPass(ctx context.Context, start hub.StartHistory) {
 	})
 }
 
-// lookUpsMax bounds the look-ups at a time: a revision that deleted very many keys makes hundreds, and each answer is megabytes at the node.
-// One of them is of few keys: who wants those must not wait for hundreds.
+// lookUpsMax limits concurrent lookups: a large deletion can cause hundreds, and each response
+// takes megabytes on the node. One slot is reserved for lookups of at most fewKeys keys, so that
+// they do not queue behind the large ones.
 const (
 	lookUpsMax = 4
 	fewKeys    = 64
 )
 
-// lookUp asks for previous values until nodes have given all that are still wanted, one answer at a time.
+// lookUp fetches previous values in the background, one response at a time, until no key is needed
+// any more.
 func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
 	e.config.Metrics.lookups.Add(float64(len(look.Keys)))
 	e.tasks.Go(func() {
@@ -80,20 +83,21 @@ func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
 		}
 		defer func() { <-taken }()
 		keys := look.Keys
-		if waits { // who wanted them may be gone by now
+		if waits { // the registrations may have ended during the wait
 			keys = e.answer(ctx, keys, nil)
 		}
 		for len(keys) > 0 {
 			kvs, err := e.config.Nodes.PreviousValues(ctx, keys)
 			if err != nil {
-				return // the engine ends
+				return // the engine is stopping
 			}
 			keys = e.answer(ctx, keys, kvs)
 		}
 	})
 }
 
-// answer waits until the core has taken in the values of the first keys, and gives those of the others that it still wants; none if the engine ends.
+// answer passes kvs, the values of a prefix of keys, to the core and waits for it to process them.
+// It returns the remaining keys that are still needed, or nil if ctx is done.
 func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]byte) []*consensusv1.KeyAt {
 	wanted := make(chan []*consensusv1.KeyAt, 1)
 	e.post(ctx, func() {
@@ -110,16 +114,18 @@ func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]
 	}
 }
 
-// repair is the filling of a gap before the live position.
+// repair is the state of the backfill of a gap after the live position.
 type repair struct {
 	running bool
-	// patient: it waits for a message that may be on its way; hurry ends that.
+	// patient is true while the repair waits for a message that may be in flight. Closing hurry
+	// ends the wait.
 	patient bool
 	hurry   chan struct{}
 }
 
-// How long a gap is left alone. A head alone proves no loss: what is behind it may be on its way. The others are spread a
-// little, so that reordered messages can still come, and hubs that all missed something do not ask at once.
+// Delays before a gap is fetched. A higher head alone does not prove a loss, because the changes
+// may be in flight. Other gaps get a short jitter, so that reordered messages can arrive and hubs
+// that missed the same message do not all fetch at once.
 const (
 	behindDelay  = 150 * time.Millisecond
 	holeDelayMax = 10 * time.Millisecond
@@ -137,7 +143,7 @@ func delay(cause window.Cause) time.Duration {
 	return rand.N(holeDelayMax)
 }
 
-// mend starts a repair if the live position misses something and none is on its way.
+// mend starts a repair if there is a gap after the live position and no repair is running.
 func (e *Engine) mend(ctx context.Context) {
 	need, ok := e.core.Need()
 	switch {
@@ -158,7 +164,7 @@ func (e *Engine) mend(ctx context.Context) {
 	})
 }
 
-// fill fetches what is still missing.
+// fill fetches the revisions that are still missing.
 func (e *Engine) fill(ctx context.Context) {
 	need, ok := e.core.Need()
 	if !ok {
@@ -192,7 +198,7 @@ func (e *Engine) filled(ctx context.Context, need window.Need, err error) {
 		e.config.Metrics.backfills.WithLabelValues(string(need.Cause)).Inc()
 	case errors.Is(err, source.ErrCompacted):
 		if !e.core.LiveCompacted() {
-			// The compaction was not heard of yet; a heartbeat will tell.
+			// The hub has not seen the compaction yet; a heartbeat will report it.
 			e.tasks.Go(func() {
 				wait(ctx, tickEvery, nil)
 				e.post(ctx, func() { e.repair.running = false })

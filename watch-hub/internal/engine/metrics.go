@@ -8,7 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 )
 
-// Metrics are what a hub shows of itself.
+// Metrics holds a hub's Prometheus metrics.
 type Metrics struct {
 	gaps, backfills                *prometheus.CounterVec
 	fetches, lookups               prometheus.Counter
@@ -18,7 +18,7 @@ type Metrics struct {
 	lagSeconds                     prometheus.Gauge
 }
 
-// NewMetrics makes the metrics and registers them.
+// NewMetrics creates the metrics and registers them with registerer, which may be nil.
 func NewMetrics(registerer prometheus.Registerer) *Metrics {
 	gauge := func(name, help string) prometheus.Gauge {
 		return prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help})
@@ -46,7 +46,7 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 		span:       gauge("window_revisions", "Revisions that the window spans."),
 		spanBytes:  gauge("window_bytes", "Size of the changes in the window."),
 	}
-	if registerer == nil { // nobody wants to see them
+	if registerer == nil { // metrics are not exported
 		return m
 	}
 	registerer.MustRegister(m.gaps, m.backfills, m.fetches, m.lookups, m.revisions, m.deliveries,

@@ -13,10 +13,11 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 )
 
-// linksMax bounds the links of one span, as the messaging conventions do.
+// linksMax limits the links per span, following the messaging conventions.
 const linksMax = 128
 
-// trace counts what was dispatched since the last call, and makes a span for each interval with a sampled write in it.
+// trace updates the metrics for the intervals dispatched since the last call, and records a span
+// for each one that contains a sampled write.
 func (e *Engine) trace(ctx context.Context, started time.Time, header bus.Header) {
 	for d := range e.core.Dispatched {
 		e.config.Metrics.revisions.Add(float64(len(d.Revisions)))
@@ -27,8 +28,8 @@ func (e *Engine) trace(ctx context.Context, started time.Time, header bus.Header
 	}
 }
 
-// span tells of one interval: a child of the publication where the bus carried its context, else of the first sampled
-// write, and linked to each.
+// span records the span for one interval, with a link to each sampled write. Its parent is the
+// publish span if the bus carried its context, and otherwise the first sampled write.
 func (e *Engine) span(ctx context.Context, started time.Time, header bus.Header, d hub.Dispatched) {
 	parent, links := writes(d.Revisions)
 	if len(links) == 0 {
@@ -49,7 +50,8 @@ func (e *Engine) span(ctx context.Context, started time.Time, header bus.Header,
 	span.End()
 }
 
-// writes gives the span contexts of the sampled writes among the revisions.
+// writes returns the span context of the first sampled write in revisions, and links to the sampled
+// writes, up to linksMax.
 func writes(revisions []*feedv1.Revision) (first trace.SpanContext, links []trace.Link) {
 	for _, r := range revisions {
 		if len(r.GetSpanContext()) == 0 || len(links) == linksMax {

@@ -18,37 +18,37 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
 
-// stream is one proxy's stream. Its queue holds what is to be sent; the lane gives a turn for each response that the proxy has
-// credit for.
+// stream is one proxy's stream. The queue holds the pending output, and the lane releases one turn
+// for each response that the proxy has credit for.
 type stream struct {
 	id    uint64
 	queue *egress.Queue
 	lane  *credit.Lane[turn]
-	// spoke: something was sent since it was last looked at.
+	// spoke is true if a response was sent since the last heartbeat check.
 	spoke atomic.Bool
 }
 
-// tellEvery is how often a proxy hears of this hub though there is nothing to tell: a network that drops packets ends no stream,
-// and a proxy moves its watches away from a hub that it no longer hears.
+// tellEvery is the longest time that an idle stream goes without a heartbeat. Packet loss does not
+// close a stream, so a proxy relies on heartbeats and moves its watches off a silent hub.
 const tellEvery = time.Second
 
-// turn is the right to send one response.
+// turn is a token that permits sending one response.
 type turn struct{}
 
 func newStream(id uint64, limits egress.Limits) *stream {
-	// One turn at a time waits in the lane: the queue is armed once.
+	// The lane needs to hold only one turn, because Arm returns true once per Take.
 	turns := credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}
 	return &stream{id: id, queue: egress.New(limits), lane: credit.NewLane(turns, func(turn) int { return 0 })}
 }
 
-// arm asks for a turn if there is something to send.
+// arm requests a turn if there is something to send.
 func (s *stream) arm() {
 	if s.queue.Arm() {
-		_ = s.lane.Put(turn{}) // it refuses after the end alone
+		_ = s.lane.Put(turn{}) // fails only if the lane is closed or a turn is already queued
 	}
 }
 
-// Watch serves one proxy.
+// Watch serves one proxy's stream.
 func (e *Engine) Watch(server watchv1.Hub_WatchServer) error {
 	ctx := server.Context()
 	select {
@@ -72,7 +72,7 @@ func (e *Engine) Watch(server watchv1.Hub_WatchServer) error {
 	defer cancel(nil)
 	sending.Go(func() { cancel(e.send(ctx, s, server)) })
 	sending.Go(func() { s.tell(ctx) })
-	go func() { cancel(e.listen(ctx, s, server, first)) }() // ends with the server's context, after this returns
+	go func() { cancel(e.listen(ctx, s, server, first)) }() // exits with the stream's context, after Watch returns
 	select {
 	case <-ctx.Done():
 		return ended(context.Cause(ctx))
@@ -81,7 +81,7 @@ func (e *Engine) Watch(server watchv1.Hub_WatchServer) error {
 	}
 }
 
-// ended is what a stream returns for the reason it ended.
+// ended converts the error that ended a stream into the handler's result.
 func ended(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -92,7 +92,7 @@ func ended(err error) error {
 	return status.FromContextError(err).Err()
 }
 
-// listen takes the proxy's requests in.
+// listen processes request and then the proxy's further requests, until the stream fails.
 func (e *Engine) listen(ctx context.Context, s *stream, server watchv1.Hub_WatchServer, request *watchv1.HubRequest) error {
 	for {
 		s.lane.Taken(request.GetTaken())
@@ -123,7 +123,7 @@ func (e *Engine) ask(s *stream, request *watchv1.HubRequest) {
 	}
 }
 
-// send sends what the proxy has credit for.
+// send sends responses as the proxy's credit allows, until the stream fails.
 func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchServer) error {
 	for {
 		batch, err := s.lane.Next(ctx)
@@ -136,7 +136,7 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 			response = &watchv1.HubResponse{LiveFrom: position, LiveTo: position, MarkAlone: true}
 		} else {
 			var relieved bool
-			if response, relieved = s.queue.Take(); response == nil { // a turn to tell that the hub is there
+			if response, relieved = s.queue.Take(); response == nil { // nothing is queued: send a heartbeat
 				response = s.queue.Word()
 			}
 			if relieved && !e.post(ctx, func() { e.core.Relieved(s.id) }) {
@@ -148,14 +148,14 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 		if err := server.Send(response); err != nil {
 			return fmt.Errorf("engine: send: %w", err)
 		}
-		if !response.GetMarkAlone() { // which says nothing of where this hub stands
+		if !response.GetMarkAlone() { // a bare acknowledgement does not count as a heartbeat
 			s.spoke.Store(true)
 		}
 	}
 }
 
-// tell asks for a turn whenever nothing was sent between two looks, so twice their distance is the longest silence. Whatever waits by then goes
-// with it.
+// tell requests a turn for a heartbeat whenever nothing was sent between two checks, so the longest
+// silence is twice the check interval. The turn also sends anything queued by then.
 func (s *stream) tell(ctx context.Context) {
 	ticker := clock.Boottime{}.NewTicker(tellEvery / 2)
 	defer ticker.Stop()
@@ -166,7 +166,7 @@ func (s *stream) tell(ctx context.Context) {
 			return
 		}
 		if !s.spoke.Swap(false) {
-			_ = s.lane.Put(turn{}) // it refuses while another turn waits, which does as well, and after the end
+			_ = s.lane.Put(turn{}) // fails only if the lane is closed or a turn is already queued
 		}
 	}
 }
@@ -178,7 +178,7 @@ func (e *Engine) open(s *stream, name string) {
 	if e.leaving {
 		s.queue.Leave()
 	}
-	_ = s.lane.Put(turn{}) // a word at once: the proxy knows then that somebody is there
+	_ = s.lane.Put(turn{}) // an immediate heartbeat shows the proxy that the hub is up
 }
 
 func (e *Engine) close(s *stream, name string) {
@@ -188,7 +188,7 @@ func (e *Engine) close(s *stream, name string) {
 	e.core.Close(s.id)
 }
 
-// Drain asks every proxy to leave and waits until all have, or the context ends.
+// Drain asks every proxy to leave and waits until all have left or ctx is done.
 func (e *Engine) Drain(ctx context.Context) {
 	select {
 	case <-e.started:
@@ -202,7 +202,7 @@ func (e *Engine) Drain(ctx context.Context) {
 			close(left)
 			return
 		}
-		// Closings come through the same queue, so it is enough to look again behind them.
+		// Streams are closed through the same call queue, so poll by posting to it again.
 		go func() {
 			wait(ctx, tickEvery/10, nil)
 			if ctx.Err() == nil {
