@@ -18,19 +18,20 @@ import (
 )
 
 const (
-	// silenceMax is three heartbeats of a publisher and a little.
+	// silenceMax is three publisher heartbeat intervals plus a margin.
 	silenceMax = 350 * time.Millisecond
-	// lookEvery is how often the sources are looked at.
+	// lookEvery is the interval between health checks of the bus.
 	lookEvery = 100 * time.Millisecond
-	// probeEvery is how often the leader is asked where it stands.
+	// probeEvery is the interval between requests for the leader's head revision.
 	probeEvery = time.Second
-	// steadyFor is how long the bus must have spoken without silence before a direct stream is let go.
+	// steadyFor is how long the bus must work without interruption before a direct stream is
+	// closed.
 	steadyFor = time.Second
-	// tellEvery is how often it is worth a line that a node cannot be followed.
+	// tellEvery is the minimum interval between info logs about a node that cannot be followed.
 	tellEvery = time.Minute
 )
 
-// FeederConfig is what a Feeder needs.
+// FeederConfig configures a Feeder.
 type FeederConfig struct {
 	Name      string
 	ClusterID uint64
@@ -38,48 +39,51 @@ type FeederConfig struct {
 	Bus      bus.Bus
 	Nodes    *Nodes
 	Topology *cluster.Client
-	// Receive takes in a message of whatever source; header is the bus's, or nil. It may block.
+	// Receive is called with each message from any source. The header is nil unless the message
+	// came from the bus. It may block.
 	Receive func(m *feedv1.Message, header bus.Header)
-	// Know takes in a revision that a node has applied. It may block.
+	// Know is called with a revision that a node has applied. It may block.
 	Know func(head int64)
-	// Gap is told when a source said or showed that messages may be missing.
+	// Gap is called when messages from a source may have been lost.
 	Gap func(cause string)
 	Log *slog.Logger
 }
 
-// Feeder follows the feed. Make one with NewFeeder.
+// Feeder follows the change feed. Create one with NewFeeder.
 type Feeder struct {
 	config FeederConfig
 	nudge  chan struct{}
-	// told is when the log last had a line about a node that was left; direct alone uses it.
+	// told records, per node, when leaving its feed was last logged at info level. Only direct uses
+	// it.
 	told map[string]time.Time
 
 	cutOff atomic.Bool
 
 	mu sync.Mutex
-	// busHeard is when the bus last spoke, busSteady since when it has without silence; zero: it does not.
+	// busHeard is the time of the last bus message, and busSteady the start of the current
+	// uninterrupted run of messages. Both are zero initially and after a disconnect.
 	busHeard, busSteady time.Time
-	// heads are the highest heads that the bus and the direct stream have told.
+	// busHead and directHead are the highest heads seen on the bus and on the direct stream.
 	busHead, directHead int64
-	// probed is the highest head that a node has told when it was asked.
+	// probed is the highest head returned by a probe.
 	probed int64
-	// busLags: the bus was behind the leader when last looked at.
+	// busLags is true if the bus was behind the probed head at the last check.
 	busLags bool
 }
 
-// NewFeeder makes a Feeder.
+// NewFeeder returns a Feeder.
 func NewFeeder(config FeederConfig) *Feeder {
 	return &Feeder{config: config, nudge: make(chan struct{}, 1), told: map[string]time.Time{}}
 }
 
-// Run follows until the context ends.
+// Run follows the feed until ctx is done. It returns an error if it cannot subscribe to the bus.
 func (f *Feeder) Run(ctx context.Context) error {
 	if f.config.Bus != nil {
 		subscription, err := f.config.Bus.Subscribe(bus.ChangesSubject(f.config.ClusterID), f.fromBus, f.busGap)
 		if err != nil {
 			return fmt.Errorf("source: %w", err)
 		}
-		defer func() { _ = subscription.Unsubscribe() }() // nothing is left to lose on it
+		defer func() { _ = subscription.Unsubscribe() }() // an error is harmless at shutdown
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -88,7 +92,7 @@ func (f *Feeder) Run(ctx context.Context) error {
 	defer ticker.Stop()
 	started := time.Now()
 	for ctx.Err() == nil {
-		// A bus gets the time of a silence to say its first word.
+		// Give a connected bus silenceMax to deliver its first message.
 		if !f.busSpeaks() && (f.config.Bus == nil || time.Since(started) > silenceMax || !f.config.Bus.Connected()) {
 			f.direct(ctx)
 		}
@@ -101,7 +105,7 @@ func (f *Feeder) Run(ctx context.Context) error {
 	return nil
 }
 
-// busSpeaks tells whether the bus alone is enough.
+// busSpeaks reports whether the bus is active and current, so that no direct stream is needed.
 func (f *Feeder) busSpeaks() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -129,7 +133,7 @@ func (f *Feeder) fromBus(message bus.Message) {
 	f.config.Receive(m, message.Header)
 }
 
-// busGap looks closer at once: nothing comes from a bus that is gone.
+// busGap reports a gap on the bus. After a disconnect it wakes Run to fail over immediately.
 func (f *Feeder) busGap(cause bus.Cause) {
 	f.config.Gap(string(cause))
 	if cause != bus.Disconnect {
@@ -144,13 +148,13 @@ func (f *Feeder) busGap(cause bus.Cause) {
 	}
 }
 
-// errSteady ends a direct stream because the bus speaks again; errLag one whose node is behind.
+// Reasons to end a direct stream: the bus has recovered, or the node is lagging.
 var (
 	errSteady = errors.New("source: the bus speaks again")
 	errLag    = errors.New("source: the node is behind the leader")
 )
 
-// direct follows one node after the other until the bus speaks again or the context ends.
+// direct follows nodes directly, one at a time, until the bus recovers or ctx is done.
 func (f *Feeder) direct(ctx context.Context) {
 	var lagged string
 	for wait := roundFirst; ctx.Err() == nil; wait = min(2*wait, roundLongest) {
@@ -169,14 +173,14 @@ func (f *Feeder) direct(ctx context.Context) {
 			f.config.Log.Log(ctx, level, "left a node's feed", "endpoint", node, "error", err)
 			if spoke > steadyFor {
 				wait = roundFirst
-				break // it was good for a while: begin with the leader again
+				break // the stream worked for a while, so start again with the leader
 			}
 		}
-		_ = clock.Pause(ctx, wait/2+rand.N(wait)) // the loop sees the end
+		_ = clock.Pause(ctx, wait/2+rand.N(wait)) // the loop condition checks ctx
 	}
 }
 
-// candidates are the nodes to follow, the leader first and one that lagged last.
+// candidates returns the nodes to follow, with the leader first and the node that lagged last.
 func (f *Feeder) candidates(lagged string) []string {
 	state, _ := f.config.Topology.State()
 	order, leader := f.config.Nodes.order(), state.Member(state.Leader).Address
@@ -189,7 +193,8 @@ func (f *Feeder) candidates(lagged string) []string {
 	return order
 }
 
-// follow passes on what one node says, and gives for how long it spoke.
+// follow forwards one node's feed. It returns the time between the first and last message, and the
+// error that ended the stream.
 func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, err error) {
 	f.mu.Lock()
 	f.directHead = 0

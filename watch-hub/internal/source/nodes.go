@@ -20,11 +20,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// ErrCompacted says that no node that could be reached has the history any more.
+// ErrCompacted means that no reachable node has the requested history any more.
 var ErrCompacted = errors.New("source: compacted")
 
-// How long a node may be silent before another is asked, and the waits between rounds over all nodes. After a round in which one was
-// left so the next is more patient: a revision that deleted a million keys takes any node long.
+// Initial and maximum values of the per-node timeout and of the backoff between rounds over all
+// nodes. The timeout doubles after a round in which a node timed out, because a revision that
+// deleted a million keys is slow to read on any node.
 const (
 	patience     = 2 * time.Second
 	patienceMost = 20 * time.Second
@@ -35,8 +36,8 @@ const (
 // dialer returns the shared connection to the node at host:port.
 type dialer = func(address string) (grpc.ClientConnInterface, error)
 
-// Nodes asks consensus nodes for what a hub misses. Whichever answers is asked first the next time; its methods may be
-// called from any goroutine.
+// Nodes fetches missing data from consensus nodes. The node that answered last is tried first. Its
+// methods are safe for concurrent use.
 type Nodes struct {
 	topology *cluster.Client
 	dial     dialer
@@ -45,12 +46,13 @@ type Nodes struct {
 	first string
 }
 
-// NewNodes makes a Nodes that asks prefer first, if it is not empty.
+// NewNodes returns a Nodes that starts with the node at address prefer, if that is not empty.
 func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
 	return &Nodes{topology: follower, dial: dial, first: prefer}
 }
 
-// order is the nodes to ask, in order: the one that answered last, those that are joined, the rest.
+// order returns the nodes in the order to try them: the one that answered last, the connected ones
+// in random order, and then the unreachable ones.
 func (n *Nodes) order() []string {
 	state, _ := n.topology.State()
 	n.mu.Lock()
@@ -78,9 +80,10 @@ func (n *Nodes) answered(node string) {
 	n.mu.Unlock()
 }
 
-// rounds asks each node in turn, round after round, until one does it or the context ends. It ends with ErrCompacted after a round in which
-// all nodes say so, or if some have said so for as long as patience and the others cannot be reached: these may still hold in memory what is
-// gone from one that has just been given a snapshot.
+// rounds calls ask for each node in turn, with backoff between rounds, until a call succeeds or ctx
+// is done. It returns ErrCompacted after a round in which every node reported a compaction. If some
+// nodes report one and the others fail, it keeps retrying until the initial timeout has elapsed:
+// the others may still have history in memory that a node lost by installing a snapshot.
 func (n *Nodes) rounds(ctx context.Context, ask func(node string, patience time.Duration) error) error {
 	started, patient := time.Now(), patience
 	for wait := roundFirst; ; wait = min(2*wait, roundLongest) {
@@ -114,8 +117,9 @@ func (n *Nodes) rounds(ctx context.Context, ask func(node string, patience time.
 	}
 }
 
-// History gives each the changes of (after, upTo], message by message with contiguous intervals, from whatever nodes have
-// them. It returns nil when all is there, ErrCompacted, or the error of the context or of each.
+// History calls each with the changes in (after, upTo], as messages with contiguous intervals, from
+// any nodes that have them. It returns nil on completion, ErrCompacted, the context's error or the
+// error from each.
 func (n *Nodes) History(
 	ctx context.Context, after, upTo int64, ranges []*consensusv1.KeyRange, each func(*feedv1.Message) error,
 ) error {
@@ -128,7 +132,7 @@ func (n *Nodes) History(
 				return stop
 			})
 			if stop != nil || after > before {
-				err = nil // done, or the next round goes on from there
+				err = nil // stop, or continue from the new position in the next round
 			}
 			return err
 		})
@@ -139,7 +143,7 @@ func (n *Nodes) History(
 	return nil
 }
 
-// historyFrom reads from one node and moves after on.
+// historyFrom reads history from one node and advances *after.
 func (n *Nodes) historyFrom(
 	ctx context.Context, node string, patience time.Duration, after *int64, upTo int64, ranges []*consensusv1.KeyRange,
 	each func(*feedv1.Message) error,
@@ -184,10 +188,12 @@ func (n *Nodes) historyFrom(
 	return nil
 }
 
-// parts gathers a revision that is too long for one message; its parts follow each other on a stream.
+// parts reassembles a revision that is too large for one message. Its parts are consecutive on the
+// stream.
 type parts struct{ events []*feedv1.Event }
 
-// join gives a message as it is if it is whole, nothing for a part, and all of the revision with the last.
+// join returns m itself if it is complete, the reassembled message if m is the last part, and nil
+// otherwise.
 func (p *parts) join(m *feedv1.Message) *feedv1.Message {
 	if m.GetParts() == 0 || len(m.GetRevisions()) == 0 {
 		return m
@@ -205,7 +211,8 @@ func (p *parts) join(m *feedv1.Message) *feedv1.Message {
 	return m
 }
 
-// PreviousValues looks up the key-values of the first keys, as many as a node puts into a message and at least one; empty where it is compacted.
+// PreviousValues returns the key-values for a prefix of keys: as many as fit into a node's
+// response, and at least one. A compacted value is empty.
 func (n *Nodes) PreviousValues(ctx context.Context, keys []*consensusv1.KeyAt) (kvs [][]byte, err error) {
 	err = n.rounds(ctx, func(node string, patience time.Duration) (err error) {
 		kvs, err = n.previousFrom(ctx, node, patience, keys)
@@ -217,7 +224,7 @@ func (n *Nodes) PreviousValues(ctx context.Context, keys []*consensusv1.KeyAt) (
 	return kvs, err
 }
 
-// previousFrom gives what one node has of the first keys, and at least of one.
+// previousFrom returns one node's key-values for a non-empty prefix of keys.
 func (n *Nodes) previousFrom(ctx context.Context, node string, patience time.Duration, keys []*consensusv1.KeyAt) ([][]byte, error) {
 	conn, err := n.dial(node)
 	if err != nil {
@@ -235,7 +242,8 @@ func (n *Nodes) previousFrom(ctx context.Context, node string, patience time.Dur
 	return response.GetKvs(), nil
 }
 
-// Feed gives each what a node applies from now on, until the stream breaks, is silent for too long, or each fails.
+// Feed calls each with the changes that node applies from now on, until the stream fails or times
+// out, or each returns an error.
 func (n *Nodes) Feed(ctx context.Context, node, name string, each func(*feedv1.Message) error) error {
 	conn, err := n.dial(node)
 	if err != nil {
@@ -243,7 +251,7 @@ func (n *Nodes) Feed(ctx context.Context, node, name string, each func(*feedv1.M
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watchdog := time.AfterFunc(patience, cancel) // the first message may take a connection
+	watchdog := time.AfterFunc(patience, cancel) // the first message may have to wait for a connection
 	defer watchdog.Stop()
 	stream, err := consensusv1.NewConsensusClient(conn).Feed(ctx, &consensusv1.FeedRequest{Name: name})
 	if err != nil {

@@ -11,11 +11,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// CutOff tells that no node which could be reached was as far as the bus had been a second before: history and previous values would not come,
-// however well the live path goes.
+// CutOff reports whether, at the last probe, no reachable node had the revision seen on the bus a
+// second earlier. History and previous values are then unavailable, even if live changes still
+// arrive.
 func (f *Feeder) CutOff() bool { return f.cutOff.Load() }
 
-// probe asks the leader where it stands, again and again, and other nodes if it is not there or behind the bus.
+// probe periodically fetches the leader's head revision. It tries other nodes if the leader is
+// unreachable or behind the bus.
 func (f *Feeder) probe(ctx context.Context) {
 	for heard := int64(0); clock.Pause(ctx, probeEvery*3/4+rand.N(probeEvery/2)) == nil; {
 		f.mu.Lock()
@@ -42,7 +44,7 @@ func (f *Feeder) probe(ctx context.Context) {
 
 var errProbed = errors.New("source: probed")
 
-// head is the revision that a node has applied.
+// head returns the latest revision that node has applied.
 func (f *Feeder) head(ctx context.Context, node string) (head int64, err error) {
 	err = f.config.Nodes.Feed(ctx, node, f.config.Name, func(m *feedv1.Message) error {
 		if m.GetClusterId() != f.config.ClusterID {
