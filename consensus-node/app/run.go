@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -85,7 +86,8 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		if err := n.Healthy(ctx); err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
-			_, _ = io.WriteString(w, `{"health":"false","reason":"no linearizable read"}`)
+			reason, _ := json.Marshal(err.Error()) // a string always encodes
+			_, _ = fmt.Fprintf(w, `{"health":"false","reason":%s}`, reason)
 			return
 		}
 		_, _ = io.WriteString(w, `{"health":"true","reason":""}`)
@@ -95,7 +97,7 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 
 // announceReady says that the node serves, once it can answer a linearizable read.
 func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdout io.Writer) {
-	if n.Healthy(ctx) != nil { // it waits as long as there is no leader; what ends it is the node's end
+	if n.readable(ctx) != nil { // it waits as long as there is no leader; what ends it is the node's end
 		return
 	}
 	admin.SetServing(true)
