@@ -44,6 +44,7 @@ func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.copies.claimed, m.copies.written = m.copies.claimed-needed, 0
+		m.makeDue()
 	}, nil
 }
 

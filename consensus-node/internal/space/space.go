@@ -27,6 +27,8 @@ const (
 	recoveryShare = 4
 	// A check is due each time this share of the reserve has been written to the log.
 	checkShare = 16
+	// Free pages up to this share of the database are not counted as usable.
+	scatteredShare = 4
 	// logSpareBytes of the log are kept for votes and snapshot records.
 	logSpareBytes = 16 << 10
 )
@@ -88,16 +90,20 @@ func NewMonitor(cfg Config) *Monitor { return &Monitor{cfg: cfg, due: make(chan 
 
 // Wrote records that the log has grown by bytes. It never blocks.
 func (m *Monitor) Wrote(bytes int) {
-	if m.untilDue.Add(-int64(bytes)) > 0 {
-		return
+	if m.untilDue.Add(-int64(bytes)) <= 0 {
+		m.makeDue()
 	}
+}
+
+func (m *Monitor) makeDue() {
 	select {
 	case m.due <- struct{}{}:
 	default:
 	}
 }
 
-// Due receives a value when so much was written that Check should not wait for its next interval.
+// Due receives a value when Check should not wait for its next interval: after heavy writes, and
+// after a copy of the database.
 func (m *Monitor) Due() <-chan struct{} { return m.due }
 
 // State returns the result of the last successful check.
@@ -130,10 +136,10 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	m.untilDue.Store(reserve / checkShare)
 
 	// Commits fill the database's free pages before they grow the file. The log cannot use those
-	// pages, so they replace only half of the reserve.
+	// pages, so they replace only half of the reserve, and some are too scattered for large values.
 	reusable := db.Size() - db.SizeInUse() - db.Pending()
 	unclaimed = volume.FreeBytes + min(reusable, 0)
-	credit := min(max(reusable, 0), reserve/2)
+	credit := min(max(reusable-db.Size()/scatteredShare, 0), reserve/2)
 	if volume.FreeBytes >= reserve/2 { // a copy gives back what it takes when it replaces the database
 		credit += m.copies.writtenBytes(db.Path())
 	}

@@ -57,6 +57,7 @@ func TestWhenSpaceIsLow(t *testing.T) {
 		"a small volume, nearly full":    {fake{volume: usage(15*mib, 128*mib)}, true},
 		"pending commits":                {fake{volume: usage(20*mib, 128*mib), pending: 5 * mib}, true},
 		"free pages count":               {fake{volume: usage(9*mib, 128*mib), size: 100 * mib}, false},
+		"unless they are few":            {fake{volume: usage(15*mib, 128*mib), size: 100 * mib, inUse: 90 * mib}, true},
 		"but not for the whole reserve":  {fake{volume: usage(7*mib, 128*mib), size: 100 * mib}, true},
 		"a commit finds the volume full": {fake{volume: usage(tib, tib), full: true}, true},
 	} {
