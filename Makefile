@@ -16,7 +16,9 @@ GO_BUILD := CGO_ENABLED=0 go build -buildvcs=false -trimpath
 TOOL_BUILD := GOWORK=off GOFLAGS=-mod=readonly $(GO_BUILD)
 
 # What the tests run besides our own programs.
-TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd
+TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/released
+# The released commit. Its data, flags, protocols and Go API must work with every later one.
+RELEASED := a59a0669fdb09a10bc0c76ec1c1ba245af45ed63
 # The longest packages take about five minutes on an idle machine.
 GO_TEST_FLAGS := -race -shuffle=on -p 2 -timeout 30m
 
@@ -67,11 +69,16 @@ $(eval $(call tool,etcd-benchmark,etcd-benchmark,go.etcd.io/etcd/v3/tools/benchm
 $(eval $(call tool,nats-server,nats-server,github.com/nats-io/nats-server/v2))
 $(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
 $(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
+$(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
 $(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
 $(eval $(call tool,protoc-gen-go,protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
 $(eval $(call tool,protoc-gen-go-grpc,protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
 $(eval $(call tool,protoc-gen-go-vtproto,protoc-gen,github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto))
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
+
+bin/released:
+	@echo "building $@"
+	@tools/released.sh $(RELEASED) $@
 
 # ---- Running ------------------------------------------------------------------------------------
 
@@ -158,6 +165,12 @@ gen-check: $(GEN_TOOLS)
 	(cd "$$copy/proto" && ../bin/buf generate); gofmt -w "$$copy/proto/holdfast"; \
 	diff -r proto "$$copy/proto" || { echo 'proto/ is not what make gen makes: run it and commit' >&2; exit 1; }
 
+## compat-check: check the exported Go API and the protobuf contracts against the released commit
+.PHONY: compat-check
+compat-check: bin/apidiff bin/buf bin/released
+	bin/buf breaking proto --against bin/released/src/proto
+	tools/api-check.sh bin/released/src $(MODULES)
+
 ## compose-check: docker-compose.yml is valid, where docker-compose is installed
 .PHONY: compose-check
 compose-check:
@@ -207,6 +220,7 @@ ci:
 	$(MAKE) --no-print-directory rules-check
 	$(MAKE) --no-print-directory manifests-check
 	$(MAKE) --no-print-directory lint
+	$(MAKE) --no-print-directory compat-check
 	$(MAKE) --no-print-directory build
 	$(MAKE) --no-print-directory compose-ci
 	$(MAKE) --no-print-directory test

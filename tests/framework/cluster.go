@@ -41,11 +41,16 @@ type Options struct {
 	Via func(tb testing.TB, name string, port int) int
 	// Data is the folder that holds one folder per process; empty: one of the test's own.
 	Data string
+	// Released starts the released programs instead of the current ones; see Cluster.UseBuild.
+	Released bool
 }
 
-// prepare calls Before for each process.
+// prepare applies Released, and calls Before for each process.
 func (o Options) prepare(tb testing.TB, layout runner.Layout) {
 	tb.Helper()
+	if o.Released {
+		useReleased(tb, layout)
+	}
 	for _, tier := range layout.Tiers {
 		for i := range tier {
 			if o.Before != nil {

@@ -32,8 +32,13 @@ func TestEachProcess(t *testing.T) {
 // withClients runs a system with its clients while something happens to it, and checks what they were told.
 func withClients(t *testing.T, kind string, happen func(r *run, rng *rand.Rand)) {
 	t.Helper()
+	withClientsOf(t, startSystem(t, kind), kind, happen)
+}
+
+func withClientsOf(t *testing.T, system *system, kind string, happen func(r *run, rng *rand.Rand)) {
+	t.Helper()
 	s := seed(t)
-	r := startRun(t, startSystem(t, kind), s)
+	r := startRun(t, system, s)
 	defer func() {
 		if t.Failed() {
 			t.Logf("run again with -seed=%d -system=%s", s, kind)

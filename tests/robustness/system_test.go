@@ -97,6 +97,12 @@ func leftOut(t *testing.T, format string, args ...any) {
 
 func startSystem(t *testing.T, kind string) *system {
 	t.Helper()
+	return startBuild(t, kind, false)
+}
+
+// startBuild starts a system of the current programs or of the released ones.
+func startBuild(t *testing.T, kind string, released bool) *system {
+	t.Helper()
 	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}}
 	t.Cleanup(s.network.Close)
 	start, names := framework.Split, []string{"n1", "n2", "n3"}
@@ -113,7 +119,7 @@ func startSystem(t *testing.T, kind string) *system {
 	}
 	data := t.TempDir()
 	s.disk = mountDisk(t, filepath.Join(data, names[len(names)-1]))
-	s.Cluster = start(t, framework.Options{Data: data, Via: func(tb testing.TB, name string, port int) int {
+	s.Cluster = start(t, framework.Options{Data: data, Released: released, Via: func(tb testing.TB, name string, port int) int {
 		tb.Helper()
 		via, err := s.network.Listen(tb.Context(), name, localAddress(port))
 		require.NoError(tb, err)

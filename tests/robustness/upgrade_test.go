@@ -1,0 +1,45 @@
+package robustness
+
+import (
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+// TestRollingUpgrade replaces the released programs one at a time, in the documented order, and then
+// rolls them back in reverse. The history check finds any lost write, watch event or lease.
+func TestRollingUpgrade(t *testing.T) {
+	for _, kind := range []string{"standalone", "split"} {
+		t.Run(kind, func(t *testing.T) {
+			withClientsOf(t, startBuild(t, kind, true), kind, func(r *run, _ *rand.Rand) {
+				r.progress(t, "before the upgrade")
+				leader := r.leader(t).name
+				order := append(slices.DeleteFunc(r.names(), func(name string) bool { return name == leader }), leader)
+				if kind == "split" {
+					order = append(order, "hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2")
+				}
+				for _, name := range order {
+					r.replace(t, name, framework.Program)
+				}
+				for _, name := range slices.Backward(order) {
+					r.replace(t, name, framework.Released)
+				}
+			})
+		})
+	}
+}
+
+// replace restarts one process with another build, and waits until clients make progress again.
+func (r *run) replace(t *testing.T, name string, build func(testing.TB, string) string) {
+	t.Helper()
+	r.during(func() {
+		r.Kill(t, name, syscall.SIGTERM)
+		r.Wait(t, name)
+		r.UseBuild(t, name, build)
+		r.Start(t, name)
+	})
+	r.progress(t, "after replacing "+name)
+}

@@ -1,0 +1,95 @@
+// Package upgrade checks the current programs against the data and flags of the released ones.
+// tests/robustness has the rolling upgrade under load.
+package upgrade
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func TestMain(m *testing.M) {
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl")...))
+}
+
+func bounded(t *testing.T) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// run returns the combined output of a program that exits by itself.
+func run(t *testing.T, path string, args ...string) (string, error) {
+	t.Helper()
+	output, err := exec.CommandContext(bounded(t), path, args...).CombinedOutput()
+	return string(output), err
+}
+
+// flagLine matches a flag in help output, with the type of its value if it has one.
+var flagLine = regexp.MustCompile(`(?m)^  (?:-(\w), |    )--([a-z0-9-]+)(?: (\S+))?  `)
+
+// Every flag in the released help is passed to the current program with a value of its type. An
+// invalid value for a further flag stops the program after parsing, which reports all problems.
+func TestReleasedFlagsStillParse(t *testing.T) {
+	t.Parallel()
+	values := map[string]string{
+		"": "true", "string": "x", "file": "", "urls": "http://127.0.0.1:1", "duration": "1s", "float": "0.5",
+		"int": "1", "uint": "1", "uint32": "1", "name=true|false,...": "InitialCorruptCheck=true",
+	}
+	for _, program := range []string{"holdfast", "consensus-node", "proxy", "watch-hub", "lease-service"} {
+		help, err := run(t, framework.Released(t, program), "--help")
+		require.NoError(t, err)
+		flags := flagLine.FindAllStringSubmatch(help, -1)
+		require.Greater(t, len(flags), 10, help)
+		var args []string
+		for _, flag := range flags {
+			name, kind := flag[2], flag[3]
+			value, known := values[kind]
+			switch choices := regexp.MustCompile(`[^|]+`).FindAllString(kind, -1); {
+			case name == "help" || name == "version":
+				_, err := run(t, framework.Program(t, program), "--"+name)
+				require.NoError(t, err)
+			case known:
+				args = append(args, "--"+name+"="+value)
+			default:
+				require.Greater(t, len(choices), 1, "no sample value for --%s %s", name, kind)
+				for _, choice := range choices {
+					args = append(args, "--"+name+"="+choice)
+				}
+			}
+		}
+		output, err := run(t, framework.Program(t, program), append(args, "--enable-pprof=stop")...)
+		require.Error(t, err)
+		require.Regexp(t, `^`+program+`: invalid value `+strconv.Quote("stop")+` for --enable-pprof: [^;]*$`, output)
+	}
+}
+
+func TestReleasedSubcommandFlagsRemain(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"holdfast", "consensus-node"} {
+		for _, command := range [][]string{{"snapshot", "restore"}, {"snapshot", "status"}, {"log", "dump"}} {
+			before, err := run(t, framework.Released(t, program), append(command, "--help")...)
+			require.NoError(t, err)
+			now, err := run(t, framework.Program(t, program), append(command, "--help")...)
+			require.NoError(t, err)
+			var have [][]string
+			for _, flag := range flagLine.FindAllStringSubmatch(now, -1) {
+				have = append(have, flag[1:])
+			}
+			flags := flagLine.FindAllStringSubmatch(before, -1)
+			require.NotEmpty(t, flags)
+			for _, flag := range flags {
+				require.Contains(t, have, flag[1:], command)
+			}
+		}
+	}
+}

@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Builds a released commit from git history for the upgrade and compatibility tests.
+# Usage: tools/released.sh COMMIT DIR. The programs go to DIR, their source to DIR/src.
+set -euo pipefail
+commit=$1 target=$2
+cd "$(dirname "$0")/.."
+
+if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
+	echo "released commit $commit is not in this clone: run 'git fetch --unshallow'" >&2
+	exit 1
+fi
+mkdir -p "$(dirname "$target")"
+work=$(mktemp -d "$target.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+mkdir "$work/src"
+git archive "$commit" | tar -x -C "$work/src"
+make --no-print-directory -C "$work/src" build VERSION= LDFLAGS='-s -w'
+mv "$work"/src/bin/* "$work"
+# The directory appears complete or not at all. Two test packages may build it at once.
+[ -d "$target" ] || mv "$work" "$target"
