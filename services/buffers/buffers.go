@@ -1,7 +1,8 @@
-// Package buffers lends byte slices that are used again.
+// Package buffers provides a pool of reusable byte slices.
 //
-// An answer of some megabytes that is garbage once it is sent costs a collection for every few of them, and the memory that comes
-// together in between. A Pool passes such slices from who has sent the last answer to who makes the next one.
+// Allocating a new buffer for each multi-megabyte response triggers a garbage collection every few
+// responses and inflates the heap in between. A Pool reuses the buffer of a response that has been
+// sent for the next one.
 package buffers
 
 import (
@@ -11,26 +12,29 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// What is lent: slices of 1 KiB to 16 MiB. Smaller ones are cheap to make, larger ones too many bytes to keep.
+// Slices of 1 KiB to 16 MiB are pooled. Smaller ones are cheap to allocate, and larger ones would
+// retain too much memory.
 const (
 	lentMin = 1 << 10
 	lentMax = 1 << 24
-	// between each power of two and the next there are so many sizes.
+	// There are steps size classes between each power of two and the next.
 	stepBits = 2
 	steps    = 1 << stepBits
 	classes  = 14*steps + 1
 )
 
-// Pool lends byte slices. All methods may be called from any goroutine. A nil Pool makes each slice anew and keeps none; the zero value is
-// ready.
+// Pool is a pool of byte slices, safe for concurrent use. The zero value is ready to use. A nil
+// Pool allocates every slice and retains none.
 type Pool struct {
-	// classes hold *[]byte, of a capacity of at least sizeOf(i) each. What nobody takes, the next collections of garbage take.
+	// classes[i] holds *[]byte values with a capacity of at least sizeOf(i). The garbage collector
+	// frees those that stay unused.
 	classes [classes]sync.Pool
 }
 
 var _ mem.BufferPool = (*Pool)(nil)
 
-// Take gives an empty slice with room for n bytes, whose bytes are not zero. It is the caller's.
+// Take returns an empty slice with a capacity of at least n bytes. The backing array is not zeroed.
+// The caller owns the slice.
 func (p *Pool) Take(n int) []byte {
 	if p == nil || !Lent(n) {
 		return make([]byte, 0, n)
@@ -45,14 +49,15 @@ func (p *Pool) Take(n int) []byte {
 	return make([]byte, 0, sizeOf(class))
 }
 
-// Get is of mem.BufferPool.
+// Get returns a zeroed slice of the given length. It implements mem.BufferPool.
 func (p *Pool) Get(length int) *[]byte {
 	b := p.Take(length)[:length]
 	clear(b)
 	return &b
 }
 
-// Put takes a slice, whoever made it; nobody may use it any more. It is of mem.BufferPool.
+// Put adds a slice to the pool. The slice need not have come from the pool, and must not be used
+// afterwards. It implements mem.BufferPool.
 func (p *Pool) Put(b *[]byte) {
 	if p == nil || !Lent(cap(*b)) {
 		return
@@ -60,16 +65,16 @@ func (p *Pool) Put(b *[]byte) {
 	p.classes[classOf(cap(*b))].Put(b)
 }
 
-// Lent tells whether slices of that many bytes are lent, so that it is worth while to give them back.
+// Lent reports whether slices of n bytes are pooled, and therefore worth passing to Put.
 func Lent(n int) bool { return n >= lentMin && n <= lentMax }
 
-// classOf is the class of the greatest size that is not above n, which is lent.
+// classOf returns the largest class whose size does not exceed n. Lent(n) must be true.
 func classOf(n int) int {
 	octave := bits.Len(uint(n)) - 1
 	return (octave-bits.Len(lentMin)+1)<<stepBits + n>>(octave-stepBits)&(steps-1)
 }
 
-// sizeOf is the size of a class.
+// sizeOf returns the size of a class in bytes.
 func sizeOf(class int) int {
 	return (steps + class&(steps-1)) << (class >> stepBits) * (lentMin >> stepBits)
 }

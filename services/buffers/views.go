@@ -2,12 +2,12 @@ package buffers
 
 import "unsafe"
 
-// String views bytes as a string without a copy. Nobody may change them any more.
+// String returns b as a string without copying it. b must not be modified afterwards.
 func String(b []byte) string {
-	return unsafe.String(unsafe.SliceData(b), len(b)) //nolint:gosec // what the bytes are asked of
+	return unsafe.String(unsafe.SliceData(b), len(b)) //nolint:gosec // the caller must not modify b
 }
 
-// Bytes views a string as bytes without a copy. Nobody may change them.
+// Bytes returns s as a byte slice without copying it. The result must not be modified.
 func Bytes(s string) []byte {
-	return unsafe.Slice(unsafe.StringData(s), len(s)) //nolint:gosec // what is asked of who gets them
+	return unsafe.Slice(unsafe.StringData(s), len(s)) //nolint:gosec // the caller must not modify the result
 }
