@@ -1,26 +1,31 @@
-// Package bus carries what fans out between services: applied changes, lease events, views. It is a fast lane and never
-// the truth: a message may be lost, and whoever subscribes must be able to notice and to fetch what it missed elsewhere.
+// Package bus broadcasts messages between services: applied changes, lease events and membership
+// views. The bus is a fast path, never the source of truth. Messages can be lost, so a subscriber
+// must be able to detect a loss and fetch the missing data elsewhere.
 //
-// There are two bindings of one interface: NATS for processes (NewNATS; the only place that knows nats.go), and Memory
-// for the parts of one process. The suite in package bustest holds for both.
+// The Bus interface has two implementations: NewNATS connects separate processes and is the only
+// user of nats.go, and Memory connects the components of one process. Both pass the conformance
+// suite in package bustest.
 //
-// # What a Bus promises
+// # Guarantees
 //
-//   - Publish never waits. A bounded queue stands before the wire; past it, or while the wire is down, the message is
-//     dropped, counted and reported to the caller.
-//   - Messages that one Bus publishes on one subject reach each subscriber in that order, each at most once. Between
-//     publishers there is no order. A publisher's own subscriptions get its messages too.
-//   - Each subscription has its own bounded queue and its own goroutine: a slow handler loses messages of its own and
-//     delays nobody.
-//   - Loss on the subscriber's side is told by onGap, with the cause. A notice may come late, after messages from behind
-//     the gap, and a message may be lost before it ever reached the subscriber's side. So onGap is a reason to look
-//     closer at once; what proves that nothing is missing are positions inside the messages.
-//   - Nothing old is replayed after an interruption.
+//   - Publish never blocks. Messages wait in a bounded queue. If the queue is full or the
+//     connection is down, the message is dropped and counted, and Publish returns an error.
+//   - Messages that one Bus publishes on one subject reach each subscriber in order and at most
+//     once. There is no ordering between publishers. A publisher's own subscriptions also receive
+//     its messages.
+//   - Each subscription has its own bounded queue and goroutine. A slow handler loses messages but
+//     does not delay other subscriptions.
+//   - Loss on the subscriber's side is reported to onGap with its cause. The call can come late,
+//     after messages that follow the gap, and a message lost before it reaches the subscriber is
+//     not reported. Treat onGap as a prompt to check for missing data; only positions carried in
+//     the messages can prove that nothing is missing.
+//   - Messages are not replayed after an interruption.
 //
-// # What it asks
+// # Caller's responsibilities
 //
-// A payload, a value and a header that were passed to be published, and those of a Message, are shared: nobody changes them any more.
-// Handlers may take their time, but must return for Unsubscribe and Close to return; onGap must be quick.
+// Payloads, values and headers are shared, both those passed for publishing and those of a received
+// Message, and must not be modified. A handler may be slow, but Unsubscribe and Close block until
+// it returns. onGap must return quickly.
 package bus
 
 import (
@@ -29,20 +34,21 @@ import (
 	"strings"
 )
 
-// Cause is why messages may have been missed; it is also the value of a metric's label.
+// Cause is the reason why messages may have been missed. It is also used as a metric label value.
 type Cause string
 
-// The causes.
+// Causes passed to onGap.
 const (
-	// SlowConsumer: the subscription's queue was full and messages were dropped.
+	// SlowConsumer means that the subscription's queue was full and messages were dropped.
 	SlowConsumer Cause = "slow_consumer"
-	// Disconnect: the connection was lost; from now on nothing arrives.
+	// Disconnect means that the connection was lost. No messages arrive until it is restored.
 	Disconnect Cause = "disconnect"
-	// Reconnect: the connection is back; what was published in between did not arrive.
+	// Reconnect means that the connection was restored. Messages published in the meantime were
+	// lost.
 	Reconnect Cause = "reconnect"
 )
 
-// The errors of Publish and Subscribe. In each case of Publish the message is dropped and counted.
+// Errors returned by Publish and Subscribe. When Publish fails, the message is dropped and counted.
 var (
 	ErrFull         = errors.New("bus: the queue is full")
 	ErrDisconnected = errors.New("bus: not connected")
@@ -51,14 +57,15 @@ var (
 	ErrSubject      = errors.New("bus: the subject must be words joined by dots, without * and >")
 )
 
-// PayloadBytesMax bounds a payload on any bus: nats-server's default of 1 MiB less room for a header.
+// PayloadBytesMax is the maximum payload size on any bus: nats-server's default limit of 1 MiB
+// minus space for a header.
 const PayloadBytesMax = 1<<20 - 4<<10
 
-// Header is what goes with a payload: a trace context, say. It is a carrier for package telemetry. Keys are
-// case-sensitive.
+// Header is the metadata of a message, such as a trace context. It serves as a carrier for package
+// telemetry. Keys are case-sensitive.
 type Header map[string][]string
 
-// Get is the first value of the key, or "".
+// Get returns the first value of key, or "" if there is none.
 func (h Header) Get(key string) string {
 	if values := h[key]; len(values) > 0 {
 		return values[0]
@@ -69,7 +76,7 @@ func (h Header) Get(key string) string {
 // Set replaces the values of the key; h must not be nil.
 func (h Header) Set(key, value string) { h[key] = []string{value} }
 
-// Keys are all keys.
+// Keys returns all keys in unspecified order.
 func (h Header) Keys() []string {
 	keys := make([]string, 0, len(h))
 	for key := range h {
@@ -78,22 +85,24 @@ func (h Header) Keys() []string {
 	return keys
 }
 
-// Value is a payload in its decoded form, a protobuf message.
+// Value is a payload in decoded form: a protobuf message.
 type Value interface {
 	SizeVT() int
 	MarshalVT() ([]byte, error)
 }
 
-// Message is what a handler gets.
+// Message is a message as delivered to a handler.
 type Message struct {
 	Subject string
 	Header  Header // nil if there is none
 	Payload []byte
-	// Value takes the place of Payload if a publisher of this process has published it, and nothing lies between; see Decode.
+	// Value is set instead of Payload if the message was published with PublishValue and did not
+	// leave the process. Use Decode to handle both forms.
 	Value Value
 }
 
-// Decode gives a message's content: the very value that a publisher of this process has published, or what its payload says.
+// Decode returns the content of m: the publisher's own value if m.Value is set, and otherwise the
+// decoded payload. It returns an error if the value has another type or the payload is malformed.
 func Decode[M any, P interface {
 	*M
 	Value
@@ -110,39 +119,46 @@ func Decode[M any, P interface {
 	return value, value.UnmarshalVT(m.Payload)
 }
 
-// Bus is a connection to the bus. All methods may be called at once from any goroutine.
+// Bus is a connection to the message bus. It is safe for concurrent use.
 type Bus interface {
-	// Publish queues a message; see the package comment for the errors. The header may be nil.
+	// Publish queues a message without blocking. The header may be nil. It returns ErrFull,
+	// ErrDisconnected, ErrTooLarge, ErrClosed or ErrSubject if the message is dropped.
 	Publish(subject string, header Header, payload []byte) error
-	// PublishValue queues a message that is encoded if it leaves the process, and handed over as it is otherwise.
+	// PublishValue is like Publish, but encodes the value only if it leaves the process.
 	PublishValue(subject string, header Header, value Value) error
-	// Subscribe calls handler for each message on exactly that subject (there are no wildcards), and onGap when messages
-	// may have been missed; the two never run at once for one subscription. It works while disconnected; messages come
-	// from some moment after the connection stands.
+	// Subscribe calls handler for each message on exactly that subject (there are no wildcards),
+	// and onGap when messages may have been missed. The two never run concurrently for one
+	// subscription. Subscribe also works while disconnected; delivery starts some time after the
+	// connection is established. It returns ErrSubject or ErrClosed on failure.
 	Subscribe(subject string, handler func(Message), onGap func(Cause)) (Subscription, error)
-	// Connected tells whether the wire is up.
+	// Connected reports whether the connection is up.
 	Connected() bool
-	// PayloadBytesMax bounds a payload on this bus now. It is less than the constant where the server carries less.
+	// PayloadBytesMax returns the current maximum payload size. It is less than the constant
+	// PayloadBytesMax if the server has a lower limit.
 	PayloadBytesMax() int
-	// Dropped counts the messages that Publish or the queue behind it dropped.
+	// Dropped returns the number of messages dropped by Publish or by its send queue.
 	Dropped() uint64
-	// Close sends what is queued if that takes no longer than a second, ends all subscriptions and disconnects.
+	// Close ends all subscriptions, briefly tries to send queued messages, and disconnects. It
+	// waits up to a second for the queue to drain and up to another for the server to confirm.
 	Close() error
 }
 
-// Subscription is one handler on one subject.
+// Subscription is the registration of one handler on one subject.
 type Subscription interface {
-	// Unsubscribe ends it; neither handler nor onGap runs once it has returned. Not to be called from either.
+	// Unsubscribe ends the subscription. Neither handler nor onGap runs after it returns. It must
+	// not be called from either of them.
 	Unsubscribe() error
 }
 
-// Limits bound the queues; zero fields have the defaults. What the consumer of a queue has just taken counts no more, so
-// up to twice a bound is in memory.
+// Limits sets the queue sizes; zero fields take their defaults. Messages that a queue's consumer
+// has already taken no longer count, so memory use can reach twice a limit.
 type Limits struct {
-	// PublishMessagesMax and PublishBytesMax bound what waits to be sent; 8192 and 32 MiB.
+	// PublishMessagesMax and PublishBytesMax limit the send queue. The defaults are 8192 and 32
+	// MiB.
 	PublishMessagesMax int
 	PublishBytesMax    int
-	// PendingMessagesMax and PendingBytesMax bound what waits for one subscription's handler; 16384 and 64 MiB.
+	// PendingMessagesMax and PendingBytesMax limit the queue of each subscription. The defaults are
+	// 16384 and 64 MiB.
 	PendingMessagesMax int
 	PendingBytesMax    int
 }
@@ -160,7 +176,7 @@ func (l Limits) orDefault() Limits {
 	return l
 }
 
-// validSubject tells whether the subject is one that both bindings carry as it is.
+// validSubject reports whether both implementations treat subject as a literal subject.
 func validSubject(subject string) bool {
 	if strings.ContainsAny(subject, " \t\r\n*>") {
 		return false
@@ -173,7 +189,7 @@ func validSubject(subject string) bool {
 	return true
 }
 
-// bytes is the length of the payload, encoded or not.
+// bytes returns the encoded size of the message's content.
 func (m *Message) bytes() int {
 	if m.Value != nil {
 		return m.Value.SizeVT()
@@ -181,5 +197,5 @@ func (m *Message) bytes() int {
 	return len(m.Payload)
 }
 
-// size is what a message counts against a bound in bytes: the payload and a share for everything around it.
+// size returns how much a message counts against a byte limit: its payload plus a fixed overhead.
 func size(payload int) int { return payload + 64 }

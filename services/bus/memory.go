@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// Memory is the bus of one process. Parts that would each have a connection to NATS each Connect to it. It keeps nothing
-// but the subscriptions' queues.
+// Memory is an in-process bus. Each component that would otherwise connect to NATS calls Connect.
+// It buffers messages only in the subscriptions' queues.
 type Memory struct {
 	limits Limits
 
@@ -17,16 +17,16 @@ type Memory struct {
 	down     bool
 }
 
-// NewMemory makes a bus without connections.
+// NewMemory returns a bus with no connections.
 func NewMemory(limits Limits) *Memory {
 	return &Memory{limits: limits.orDefault(), subjects: map[string][]*memorySubscription{}}
 }
 
-// Connect makes a connection.
+// Connect returns a new connection to the bus.
 func (m *Memory) Connect() Bus { return &memoryBus{memory: m} }
 
-// SetDown makes the bus behave as if its server was gone (true) or back (false), so that tests of what depends on a bus
-// can lose it. It does nothing if the bus is in that state already.
+// SetDown simulates the loss (true) or recovery (false) of the server, for tests. It does nothing
+// if the bus is already in that state.
 func (m *Memory) SetDown(down bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -45,7 +45,8 @@ func (m *Memory) SetDown(down bool) {
 	}
 }
 
-// publish puts the message into every subscription's queue. It holds the lock shared only: each queue has its own.
+// publish adds msg to the queue of every subscription to its subject. A read lock is enough because
+// each queue has its own lock.
 func (m *Memory) publish(msg Message) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -77,7 +78,7 @@ func (m *Memory) remove(s *memorySubscription) {
 	m.subjects[s.subject] = rest
 }
 
-// memoryBus is one connection.
+// memoryBus is a connection to a Memory bus.
 type memoryBus struct {
 	memory  *Memory
 	dropped atomic.Uint64
@@ -95,7 +96,7 @@ func (b *memoryBus) PublishValue(subject string, header Header, value Value) err
 	return b.counted(b.publish(Message{Subject: subject, Header: header, Value: value}))
 }
 
-// counted counts a message that was dropped.
+// counted counts a dropped message if err is not nil, and returns err.
 func (b *memoryBus) counted(err error) error {
 	if err != nil {
 		b.dropped.Add(1)

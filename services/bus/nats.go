@@ -18,61 +18,62 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// NATSConfig says where the bus is.
+// NATSConfig configures a connection to NATS.
 type NATSConfig struct {
-	// URL is one or more nats:// URLs joined by commas.
+	// URL is a comma-separated list of nats:// URLs.
 	URL string
-	// Name is what the server shows for this connection.
+	// Name is the connection name shown by the server.
 	Name   string
 	Limits Limits
 	Logger *slog.Logger
-	// InProcess is a nats-server in this process; if it is set, the URL is only a name.
+	// InProcess is an optional embedded nats-server. If it is set, URL is not dialed.
 	InProcess InProcess
-	// Metrics are where the connection shows whether it stands and what was dropped; it may be nil. A process shows one connection.
+	// Metrics, if not nil, registers the connection state and the count of dropped messages. Only
+	// one connection per process may set it.
 	Metrics prometheus.Registerer
 }
 
-// InProcess is what a nats-server offers to connect without a socket.
+// InProcess is implemented by a nats-server that accepts connections without a socket.
 type InProcess interface {
 	InProcessConn() (net.Conn, error)
 }
 
-// The times of a connection: a dead peer is noticed after three pings' time, and a server that is back is found within
-// a second. nats.go's defaults are minutes.
+// Connection timing. A dead server is detected after three ping intervals, and a restarted one is
+// found within a second. The nats.go defaults would take minutes.
 const (
 	pingEvery       = 3 * time.Second
 	pingsMissedMax  = 2
 	reconnectEvery  = 500 * time.Millisecond
-	reconnectWithin = 250 * time.Millisecond // of random delay, so that a restart is no stampede
+	reconnectWithin = 250 * time.Millisecond // jitter, so that clients do not all reconnect at once
 	connectWithin   = 2 * time.Second
-	writeWithin     = 3 * time.Second // by when a server that has gone silent must have taken what is written
+	writeWithin     = 3 * time.Second // write timeout for an unresponsive server
 	closeWithin     = time.Second
 )
 
-// tellEvery is how often the same trouble is worth a line.
+// tellEvery is the minimum interval between warnings about the same problem.
 const tellEvery = time.Minute
 
 // natsBus is a connection to nats-server.
 type natsBus struct {
 	logger  *slog.Logger
 	limits  Limits
-	conn    atomic.Pointer[nats.Conn] // nil until it stands for the first time
+	conn    atomic.Pointer[nats.Conn] // nil until first connected
 	queue   *queue
-	up      atomic.Bool  // the connection's own lock may be held by a write that waits for a slow server
-	carries atomic.Int64 // the longest payload
+	up      atomic.Bool  // avoids conn's lock, which a write to a slow server can hold
+	carries atomic.Int64 // maximum payload size
 	dropped atomic.Uint64
-	written chan struct{} // closed when the writer has ended
-	over    chan struct{} // closed when the connection is needed no more
+	written chan struct{} // closed when the write goroutine has exited
+	over    chan struct{} // closed when the connection is no longer needed
 
 	stopped atomic.Bool // Close was called
 
-	mu            sync.Mutex // guards subscriptions, and orders Subscribe, Close and what happens to the connection
+	mu            sync.Mutex // guards subscriptions; serializes Subscribe, Close and connection events
 	subscriptions map[*natsSubscription]bool
-	told          map[string]time.Time // what was warned of in the last minute
+	told          map[string]time.Time // time of each warning logged in the last minute
 }
 
-// NewNATS makes a connection. It connects in the background, for ever, and waits for no server: one that is not there yet is no
-// error. A malformed URL is of kind failure.Config.
+// NewNATS returns a Bus backed by NATS. It connects in the background and retries indefinitely, so
+// an unreachable server is not an error. A malformed URL is an error of kind failure.Config.
 func NewNATS(config NATSConfig) (Bus, error) {
 	b := &natsBus{
 		logger: config.Logger, limits: config.Limits.orDefault(),
@@ -85,10 +86,10 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	if config.InProcess != nil {
 		opts = append(opts, nats.InProcessServer(config.InProcess))
 	}
-	// nats.go tells what it holds of the URLs only when it connects.
+	// nats.go validates URLs only when it connects, so connect with a dialer that always fails.
 	_, err := nats.Connect(config.URL, nats.SkipHostLookup(), nats.SetCustomDialer(nowhere{}))
 	if _, malformed := errors.AsType[*url.Error](err); malformed || misreadCredentials(config.URL) {
-		// Nothing of the error is passed on: what it takes for a port may be the beginning of a password.
+		// Omit the parse error: what it quotes as a port may be the start of a password.
 		return nil, failure.New(failure.Config, "--nats-url is malformed: write nats://host:port,..., and percent-encode special characters in credentials (%23 for #)")
 	}
 	if !errors.Is(err, errNowhere) {
@@ -132,22 +133,23 @@ func (b *natsBus) show(registerer prometheus.Registerer) {
 		}, func() float64 { return float64(b.Dropped()) }))
 }
 
-// nowhere is a dialer that reaches nobody.
+// nowhere is a dialer that always fails.
 type nowhere struct{}
 
 var errNowhere = errors.New("bus: nobody is to be reached")
 
 func (nowhere) Dial(string, string) (net.Conn, error) { return nil, errNowhere }
 
-// keep holds a connection until Close. Before nats.go goes on in the background it looks names up and tries each server once, which may
-// take long. It connects again by itself, but not after an error of the server that it does not know: then it has closed the connection, and
-// another one is made.
+// keep maintains a connection until Close. It runs in its own goroutine because nats.Connect
+// resolves names and tries each server once before it returns, which can be slow. nats.go
+// reconnects by itself, except that it closes the connection after an unrecognized server error;
+// keep then opens a new one.
 func (b *natsBus) keep(url string, opts []nats.Option) {
 	for {
 		closed := make(chan struct{})
 		conn, err := nats.Connect(url, append(opts, nats.ClosedHandler(func(*nats.Conn) { close(closed) }))...)
 		if err != nil {
-			b.logger.Error("there is no bus", "error", err) // NewNATS has seen that the URLs can be used
+			b.logger.Error("there is no bus", "error", err) // NewNATS has already validated the URLs
 			return
 		}
 		select {
@@ -166,7 +168,7 @@ func (b *natsBus) keep(url string, opts []nats.Option) {
 	}
 }
 
-// detach forgets what was subscribed on a connection that is closed.
+// detach clears the NATS subscriptions of a closed connection.
 func (b *natsBus) detach() {
 	for _, s := range b.current() {
 		s.sub.Store(nil)
@@ -185,7 +187,7 @@ func (b *natsBus) options(name string) []nats.Option {
 		nats.FlusherTimeout(writeWithin),
 		nats.PingInterval(pingEvery),
 		nats.MaxPingsOutstanding(pingsMissedMax),
-		// No replay: what piles up while the server is away would arrive late and claim to be live.
+		// Disable the reconnect buffer: buffered messages would arrive late but look current.
 		nats.ReconnectBufSize(-1),
 		nats.ConnectHandler(b.connected),
 		nats.ReconnectHandler(b.connected),
@@ -208,13 +210,15 @@ func (b *natsBus) disconnected(_ *nats.Conn, err error) {
 	notify(before, Disconnect)
 }
 
-// unreached tells of attempts that fail: each may do so in other words.
+// unreached logs failed connection attempts. They share one rate limit because their error texts
+// can vary.
 func (b *natsBus) unreached(_ *nats.Conn, err error) {
 	b.warn("unreached", "NATS cannot be reached", err)
 }
 
-// turn says that the connection c is up, or with nil that there is none, and returns the subscriptions made before: they alone have a
-// gap. Who subscribes after Connected has said so missed nothing.
+// turn records that c is connected, or that the connection is down if c is nil. It returns the
+// existing subscriptions, which are the only ones with a gap: a subscription made after Connected
+// reports true has missed nothing.
 func (b *natsBus) turn(c *nats.Conn) []*natsSubscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -222,7 +226,7 @@ func (b *natsBus) turn(c *nats.Conn) []*natsSubscription {
 	if c != nil {
 		b.conn.Store(c)
 		most := c.MaxPayload()
-		b.carries.Store(min(PayloadBytesMax, most-most/256)) // the header counts too
+		b.carries.Store(min(PayloadBytesMax, most-most/256)) // leave space for the header
 		for _, s := range before {
 			s.attach(c)
 		}
@@ -231,7 +235,7 @@ func (b *natsBus) turn(c *nats.Conn) []*natsSubscription {
 	return before
 }
 
-// asyncError is where nats.go tells what it would otherwise do in silence.
+// asyncError handles the errors that nats.go reports asynchronously.
 func (b *natsBus) asyncError(_ *nats.Conn, sub *nats.Subscription, err error) {
 	if sub == nil || !errors.Is(err, nats.ErrSlowConsumer) {
 		b.warn(err.Error(), "bus error", err)
@@ -244,7 +248,8 @@ func (b *natsBus) asyncError(_ *nats.Conn, sub *nats.Subscription, err error) {
 	}
 }
 
-// warn writes a line unless there was one of the same trouble in the last minute: a permission that is missing shows with each message.
+// warn logs a warning at most once a minute for each value of trouble. Without the limit, a missing
+// permission would be logged for every message.
 func (b *natsBus) warn(trouble, text string, err error) {
 	b.mu.Lock()
 	now := time.Now()
@@ -279,7 +284,8 @@ func (b *natsBus) currentLocked() []*natsSubscription {
 	return list
 }
 
-// write drains the queue. It alone publishes on the connection, whose lock a slow server can hold.
+// write drains the send queue. No other goroutine publishes on the connection, because a slow
+// server can keep the connection's lock held.
 func (b *natsBus) write() {
 	defer close(b.written)
 	for {
@@ -354,7 +360,7 @@ func (b *natsBus) Close() error {
 		b.queue.close(true)
 	}
 	close(b.over)
-	b.conn.Load().Close() // frees a writer that is blocked
+	b.conn.Load().Close() // unblocks the write goroutine
 	<-b.written
 	return nil
 }

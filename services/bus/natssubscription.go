@@ -10,8 +10,9 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// natsSubscription is one handler. nats.go calls it from two goroutines, one with messages and one with everything that
-// happens to the connection; the first may take its time and the second must not wait for it.
+// natsSubscription is a subscription on a natsBus. nats.go calls it from two goroutines: one
+// delivers messages and may be slow, the other delivers connection events and must not wait for the
+// first.
 type natsSubscription struct {
 	bus     *natsBus
 	subject string
@@ -21,10 +22,10 @@ type natsSubscription struct {
 
 	mu      sync.Mutex // held while handler or onGap runs
 	stopped bool
-	dropped int // of the subscription's Dropped, told so far
+	dropped int // last seen value of the NATS subscription's Dropped counter
 
 	gapsMu sync.Mutex
-	gaps   []Cause // not told yet, each at most once
+	gaps   []Cause // not yet reported; each cause at most once
 }
 
 func (b *natsBus) Subscribe(subject string, handler func(Message), onGap func(Cause)) (Subscription, error) {
@@ -44,8 +45,9 @@ func (b *natsBus) Subscribe(subject string, handler func(Message), onGap func(Ca
 	return s, nil
 }
 
-// attach subscribes on a connection that stands, unless that was done; the caller holds the bus's lock. While there is none nothing is
-// asked of it: nats.go holds its lock for as long as it tries a server.
+// attach subscribes on the established connection c, unless already subscribed. The caller holds
+// the bus's lock. Do not call it while disconnected: nats.go holds the connection's lock for the
+// duration of each connection attempt.
 func (s *natsSubscription) attach(c *nats.Conn) {
 	if s.sub.Load() != nil {
 		return
@@ -54,7 +56,7 @@ func (s *natsSubscription) attach(c *nats.Conn) {
 	if err != nil {
 		return // the connection has just been closed
 	}
-	_ = sub.SetPendingLimits(s.bus.limits.PendingMessagesMax, s.bus.limits.PendingBytesMax) // as above
+	_ = sub.SetPendingLimits(s.bus.limits.PendingMessagesMax, s.bus.limits.PendingBytesMax) // fails only if closed
 	s.sub.Store(sub)
 }
 
@@ -73,7 +75,8 @@ func (s *natsSubscription) receive(m *nats.Msg) {
 	s.tell()
 }
 
-// gap notes a gap and tells it, unless the handler runs: then the goroutine that runs it tells it next.
+// gap records a gap and reports it. If the handler is running, the handler's goroutine reports the
+// gap when the handler returns.
 func (s *natsSubscription) gap(cause Cause) {
 	s.note(cause)
 	s.tell()
@@ -87,7 +90,8 @@ func (s *natsSubscription) note(cause Cause) {
 	}
 }
 
-// tell tells the gaps noted. Whoever holds s.mu calls it after letting go, so none is forgotten.
+// tell reports the recorded gaps to onGap. It must be called after releasing s.mu, so that gaps
+// recorded while the lock was held are not missed.
 func (s *natsSubscription) tell() {
 	for s.untold() && s.mu.TryLock() {
 		s.tellLocked()
@@ -117,7 +121,7 @@ func (s *natsSubscription) Unsubscribe() error {
 	s.bus.mu.Lock()
 	delete(s.bus.subscriptions, s)
 	s.bus.mu.Unlock()
-	s.mu.Lock() // waits for a handler that runs
+	s.mu.Lock() // waits for a running handler
 	s.stopped = true
 	s.mu.Unlock()
 	sub := s.sub.Load()

@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// queue is a bounded first-in-first-out queue of messages and gap notices with one consumer. It is the queue before the
-// wire and the queue of an in-memory subscription.
+// queue is a bounded FIFO queue of messages and gap notifications with a single consumer. It serves
+// as the NATS send queue and as the queue of an in-memory subscription.
 type queue struct {
 	messagesMax, bytesMax int
 
 	mu     sync.Mutex
 	items  []Message
 	bytes  int
-	gaps   []Cause // not told yet; each cause at most once, so bounded
+	gaps   []Cause // not yet reported; bounded because each cause appears at most once
 	closed bool
 
-	wake chan struct{} // has one token when there may be something to take
+	wake chan struct{} // holds a token when the queue may be non-empty
 }
 
 func newQueue(messagesMax, bytesMax int) *queue {
@@ -40,7 +40,7 @@ func (q *queue) put(m Message) error {
 	return nil
 }
 
-// gap notes that something was missed.
+// gap records that messages may have been missed.
 func (q *queue) gap(cause Cause) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -57,8 +57,8 @@ func (q *queue) wakeLocked() {
 	}
 }
 
-// take waits for something and takes all of it: gaps are told before the messages. ok is false once the queue is closed
-// and empty.
+// take blocks until the queue is non-empty and returns all of its content. The caller reports the
+// gaps before it delivers the messages. ok is false once the queue is closed and empty.
 func (q *queue) take() (gaps []Cause, items []Message, ok bool) {
 	for {
 		q.mu.Lock()
@@ -77,7 +77,8 @@ func (q *queue) take() (gaps []Cause, items []Message, ok bool) {
 	}
 }
 
-// close ends the queue; with discard what waits in it is dropped, otherwise it can still be taken.
+// close closes the queue. If discard is set, its content is dropped; otherwise take can still
+// return it.
 func (q *queue) close(discard bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package bustest is the conformance suite of package bus: what every binding must do, run by each binding's tests. A
-// binding over a network is tested where its server may be imported.
+// Package bustest is the conformance suite that every implementation of bus.Bus must pass. The NATS
+// implementation runs it from a module that is allowed to import the server.
 package bustest
 
 import (
@@ -13,18 +13,19 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 )
 
-// Server is a bus with its server, made for one test.
+// Server is a bus server created for one test.
 type Server struct {
-	// Connect makes a connection with the limits the server was opened with. The test closes it.
+	// Connect returns a connection with the limits that the server was opened with. The test closes
+	// it.
 	Connect func(t *testing.T) bus.Bus
-	// SetDown takes the server away (true) or brings it back (false).
+	// SetDown stops (true) or restarts (false) the server.
 	SetDown func(t *testing.T, down bool)
 }
 
-// patience bounds every wait; reaching it is a failure.
+// patience is the timeout of every wait. Reaching it fails the test.
 const patience = 15 * time.Second
 
-// Run runs the suite; open makes a fresh server for each test and cleans it up with the test.
+// Run runs the suite. open must create a new server for each test and register its cleanup with t.
 func Run(t *testing.T, open func(t *testing.T, limits bus.Limits) Server) {
 	t.Helper()
 	for name, test := range map[string]func(*testing.T, func(*testing.T, bus.Limits) Server){
@@ -42,7 +43,7 @@ func Run(t *testing.T, open func(t *testing.T, limits bus.Limits) Server) {
 	}
 }
 
-// ear is a subscription whose messages and gaps land in channels.
+// ear is a subscription that forwards its messages and gaps to channels.
 type ear struct {
 	bus.Subscription
 	messages chan bus.Message
@@ -59,7 +60,7 @@ func listen(t *testing.T, b bus.Bus, subject string) ear {
 	return e
 }
 
-// connect makes a connection that stands.
+// connect opens a connection and waits until it is established.
 func connect(t *testing.T, s Server) bus.Bus {
 	t.Helper()
 	b := s.Connect(t)
@@ -73,13 +74,13 @@ func eventually(t *testing.T, condition func() bool, what string) {
 	require.Eventually(t, condition, patience, 2*time.Millisecond, what)
 }
 
-// What attune publishes.
+// Payloads published by attune.
 const (
 	probe   = "probe"
 	attuned = "attuned "
 )
 
-// attune waits until what the publisher sends reaches the ear, and forgets the probes.
+// attune waits until the publisher's messages reach e, then discards the probes and any gaps.
 func attune(t *testing.T, publisher bus.Bus, subject string, e ear) {
 	t.Helper()
 	eventually(t, func() bool {
@@ -91,7 +92,7 @@ func attune(t *testing.T, publisher bus.Bus, subject string, e ear) {
 			return false
 		}
 	}, "a first message arrives")
-	// One more, known by its text, so that late probes are behind us.
+	// Publish a unique marker and read up to it, to drain late probes.
 	mark := attuned + time.Now().String()
 	require.NoError(t, publisher.Publish(subject, nil, []byte(mark)))
 	for string(next(t, e).Payload) != mark {
@@ -113,7 +114,7 @@ func next(t *testing.T, e ear) bus.Message {
 	}
 }
 
-// awaitGap waits for a notice of the cause and passes over others.
+// awaitGap waits for a gap with the given cause, ignoring other causes.
 func awaitGap(t *testing.T, e ear, cause bus.Cause) {
 	t.Helper()
 	for {
@@ -128,7 +129,7 @@ func awaitGap(t *testing.T, e ear, cause bus.Cause) {
 	}
 }
 
-// publishAll publishes messages and waits where the queue is full, so that none is dropped.
+// publishAll publishes n messages, retrying while the queue is full so that none is lost.
 func publishAll(t *testing.T, b bus.Bus, subject string, n int) {
 	t.Helper()
 	for i := range n {
@@ -150,7 +151,7 @@ func testDeliversInOrder(t *testing.T, open func(*testing.T, bus.Limits) Server)
 		for i := 0; i < n; {
 			m := next(t, e)
 			if text := string(m.Payload); text == probe || strings.HasPrefix(text, attuned) {
-				continue // of the other ear
+				continue // left over from attuning the other subscription
 			}
 			require.Equal(t, fmt.Sprint(i), string(m.Payload))
 			require.Equal(t, "x.changes", m.Subject)
@@ -226,12 +227,13 @@ func testSlowConsumer(t *testing.T, open func(*testing.T, bus.Limits) Server) {
 	for i := range 10 * pending {
 		eventually(t, func() bool { return a.Publish("x", nil, fmt.Appendf(nil, "%d", i)) == nil }, "published")
 	}
-	// Another connection is not held up, and what it hears was published after all of the above.
+	// Another connection is not blocked. The messages it receives were published after all of the
+	// above.
 	b := connect(t, s)
 	e := listen(t, b, "y")
 	attune(t, a, "y", e)
 	close(release)
-	eventually(t, func() bool { // whoever has caught up hears again
+	eventually(t, func() bool { // delivery resumes once the subscriber has caught up
 		_ = a.Publish("x", nil, []byte("last"))
 		for len(seen) > 0 {
 			if <-seen == "last" {
@@ -278,7 +280,7 @@ func testInterruption(t *testing.T, open func(*testing.T, bus.Limits) Server) {
 	before := a.Dropped()
 	require.ErrorIs(t, a.Publish("x", nil, []byte("lost")), bus.ErrDisconnected)
 	require.Equal(t, before+1, a.Dropped())
-	late := listen(t, b, "late") // subscribing works meanwhile
+	late := listen(t, b, "late") // subscribing works while disconnected
 	s.SetDown(t, false)
 	awaitGap(t, e, bus.Reconnect)
 	eventually(t, func() bool { return a.Connected() && b.Connected() }, "both are back")
