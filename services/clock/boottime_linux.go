@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// boottime reads CLOCK_BOOTTIME. Every kernel that Go runs on has it, so an error can only be a sandbox that forbids the
-// call; lease deadlines on any other clock would be a lie, so it ends the process.
+// boottime reads CLOCK_BOOTTIME. Every kernel that Go supports has this clock, so the call can fail
+// only if a sandbox forbids it. boottime then panics, because lease deadlines would be unsafe on
+// any other clock.
 func boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// boottime reads CLOCK_MONOTONIC, which on macOS goes on while the machine sleeps. Holdfast is developed on such systems
-// but its promises are made for Linux.
+// boottime reads CLOCK_MONOTONIC, which on macOS keeps running during sleep. Such systems are
+// supported for development; Holdfast's guarantees apply only to Linux.
 func boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {

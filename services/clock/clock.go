@@ -1,56 +1,60 @@
-// Package clock gives time that no operator and no time server can set: the time since boot, including the time that the
-// machine was suspended (CLOCK_BOOTTIME). Lease deadlines need it: with a clock that stops in suspend, a lease-service
-// that slept would go on to acknowledge leases that ran out meanwhile.
+// Package clock provides a monotonic clock that includes time spent in suspend (CLOCK_BOOTTIME) and
+// that neither an operator nor a time server can set. Lease deadlines depend on it: with a clock
+// that stops during suspend, a resumed lease-service would keep renewing leases that expired in the
+// meantime.
 //
-// Readings compare only within one boot of one machine. A guest that its hypervisor pauses may not see that time pass;
-// nothing here can.
+// Readings are comparable only within one boot of one machine. A virtual machine may not observe
+// the time for which its hypervisor paused it, and this package cannot detect that.
 //
-// Timers and tickers are the runtime's and may fire late, by the time suspended among others: they say when to look at
-// Now, never what it is.
+// Timers and tickers use the Go runtime's clock and can fire late, for example by the length of a
+// suspend. Use them only to decide when to call Now, never to measure time.
 package clock
 
 import "time"
 
-// Clock is a source of time; safe for concurrent use.
+// Clock is a source of time. It is safe for concurrent use.
 type Clock interface {
-	// Now is the time since an arbitrary moment, in nanoseconds. It never goes back.
+	// Now returns the time elapsed since an arbitrary origin. It never decreases.
 	Now() time.Duration
-	// NewTimer makes a timer that fires once, no earlier than after d.
+	// NewTimer returns a timer that fires once, after at least d.
 	NewTimer(d time.Duration) Timer
-	// NewTicker makes a ticker that fires every d; d must be positive. A tick that nobody took is dropped.
+	// NewTicker returns a ticker that fires every d, which must be positive. Ticks are dropped if
+	// the receiver falls behind.
 	NewTicker(d time.Duration) Ticker
 }
 
 // Timer fires once.
 type Timer interface {
-	// C gives a value when the timer fires; what the value is means nothing.
+	// C returns the channel that receives a value when the timer fires. The value is meaningless.
 	C() <-chan time.Time
-	// Stop keeps the timer from firing and tells whether it had not fired yet. After it, C gives nothing.
+	// Stop prevents the timer from firing and reports whether it was still pending. C receives
+	// nothing after Stop.
 	Stop() bool
-	// Reset lets the timer fire after d from now, whatever its state; an earlier firing that nobody took is gone.
+	// Reset schedules the timer to fire after d, whatever its state. It discards an earlier firing
+	// that has not been received.
 	Reset(d time.Duration)
 }
 
-// Ticker fires again and again.
+// Ticker fires periodically.
 type Ticker interface {
-	// C gives a value at each tick; what the value is means nothing.
+	// C returns the channel that receives a value on each tick. The value is meaningless.
 	C() <-chan time.Time
-	// Stop ends the ticks.
+	// Stop stops the ticker.
 	Stop()
 }
 
-// Boottime is the real clock. The zero value is ready.
+// Boottime is the real clock. The zero value is ready to use.
 type Boottime struct{}
 
 var _ Clock = Boottime{}
 
-// Now is the time since boot.
+// Now returns the time since boot.
 func (Boottime) Now() time.Duration { return boottime() }
 
-// NewTimer is a timer of the runtime.
+// NewTimer returns a timer backed by time.Timer.
 func (Boottime) NewTimer(d time.Duration) Timer { return timer{time.NewTimer(d)} }
 
-// NewTicker makes a ticker that ticks together with the others of the process, see Next.
+// NewTicker returns a ticker that is aligned with the process's other tickers. See Next.
 func (Boottime) NewTicker(d time.Duration) Ticker { return newTicker(d) }
 
 type timer struct{ t *time.Timer }

@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// Fake is a clock for tests: time stands still until Advance moves it. It starts at an hour, so that a test may look
-// back. Make one with NewFake.
+// Fake is a Clock for tests that moves only when Advance is called. It starts at one hour, so that
+// a test can refer to earlier times. Create one with NewFake.
 type Fake struct {
 	mu      sync.Mutex
 	now     time.Duration
-	waiters map[*fakeTimer]bool // the timers and tickers that will fire
+	waiters map[*fakeTimer]bool // pending timers and tickers
 	changed chan struct{}       // closed and replaced when waiters changes
 }
 
 var _ Clock = (*Fake)(nil)
 
-// NewFake makes a clock that stands still.
+// NewFake returns a Fake set to one hour.
 func NewFake() *Fake {
 	return &Fake{now: time.Hour, waiters: map[*fakeTimer]bool{}, changed: make(chan struct{})}
 }
 
-// Now is what Advance made it.
+// Now returns the current fake time.
 func (f *Fake) Now() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.now
 }
 
-// Advance moves time by d in one step and fires what is due, each timer and ticker at most once: as after a pause.
+// Advance moves the clock forward by d in one step. Each timer and ticker that is due fires at most
+// once, as it would after a process pause.
 func (f *Fake) Advance(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -36,8 +37,8 @@ func (f *Fake) Advance(d time.Duration) {
 	f.fireLocked()
 }
 
-// AwaitTimers waits until at least n timers and tickers are set, so that a test can advance time knowing that the code
-// under test waits for it. It waits for ever: the test's own timeout ends it.
+// AwaitTimers blocks until at least n timers and tickers are pending, so that a test can advance
+// the clock knowing that the code under test is waiting. It has no timeout of its own.
 func (f *Fake) AwaitTimers(n int) {
 	for {
 		f.mu.Lock()
@@ -50,14 +51,14 @@ func (f *Fake) AwaitTimers(n int) {
 	}
 }
 
-// NewTimer makes a timer that Advance fires; one of no or negative duration fires at once.
+// NewTimer returns a timer that is fired by Advance, or immediately if d is not positive.
 func (f *Fake) NewTimer(d time.Duration) Timer {
 	t := &fakeTimer{clock: f, c: make(chan time.Time, 1)}
 	t.Reset(d)
 	return t
 }
 
-// NewTicker makes a ticker that Advance fires.
+// NewTicker returns a ticker that is fired by Advance. It panics if d is not positive.
 func (f *Fake) NewTicker(d time.Duration) Ticker {
 	if d <= 0 {
 		panic("clock: a ticker needs a positive period")
@@ -67,7 +68,7 @@ func (f *Fake) NewTicker(d time.Duration) Ticker {
 	return fakeTicker{t}
 }
 
-// fireLocked fires what is due; the caller holds f.mu.
+// fireLocked fires the timers and tickers that are due. The caller holds f.mu.
 func (f *Fake) fireLocked() {
 	for t := range f.waiters {
 		if t.at > f.now {
@@ -75,7 +76,7 @@ func (f *Fake) fireLocked() {
 		}
 		select {
 		case t.c <- time.Time{}:
-		default: // the last tick was not taken
+		default: // the previous tick has not been received
 		}
 		if t.period == 0 {
 			delete(f.waiters, t)
@@ -117,7 +118,7 @@ func (t *fakeTimer) Reset(d time.Duration) {
 	t.clock.fireLocked()
 }
 
-// drain takes back a firing that nobody took, as the runtime's timers do.
+// drain discards a firing that has not been received, as the runtime's timers do.
 func (t *fakeTimer) drain() {
 	select {
 	case <-t.c:

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Pause waits, for a time of the runtime's clock, or until the context ends; then it returns the context's error. A pause of nothing only
-// looks at the context.
+// Pause sleeps for d on the runtime's clock. It returns the context's error if ctx ends first. If d
+// is not positive, it returns ctx.Err() immediately.
 func Pause(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()

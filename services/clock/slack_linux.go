@@ -7,23 +7,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slackDefault is the kernel's timer slack (PR_SET_TIMERSLACK(2const)), and slack what Slacken makes of it. Twice as much gains little more.
+// slackDefault is the kernel's default timer slack (see PR_SET_TIMERSLACK(2const)), and slack is
+// the value that Slacken sets. Doubling slack gains little.
 const (
 	slackDefault = 50 * time.Microsecond
 	slack        = 500 * time.Microsecond
 )
 
-// Slacken lets the kernel wake the threads of this process up to half a millisecond after their time. Call it once, from main.
+// Slacken raises the timer slack of the process, so that the kernel may wake its threads up to 500
+// µs late. Call it once, from main.
 //
-// It is for the monitor thread of Go's runtime, which sleeps for 20 µs at a time whenever a process that was idle has work: between
-// services that answer each other that is always, and on shared processors it takes a fifth of them. The price: timers fire later by
-// that time, and where all processors of a process are in system calls that block, its other goroutines wait for up to twice that.
+// This reduces the cost of the Go runtime's monitor thread, which polls every 20 µs whenever an
+// idle process gets work. Services that exchange requests are always in that state, and on shared
+// CPUs the polling takes a fifth of the CPU time. In exchange, timers fire up to the slack later,
+// and if all Ps are in blocking system calls, other goroutines wait for up to twice the slack.
 //
-// It does nothing where somebody has chosen another slack (TimerSlackNSec of systemd), where the system refuses, and in a program that is
-// linked with cgo, whose threads Go cannot reach.
+// Slacken does nothing if a non-default slack is already set (systemd's TimerSlackNSec), if the
+// system call fails, or if the program uses cgo, whose threads Go cannot reach.
 func Slacken() {
 	if now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || time.Duration(now) != slackDefault {
 		return
 	}
-	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(slack), 0) // all is right without it
+	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(slack), 0) // best effort
 }

@@ -2,5 +2,5 @@
 
 package clock
 
-// Slacken does nothing: timer slack is Linux's.
+// Slacken does nothing, because timer slack is specific to Linux.
 func Slacken() {}

@@ -5,20 +5,22 @@ import (
 	"time"
 )
 
-// epoch is a moment of the process: those of one machine do not all wake at the same time.
+// epoch is the origin of aligned ticks. It differs per process, so that the processes on one
+// machine do not all wake at once.
 var epoch = time.Now()
 
-// Next is how long it is, at most every, until the next of the moments that lie every apart and are the same in the whole process. What is done
-// now and then is best done at such moments: to wake an idle process costs many times what it does then.
+// Next returns the time until the next multiple of every since a process-wide epoch. The result is
+// at most every. Scheduling periodic work at these instants coalesces wakeups; waking an idle
+// process costs far more than the work itself.
 func Next(every time.Duration) time.Duration {
 	into := time.Since(epoch) % every
-	if into < 0 { // a clock of a test
+	if into < 0 { // possible with a test's fake time
 		into += every
 	}
 	return every - into
 }
 
-// ticker ticks at the moments of Next.
+// ticker ticks at the instants defined by Next.
 type ticker struct {
 	every time.Duration
 	c     chan time.Time // capacity 1
@@ -52,10 +54,10 @@ func (t *ticker) tick() {
 	t.timer.Reset(Next(t.every))
 }
 
-// C is of Ticker.
+// C implements Ticker.
 func (t *ticker) C() <-chan time.Time { return t.c }
 
-// Stop is of Ticker.
+// Stop implements Ticker.
 func (t *ticker) Stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
