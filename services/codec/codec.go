@@ -1,9 +1,12 @@
-// Package codec encodes what the services say to each other.
+// Package codec is the gRPC codec for messages between services.
 //
-// The bytes are protobuf's, as of gRPC's own codec, so each side may have either. That one encodes by reflection, copies each field that it
-// decodes, and takes (and clears) a megabyte for a message of 33 KB. This one uses the generated methods and the buffers of package buffers,
-// and what it decodes shares one copy of the message, unless that is Kept or a Carrier: whoever appends to a field of bytes must clip it first, and whoever
-// keeps a small part of a large message clones it.
+// It produces standard protobuf, so either side may use gRPC's default codec instead. The default
+// codec encodes by reflection, copies every decoded field, and takes (and zeroes) a 1 MiB buffer
+// for a 33 KB message. This codec uses the generated methods and package buffers.
+//
+// The fields of a decoded message alias a single copy of the encoded bytes, unless the message
+// implements Kept or Carrier. Clip a bytes field before appending to it, and clone a small field
+// before retaining it, or it keeps the whole message alive.
 package codec
 
 import (
@@ -18,10 +21,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// Encoder is a message that encodes itself: a generated one, or one that stands for it.
+// Encoder is a message that can encode itself: a generated message or a substitute for one.
 type Encoder interface {
 	SizeVT() int
-	// MarshalToSizedBufferVT fills a buffer of that size from its end, and tells how much it took.
+	// MarshalToSizedBufferVT fills a buffer of SizeVT bytes from the end and returns the number of
+	// bytes written.
 	MarshalToSizedBufferVT(buffer []byte) (int, error)
 }
 
@@ -29,27 +33,32 @@ type decoder interface {
 	UnmarshalVTUnsafe(message []byte) error
 }
 
-// Kept is a message of which small parts are kept for long: each has bytes of its own when it is decoded.
+// Kept marks a message whose small fields are retained for a long time. Decoding copies each field
+// into its own allocation.
 type Kept interface {
 	Kept()
 	UnmarshalVT(message []byte) error
 }
 
-// Carrier is a message around payloads that its sender made for it alone, and that its receiver only passes on: the answers to clients. Where
-// the codec has a pool for them, they go there once they are encoded, and come from there when they are decoded.
+// Carrier is a message that wraps client responses: payloads that the sender allocated for this
+// message only and that the receiver only forwards. If the codec has a payload pool, it returns the
+// payloads to the pool after encoding and allocates them from the pool when decoding.
 type Carrier interface {
-	// MovePayloads replaces each payload by what move makes of it. All else in the message has memory of its own afterwards.
+	// MovePayloads replaces each payload with the result of move. Afterwards no other field of the
+	// message aliases the encoded bytes.
 	MovePayloads(move func(payload []byte) []byte)
 }
 
-// Codec is for grpc.ForceServerCodecV2 and grpc.ForceCodecV2. Messages without the generated methods (etcd's) go to gRPC's codec.
+// Codec is a codec for grpc.ForceServerCodecV2 and grpc.ForceCodecV2. It delegates messages without
+// the generated methods, such as etcd's, to gRPC's default codec.
 type Codec struct {
 	encoding.CodecV2
 	buffers  *buffers.Pool
 	payloads *buffers.Pool // may be nil
 }
 
-// New makes a codec. payloads is the pool for those of Carriers, or nil. With one, a Carrier that was encoded has lost its payloads.
+// New returns a Codec. payloads is the pool for Carrier payloads and may be nil. If it is set,
+// encoding a Carrier may remove its payloads.
 func New(payloads *buffers.Pool) Codec {
 	return Codec{CodecV2: encoding.GetCodecV2(grpcproto.Name), buffers: cmp.Or(payloads, &buffers.Pool{}), payloads: payloads}
 }
@@ -89,7 +98,7 @@ func (c Codec) Unmarshal(data mem.BufferSlice, message any) error {
 	if !lent {
 		err := decode(data.Materialize())
 		if carrier != nil {
-			carrier.MovePayloads(slices.Clip) // who gives one back gives all its room away
+			carrier.MovePayloads(slices.Clip) // Put would otherwise pool the bytes after the payload too
 		}
 		return wrap(err)
 	}
@@ -103,7 +112,8 @@ func (c Codec) Unmarshal(data mem.BufferSlice, message any) error {
 	return nil
 }
 
-// carrier gives a message of so many bytes as a Carrier, nil if it is none, and tells whether its payloads are of the pool.
+// carrier returns message as a Carrier, or nil if it is not one, and reports whether a message of
+// this size uses pooled payloads.
 func (c Codec) carrier(message any, size int) (carrier Carrier, lent bool) {
 	carrier, ok := message.(Carrier)
 	return carrier, ok && c.payloads != nil && buffers.Lent(size)
