@@ -1,9 +1,9 @@
-// Package collector paces the garbage collector of a process.
+// Package collector tunes the garbage collector of a process.
 //
-// Go collects when the heap has grown by as much as survived the last collection, so a process with little in use collects as often as it
-// allocates that little. Pace gives garbage more room while collections cost much of the time that
-// the process works, and takes it back when they do not. What came together that way while a process was busy goes back to the system when it
-// is quiet.
+// By default Go collects when the heap has grown by the size of the live heap, so a process with a
+// small live heap collects very often. Pace increases the heap headroom while collection takes a
+// large share of the process's CPU time, and reduces it otherwise. Memory accumulated under load is
+// returned to the operating system once the process is idle.
 package collector
 
 import (
@@ -14,14 +14,15 @@ import (
 	"time"
 )
 
-// The least that the heap may grow between two collections: in percent of what is in use, and in bytes.
+// Minimum heap growth between two collections, as a percentage of the live heap and in bytes.
 const (
 	percentMin = 50
 	roomMin    = 8 << 20
 )
 
-// Pace gives garbage a room of 8 MiB and half of what is in use at least, and at most of roomMax bytes or as much as is in use, whichever is
-// more, for as long as the process runs. Call it once. Where GOGC is set it does nothing, and a memory limit (GOMEMLIMIT) counts as ever.
+// Pace adjusts the heap headroom for the lifetime of the process. The headroom is at least 8 MiB
+// and half the live heap, and at most the larger of roomMax bytes and the live heap. Call it once.
+// It does nothing if GOGC is set. GOMEMLIMIT applies as usual.
 func Pace(roomMax uint64) {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -32,24 +33,24 @@ func Pace(roomMax uint64) {
 	go settle(&rest{})
 }
 
-// percentDefault is Go's own.
+// percentDefault is Go's default GOGC.
 const percentDefault = 100
 
-// pacer looks at each collection what is in use and what collections have cost.
+// pacer samples the live heap and the cost of garbage collection after each collection.
 type pacer struct {
 	budget
 	percent int
-	last    look // that was judged
+	last    look // sample at the last evaluation
 }
 
-// look is what a process has come to at one moment.
+// look is a sample of the runtime's metrics.
 type look struct {
 	at          time.Time
-	live        uint64  // survived the last collection, in bytes
-	gcS, otherS float64 // what collections and all else have taken of the processors, in seconds
+	live        uint64  // bytes that survived the last collection
+	gcS, otherS float64 // cumulative CPU seconds of garbage collection and of user code
 }
 
-// mark is an object that nothing refers to: its cleanup tells of a collection.
+// mark is an unreferenced object whose cleanup signals that a collection has run.
 type mark struct{ _ *mark }
 
 func (p *pacer) next() {
@@ -70,7 +71,8 @@ func (p *pacer) look() look {
 	return look{at: time.Now(), live: samples[0].Value.Uint64(), gcS: samples[1].Value.Float64(), otherS: samples[2].Value.Float64()}
 }
 
-// adjust sets the percentage anew if it is off by much: each setting stops the process for a moment.
+// adjust updates GOGC only if it is off by more than an eighth, because each update briefly stops
+// the world.
 func (p *pacer) adjust(live uint64) {
 	wanted := percent(p.room, live)
 	if off := wanted - p.percent; off > p.percent/8 || -off > p.percent/8 {
@@ -79,20 +81,22 @@ func (p *pacer) adjust(live uint64) {
 	}
 }
 
-// Collections may take one part in shareOfTime of the time that the process works. Where they take more the room becomes larger by a
-// quarter; where they take less than half of it, or little of a long time, smaller by a fifth. That is judged each time that the process has
-// worked for judgedS seconds, so a burst of a second does not leave a heap that is made for hours of the like.
+// Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the
+// headroom grows by a quarter. It shrinks by a fifth below half the target, or if collection took
+// little of an interval of at least long. The headroom changes by one step per judgedS seconds of
+// CPU time, so that a short burst does not leave a heap sized for sustained load.
 const (
 	shareOfTime = 10
 	judgedS     = 0.1
 	long        = 5 * time.Second
 )
 
-// budget is the room that garbage is given.
+// budget is the current and the maximum heap headroom, in bytes.
 type budget struct{ room, roomMax uint64 }
 
-// after judges what collections and all else have taken of a time, in seconds; live is what is in use, in bytes. It tells whether that was
-// enough to judge by.
+// after updates the headroom from the CPU seconds that garbage collection (gcS) and user code
+// (otherS) took during passed, and from the live heap in bytes. It reports whether the interval was
+// long enough to evaluate.
 func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) bool {
 	allowed := (gcS + otherS) / shareOfTime
 	switch {
@@ -108,24 +112,25 @@ func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) b
 }
 
 const (
-	// lookEvery is how often a process is looked at, quietBytes what it allocates at most in that time while it is quiet, and quietLooks
-	// for how many looks it must be.
+	// A process is idle once it has allocated at most quietBytes in each of quietLooks consecutive
+	// intervals of lookEvery.
 	lookEvery  = time.Second
 	quietBytes = 1 << 20
 	quietLooks = 2
-	// restBytes is what must have been allocated for it to be worth giving memory back, or one part in restShare of what is in use if that is
-	// more: to look through a large heap takes long.
+	// Memory is released only if restBytes, or 1/restShare of the live heap if that is more, were
+	// allocated since the last release. Scanning a large heap is expensive.
 	restBytes = 1 << 20
 	restShare = 8
 )
 
-// rest tells when a process has come to rest: by what it has allocated in all, looked at regularly.
+// rest detects an idle process from periodic samples of its total allocation.
 type rest struct {
-	last, given uint64 // what had been allocated at the last look, and when memory was given back last
+	last, given uint64 // total bytes allocated at the last sample and at the last release
 	quiet       int
 }
 
-// come tells whether memory is to be given back now; live is what survived the last collection.
+// come records a sample and reports whether to release memory now. live is the size of the live
+// heap.
 func (r *rest) come(allocated, live uint64) bool {
 	if allocated-r.last > quietBytes {
 		r.quiet = 0
@@ -150,10 +155,12 @@ func settle(r *rest) {
 	}
 }
 
-// heapMinPerPercent is how many bytes of heap Go has for each percent before it collects at all.
+// heapMinPerPercent is the runtime's minimum heap goal, in bytes per percent of GOGC.
 const heapMinPerPercent = 4 << 20 / 100
 
-// percent is what lets a heap grow by room: by its part of what is in use, or to Go's least heap, whichever comes later.
+// percent returns the GOGC value that lets the heap grow by room bytes. The runtime's heap goal is
+// the larger of proportional growth and a minimum heap that also scales with GOGC, so percent
+// considers both.
 func percent(room, live uint64) int {
 	return int(min(100*room/max(live, 1), (live+room)/heapMinPerPercent))
 }

@@ -5,11 +5,12 @@ import (
 	"syscall"
 )
 
-// inHugePages has the system back memory with huge pages where it is not touched yet. What it returns ends that: later the system would also
-// fill up pages of which most was given back. It may be called when the memory has become something else's.
+// inHugePages asks the kernel to back the untouched parts of memory with huge pages. Calling end
+// withdraws the request; otherwise the kernel would later refill huge pages that were mostly
+// released. end may be called after the memory has been reused.
 func inHugePages(memory []byte) (end func()) {
 	at, size := reflect.ValueOf(memory).Pointer(), uintptr(len(memory))
-	advise := func(advice uintptr) { _, _, _ = syscall.Syscall(syscall.SYS_MADVISE, at, size, advice) } // a system without them refuses
+	advise := func(advice uintptr) { _, _, _ = syscall.Syscall(syscall.SYS_MADVISE, at, size, advice) } // fails harmlessly without huge pages
 	advise(syscall.MADV_HUGEPAGE)
 	return func() { advise(syscall.MADV_NOHUGEPAGE) }
 }
