@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// parseArgs reads the arguments without setting anything: whether they count at all is decided later.
+// parseArgs parses the arguments without setting any flag, because a configuration file may
+// override all of them.
 func (s *Set) parseArgs(args []string) ([]setting, error) {
 	var settings []setting
 	err := s.all.ParseAll(s.doubleDashes(args), func(flag *pflag.Flag, value string) error {
@@ -36,7 +37,8 @@ func (s *Set) parseArgs(args []string) ([]setting, error) {
 	return settings, nil
 }
 
-// doubleDashes turns etcd's other way to write a flag, -name, into --name. A value that begins with a dash stays.
+// doubleDashes rewrites -name, which etcd also accepts, to --name. It leaves flag values that begin
+// with a dash unchanged.
 func (s *Set) doubleDashes(args []string) []string {
 	out := make([]string, 0, len(args))
 	for i := 0; i < len(args); i++ {
@@ -56,7 +58,7 @@ func (s *Set) doubleDashes(args []string) []string {
 	return out
 }
 
-// takesNext tells whether the argument is a flag whose value is the next argument.
+// takesNext reports whether arg is a flag that takes the next argument as its value.
 func (s *Set) takesNext(arg string) bool {
 	name, dashed := strings.CutPrefix(arg, "--")
 	if !dashed || strings.Contains(name, "=") {

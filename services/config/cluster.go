@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// Cluster is the initial members of a cluster by name, each with its peer URLs.
+// Cluster maps the names of a cluster's initial members to their peer URLs.
 type Cluster map[string][]url.URL
 
-// ParseCluster reads --initial-cluster: name=url[,name=url...], where a name may come more than once. The error is of
-// kind failure.Config.
+// ParseCluster parses the value of --initial-cluster: name=url[,name=url...], where a name may be
+// repeated. The error is of kind failure.Config.
 func ParseCluster(text string) (Cluster, error) {
 	cluster := Cluster{}
 	if strings.Trim(text, ", ") == "" {
@@ -20,7 +20,7 @@ func ParseCluster(text string) (Cluster, error) {
 	}
 	for entry := range strings.SplitSeq(text, ",") {
 		entry = strings.TrimSpace(entry)
-		if entry == "" { // templates like to end a list with a comma
+		if entry == "" { // templates often leave a trailing comma
 			continue
 		}
 		name, peer, ok := strings.Cut(entry, "=")
@@ -42,7 +42,7 @@ func ParseCluster(text string) (Cluster, error) {
 	return cluster, nil
 }
 
-// String is the flag's text for the cluster, sorted by name.
+// String returns the cluster in the syntax of --initial-cluster, sorted by name.
 func (c Cluster) String() string {
 	var entries []string
 	for _, name := range slices.Sorted(maps.Keys(c)) {
@@ -53,7 +53,7 @@ func (c Cluster) String() string {
 	return strings.Join(entries, ",")
 }
 
-// Strings is the peer URLs of one member, sorted.
+// Strings returns the sorted peer URLs of the named member.
 func (c Cluster) Strings(name string) []string {
 	var urls []string
 	for _, peer := range c[name] {
@@ -62,7 +62,7 @@ func (c Cluster) Strings(name string) []string {
 	return urls
 }
 
-// PeerURLs is those of all members but one, sorted.
+// PeerURLs returns the sorted peer URLs of all members other than except.
 func (c Cluster) PeerURLs(except string) []string {
 	var urls []string
 	for name := range c {
@@ -74,9 +74,9 @@ func (c Cluster) PeerURLs(except string) []string {
 	return urls
 }
 
-// CheckNew makes etcd's checks for a member that bootstraps: it is in the list, its advertised peer
-// URLs are the ones listed for it (see SameURLs), and no URL belongs to two members. The error is of
-// kind failure.Config.
+// CheckNew performs etcd's checks for a member that bootstraps a cluster: the member is listed, its
+// advertised peer URLs match the listed ones (see SameURLs), and no two members share a URL. The
+// error is of kind failure.Config.
 func (c Cluster) CheckNew(name string, advertised *URLs) error {
 	if err := c.CheckExisting(name); err != nil {
 		return err
@@ -101,8 +101,8 @@ func because(err error) string {
 	return " (" + flatten(err.Error()) + ")"
 }
 
-// CheckExisting makes the checks for a member that joins a running cluster: it is in the list and no URL belongs to two
-// members.
+// CheckExisting performs the checks for a member that joins a running cluster: the member is
+// listed, and no two members share a URL. The error is of kind failure.Config.
 func (c Cluster) CheckExisting(name string) error {
 	if _, ok := c[name]; !ok {
 		return bad("--initial-cluster (%s) has no member named %q: add %s=http://host:port or set --name to one of its names",

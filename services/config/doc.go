@@ -1,17 +1,18 @@
-// Package config gives a service's flags the handling that etcd's operators know: flags, environment variables and a
-// file, with etcd's names where the thing is etcd's.
+// Package config reads a service's settings the way etcd does: from flags, environment variables or
+// a configuration file, using etcd's names for settings that etcd has.
 //
-// A service declares its flags on a Set, in groups; this package knows no service and no particular flag except
-// --config-file, --version and --help, which every Set has. Parse then fills them in this order: flag, environment
-// variable, default. The variable of a flag that etcd 3.7 has is ETCD_ and the name in capitals with underscores; of
-// any other flag HOLDFAST_ and the same. With --config-file (or ETCD_CONFIG_FILE) the file alone counts and flags and
-// variables are ignored with a warning, as in etcd.
+// A service declares its flags in groups on a Set. Every Set also has --config-file, --version and
+// --help. Parse takes each value from the flag, then the environment variable, then the default.
+// The variable's name is the flag's name in upper case with underscores, prefixed with ETCD_ if
+// etcd 3.7 has the flag and with HOLDFAST_ otherwise. As in etcd, --config-file (or
+// ETCD_CONFIG_FILE) makes the file the only source: variables are ignored, and flags are ignored
+// with a warning.
 //
-// It promises that nothing is taken for something else and nothing of etcd's is dropped in silence: a flag, variable or
-// file key that etcd 3.7 has and the Set has not is taken where it asks for what Holdfast always does, such as
-// --pre-vote=true, and is else an error that says so. Every error is of kind failure.Config and
-// its text is one line that says what is wrong and how to mend it. Parse writes nothing.
+// No etcd setting is reinterpreted or silently dropped. A flag, variable or file key that etcd 3.7
+// has but the Set does not declare is accepted if its value matches Holdfast's fixed behavior, such
+// as --pre-vote=true, and is an error otherwise. Every error is of kind failure.Config, with a
+// one-line message that states the problem and the fix. Parse prints nothing.
 //
-// The package also has the types that etcd's flags need: URL lists, the initial cluster, choices, log levels, and the
-// checks across flags that etcd makes.
+// The package also provides the value types of etcd's flags (URL lists, the initial cluster,
+// choices and log levels) and etcd's checks across flags.
 package config

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// environment indexes "NAME=value" strings; variables that are empty count as not set, as in etcd.
+// environment converts "NAME=value" strings to a map. As in etcd, an empty variable counts as
+// unset.
 func environment(env []string) map[string]string {
 	vars := map[string]string{}
 	for _, entry := range env {
@@ -19,7 +20,8 @@ func environment(env []string) map[string]string {
 	return vars
 }
 
-// fromEnv takes the variables of flags that args did not set, and warns of the rest.
+// fromEnv returns the settings from environment variables. It warns about variables that are
+// unknown or overridden by args.
 func (s *Set) fromEnv(vars map[string]string, args []setting, out *Outcome) []setting {
 	names := make([]string, 0, len(vars))
 	for name := range vars {
@@ -49,5 +51,6 @@ func given(args []setting, flag *pflag.Flag) bool {
 	return slices.ContainsFunc(args, func(a setting) bool { return a.flag == flag })
 }
 
-// askedFor tells the flags that only a person gives: images like to set ETCD_VERSION to a version.
+// askedFor reports whether a flag is accepted only on the command line. Container images often set
+// ETCD_VERSION to a version number, which must not be read as --version.
 func askedFor(name string) bool { return name == flagVersion || name == flagHelp }

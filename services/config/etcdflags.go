@@ -2,9 +2,9 @@ package config
 
 import "strings"
 
-// etcdFlags are the names of all flags of etcd 3.7, hidden and no-longer-working ones left out, and behind them those that only its
-// configuration file or the sample of it has. They decide which environment prefix a flag has and what is refused as "not yet" instead of
-// "unknown".
+// etcdFlags lists the flags of etcd 3.7, except hidden and defunct ones, followed by the keys found
+// only in etcd's configuration file or its sample. The list determines the prefix of a flag's
+// environment variable, and whether a setting is rejected as unsupported or as unknown.
 const etcdFlags = `
 advertise-client-urls auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention auto-tls
 backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost
@@ -32,7 +32,7 @@ client-transport-security discovery discovery-config discovery-proxy peer-transp
 proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout socket-options
 `
 
-// isEtcdFlag tells whether etcd 3.7 has a flag of that name.
+// isEtcdFlag reports whether name is in etcdFlags.
 func isEtcdFlag(name string) bool {
 	for known := range strings.FieldsSeq(etcdFlags) {
 		if known == name {
@@ -48,7 +48,7 @@ const (
 	oursPrefix = "HOLDFAST_"
 )
 
-// EnvName is the environment variable of a flag.
+// EnvName returns the name of the environment variable for a flag.
 func EnvName(flag string) string {
 	prefix := oursPrefix
 	if isEtcdFlag(flag) {
@@ -57,7 +57,7 @@ func EnvName(flag string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// flagName is the flag that an environment variable stands for.
+// flagName returns the name of the flag for an environment variable.
 func flagName(env string) string {
 	_, rest, _ := strings.Cut(env, "_")
 	return strings.ToLower(strings.ReplaceAll(rest, "_", "-"))

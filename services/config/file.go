@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// fromFile reads the configuration file: a YAML mapping from flag names to values. A key without a value counts as not there: etcd's
-// sample file lists every key.
+// fromFile reads the configuration file, a YAML mapping from flag names to values. A key without a
+// value is ignored, because etcd's sample file lists every key.
 func (s *Set) fromFile(name string, read func(string) ([]byte, error)) ([]setting, error) {
 	data, err := read(name)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s *Set) fromFile(name string, read func(string) ([]byte, error)) ([]settin
 	return settings, nil
 }
 
-// decode reads YAML with numbers as written; a key that is there twice is an error.
+// decode parses YAML, keeping numbers as json.Number. A duplicate key is an error.
 func decode(data []byte) (map[string]any, error) {
 	asJSON, err := yaml.YAMLToJSONStrict(data)
 	if err != nil {
@@ -69,7 +69,8 @@ func decode(data []byte) (map[string]any, error) {
 	return values, nil
 }
 
-// scalar is a value as a flag would have it. A bare number for a duration is nanoseconds, as in etcd's file.
+// scalar converts a YAML value to flag syntax and reports whether it is a scalar. As in etcd, a
+// duration without a unit is in nanoseconds.
 func scalar(value any, duration bool) (string, bool) {
 	switch v := value.(type) {
 	case string:
@@ -88,7 +89,8 @@ func scalar(value any, duration bool) (string, bool) {
 	return "", false
 }
 
-// etcdKey is what a key asks for that only etcd has. Such a key may have a list, or a mapping of settings that are all off at their zero.
+// etcdKey returns the settings for a key that only etcd has. Its value may also be a list, or a
+// mapping of options that are disabled when zero.
 func etcdKey(flag *pflag.Flag, value any, key, in string) []setting {
 	switch v := value.(type) {
 	case []any:
@@ -113,5 +115,5 @@ func etcdKey(flag *pflag.Flag, value any, key, in string) []setting {
 	return []setting{{flag, text, key + in}}
 }
 
-// flatten puts a text on one line.
+// flatten joins text into one line.
 func flatten(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// etcdGates are the feature gates of etcd 3.7, and how each stands here where the service does not support it: what it is about is always so.
+// etcdGates returns the feature gates of etcd 3.7, each with the value that matches Holdfast's
+// fixed behavior in a service that does not support the gate.
 func etcdGates() map[string]bool {
 	return map[string]bool{
 		"AllAlpha": false, "AllBeta": false, "CompactHashCheck": false, "InitialCorruptCheck": false,
@@ -16,22 +17,23 @@ func etcdGates() map[string]bool {
 	}
 }
 
-// FeatureGates is the value of --feature-gates: Name=true|false,... of the gates that a service supports, all off by default.
+// FeatureGates is the pflag.Value of --feature-gates, in the form Name=true|false,... All supported
+// gates are disabled by default.
 type FeatureGates struct {
 	supported []string
 	on        map[string]bool
 }
 
-// NewFeatureGates makes the value for a service that supports the named gates.
+// NewFeatureGates returns a FeatureGates that supports the named gates.
 func NewFeatureGates(supported ...string) *FeatureGates {
 	return &FeatureGates{supported: supported, on: map[string]bool{}}
 }
 
-// Enabled tells whether a gate is open.
+// Enabled reports whether the named gate is enabled.
 func (g *FeatureGates) Enabled(name string) bool { return g.on[name] }
 
-// Set opens and closes the named gates. One that etcd has and the service has not can only be set to how it stands: the other way is an
-// error that says so.
+// Set replaces the state of the gates. It returns an error for an unknown gate, a malformed entry,
+// or an unsupported etcd gate whose value differs from Holdfast's fixed behavior.
 func (g *FeatureGates) Set(text string) error {
 	on := map[string]bool{}
 	for entry := range strings.SplitSeq(text, ",") {
@@ -58,7 +60,7 @@ func (g *FeatureGates) Set(text string) error {
 	return nil
 }
 
-// String is the gates that are open, as Set takes them.
+// String returns the enabled gates in the syntax that Set accepts.
 func (g *FeatureGates) String() string {
 	var entries []string
 	for _, name := range g.supported {
@@ -69,5 +71,5 @@ func (g *FeatureGates) String() string {
 	return strings.Join(entries, ",")
 }
 
-// Type names the value in the help.
+// Type returns the placeholder shown in the help text.
 func (g *FeatureGates) Type() string { return "name=true|false,..." }

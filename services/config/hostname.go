@@ -7,8 +7,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// HostName is the host's name, for a flag that stands for it when it is empty. The error names the flag and is of kind
-// failure.Config.
+// HostName returns the host name, as the default for the named flag. The error names the flag and
+// is of kind failure.Config.
 func HostName(flag string) (string, error) {
 	host, err := os.Hostname()
 	if err != nil {

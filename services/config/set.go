@@ -20,24 +20,25 @@ const (
 	flagHelp       = "help"
 )
 
-// Set is the flags of one program. Declare them on its groups, call Parse once, then read the variables.
+// Set holds the flags of one program. Declare flags with Group, call Parse once, then read the flag
+// variables.
 type Set struct {
 	program string
 	all     *pflag.FlagSet
 	groups  []*group
-	etcds   *pflag.FlagSet // see standing; those that the service has itself do not count
+	etcds   *pflag.FlagSet // see standing; the service's own flags take precedence
 
 	configFile    string
 	help, version bool
 }
 
-// group is flags that stand together in the help.
+// group is a section of the help text and its flags.
 type group struct {
 	title string
 	flags *pflag.FlagSet
 }
 
-// NewSet makes the set of a program; the name stands in the help.
+// NewSet returns a Set with only the general flags. program is the name shown in the help text.
 func NewSet(program string) *Set {
 	s := &Set{program: program, all: newFlagSet(program), etcds: standing()}
 	s.Group("General", func(f *pflag.FlagSet) {
@@ -56,8 +57,8 @@ func newFlagSet(name string) *pflag.FlagSet {
 	return f
 }
 
-// Group declares flags under a title of the help; groups keep the order of their declaration and sort their flags. It
-// panics on a name that is taken.
+// Group declares flags under a heading in the help text. Groups are printed in declaration order,
+// each with its flags sorted. It panics if declare defines a name twice.
 func (s *Set) Group(title string, declare func(flags *pflag.FlagSet)) {
 	g := &group{title: title, flags: newFlagSet(title)}
 	declare(g.flags)
@@ -65,44 +66,46 @@ func (s *Set) Group(title string, declare func(flags *pflag.FlagSet)) {
 	s.all.AddFlagSet(g.flags)
 }
 
-// Source is where settings come from.
+// Source supplies the settings to parse.
 type Source struct {
-	// Args are the arguments after the program's name (and command).
+	// Args are the arguments after the program name and any subcommand.
 	Args []string
-	// Env is the environment as "NAME=value".
+	// Env is the environment, as "NAME=value" strings.
 	Env []string
 	// ReadFile reads the configuration file.
 	ReadFile func(name string) ([]byte, error)
 }
 
-// Process is the source of a real process: the given arguments, its environment, its files.
+// Process returns a Source with the given arguments and the process's environment and file system.
 func Process(args []string) Source {
 	return Source{Args: args, Env: os.Environ(), ReadFile: os.ReadFile}
 }
 
-// Outcome is what Parse found besides the values.
+// Outcome is the result of Parse, apart from the flag values.
 type Outcome struct {
-	// Help and Version tell that only this was asked for; nothing else was parsed then.
+	// Help and Version report that --help or --version was given. No flag is set in that case.
 	Help, Version bool
-	// Warnings are for the log, one line each: settings that were ignored.
+	// Warnings describes the ignored settings, one log line each.
 	Warnings []string
-	// File tells that a configuration file was read.
+	// File reports whether a configuration file was read.
 	File bool
-	// Given are the names of the flags that a flag, variable or file key set, sorted.
+	// Given lists, sorted, the flags that were set by an argument, variable or file key.
 	Given []string
 }
 
-// Has tells whether the flag was set by a flag, variable or file key.
+// Has reports whether the flag was set by an argument, variable or file key.
 func (o Outcome) Has(flag string) bool { return slices.Contains(o.Given, flag) }
 
-// setting is one value on its way to a flag; from says where it came from, in words for an error.
+// setting is a value that has yet to be assigned to a flag. from describes its origin for error
+// messages.
 type setting struct {
 	flag  *pflag.Flag
 	value string
 	from  string
 }
 
-// Parse fills the declared flags from the source. Its error is of kind failure.Config and names all that cannot be taken.
+// Parse sets the declared flags from src. The error is of kind failure.Config and lists every
+// invalid or unsupported value.
 func (s *Set) Parse(src Source) (Outcome, error) {
 	s.all.AddFlagSet(s.etcds)
 	args, err := s.parseArgs(src.Args)
@@ -152,10 +155,11 @@ func (s *Set) Parse(src Source) (Outcome, error) {
 	return out, nil
 }
 
-// isEtcds tells the flags that etcd has and the service has not.
+// isEtcds reports whether flag is an etcd flag that the service does not declare.
 func (s *Set) isEtcds(flag *pflag.Flag) bool { return s.etcds.Lookup(flag.Name) == flag }
 
-// gather decides which of the three sources count.
+// gather returns the settings from the configuration file if there is one, and otherwise those from
+// the environment and the arguments.
 func (s *Set) gather(args []setting, src Source, out *Outcome) ([]setting, error) {
 	vars := environment(src.Env)
 	file := vars[EnvName(flagConfigFile)]

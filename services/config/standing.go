@@ -8,8 +8,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// standing declares all settings of etcd, each with the value under which etcd does what Holdfast always does. Empty, the most frequent
-// one, asks for nothing. A service's own flags go before these.
+// standing declares every etcd setting, with the value that matches Holdfast's fixed behavior as
+// its default. For most settings that is the empty string. A service's own flags take precedence
+// over these.
 func standing() *pflag.FlagSet {
 	f := newFlagSet("etcd")
 	for name := range strings.FieldsSeq(`
@@ -27,7 +28,7 @@ func standing() *pflag.FlagSet {
 	f.Duration("warning-unary-request-duration", 300*time.Millisecond, "")
 	f.String("auth-token", "simple", "")
 	f.Uint("auth-token-ttl", 300, "")
-	f.Duration("backend-batch-interval", 0, "") // 0: the server's own choice
+	f.Duration("backend-batch-interval", 0, "") // 0 selects the server's default
 	f.Uint("backend-batch-limit", 0, "")
 	f.String("backend-bbolt-freelist-type", "map", "")
 	f.Uint("bcrypt-cost", 10, "")
@@ -49,8 +50,10 @@ func standing() *pflag.FlagSet {
 		return nil
 	})
 
-	// Any value will do for details of what is off and refused itself: TLS, discovery, log rotation, tracing of etcd's kind, downgrades and
-	// the proxy of etcd 2, and of how a start shortens its first election. So it will for the number of files: the log is cut every --snapshot-count entries, and the database is the only snapshot.
+	// Any value is accepted for the options of features that cannot be enabled (TLS, discovery, log
+	// rotation, etcd's tracing, downgrades and the etcd v2 proxy), and for
+	// --initial-election-tick-advance. The same holds for the file retention counts: the log is
+	// truncated every --snapshot-count entries, and the database is the only snapshot.
 	f.Bool("discovery-insecure-transport", true, "")
 	f.Bool("discovery-insecure-skip-tls-verify", false, "")
 	for name := range strings.FieldsSeq(`
@@ -72,12 +75,12 @@ func standing() *pflag.FlagSet {
 	return f
 }
 
-// stands tells whether a setting of etcd asks for no more than what Holdfast always does.
+// stands reports whether an etcd setting is empty or matches Holdfast's fixed behavior.
 func (s setting) stands() bool {
 	return s.value == "" || s.flag.Value.Set(s.value) == nil && s.flag.Value.String() == s.flag.DefValue
 }
 
-// refusal names a setting of etcd that does not stand, and the value that would.
+// refusal describes a rejected etcd setting and the value that would be accepted.
 func (s setting) refusal() string {
 	if s.flag.DefValue == "" {
 		return s.from

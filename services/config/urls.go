@@ -12,24 +12,26 @@ import (
 	"unicode/utf8"
 )
 
-// Role says what URLs are for; the rules differ.
+// Role is the purpose of a URL list, which determines how it is validated.
 type Role int
 
 const (
-	// Listen URLs are bound: the host must be an IP address or localhost.
+	// Listen URLs are bound locally. The host must be an IP address or localhost.
 	Listen Role = iota
-	// Advertise URLs are told to others: the host may be a name.
+	// Advertise URLs are published to other processes. The host may be a name.
 	Advertise
 )
 
-// URLs is a pflag.Value of comma-separated URLs under etcd's rules: scheme http, a host, a port, no path. https and unix
-// sockets are refused with a line that says so. The list is sorted, as etcd sorts it, and has each URL once.
+// URLs is a pflag.Value for a comma-separated list of URLs. As in etcd, each URL needs a host and a
+// port and must not have a path. The scheme must be http; https and Unix sockets are rejected as
+// unsupported. The list is sorted in etcd's order and has no duplicates.
 type URLs struct {
 	role Role
 	list []url.URL
 }
 
-// NewURLs makes a value with a default; it panics if the default breaks the rules. Give none for no default.
+// NewURLs returns a URLs whose default is list, which may be empty. It panics if the default is
+// invalid.
 func NewURLs(role Role, list ...string) *URLs {
 	u := &URLs{role: role}
 	if len(list) > 0 {
@@ -40,7 +42,7 @@ func NewURLs(role Role, list ...string) *URLs {
 	return u
 }
 
-// Set replaces the list. An empty text gives an empty list.
+// Set validates text and replaces the list. An empty text clears the list.
 func (u *URLs) Set(text string) error {
 	if text == "" {
 		u.list = nil
@@ -62,16 +64,16 @@ func (u *URLs) Set(text string) error {
 	return nil
 }
 
-// String is the list joined by commas.
+// String returns the comma-separated list.
 func (u *URLs) String() string { return strings.Join(u.Strings(), ",") }
 
-// Type names the value in the help.
+// Type returns the placeholder shown in the help text.
 func (u *URLs) Type() string { return "urls" }
 
-// List is the URLs; do not change them.
+// List returns the URLs. The caller must not modify the slice.
 func (u *URLs) List() []url.URL { return u.list }
 
-// Strings is the URLs as text.
+// Strings returns the URLs as strings.
 func (u *URLs) Strings() []string {
 	texts := make([]string, len(u.list))
 	for i := range u.list {
@@ -80,7 +82,7 @@ func (u *URLs) Strings() []string {
 	return texts
 }
 
-// HostPorts is the "host:port" of each URL, for net.Listen or a dial.
+// HostPorts returns the "host:port" of each URL, for listening or dialing.
 func (u *URLs) HostPorts() []string {
 	hosts := make([]string, len(u.list))
 	for i := range u.list {
@@ -89,7 +91,7 @@ func (u *URLs) HostPorts() []string {
 	return hosts
 }
 
-// parseURLs applies the rules that hold for every role.
+// parseURLs parses, sorts and deduplicates URLs, applying the rules common to all roles.
 func parseURLs(texts []string) ([]url.URL, error) {
 	list := make([]url.URL, 0, len(texts))
 	for _, text := range texts {
@@ -138,7 +140,8 @@ func parseURL(text string) (url.URL, error) {
 	return *u, nil
 }
 
-// bracketed puts the brackets around an IPv6 address before a port: http://$(POD_IP):2380 comes without them.
+// bracketed adds missing brackets around an IPv6 address that is followed by a port, as produced by
+// expanding http://$(POD_IP):2380.
 func bracketed(text string) string {
 	scheme, rest, _ := strings.Cut(text, "://")
 	colon := strings.LastIndexByte(rest, ':')
@@ -151,7 +154,7 @@ func bracketed(text string) string {
 	return scheme + "://[" + rest[:colon] + "]" + rest[colon:]
 }
 
-// check applies the rules of the role; the URL has a host and a port.
+// check applies the role's rules to a URL returned by parseURL.
 func (r Role) check(u url.URL) error {
 	host := u.Hostname()
 	switch {

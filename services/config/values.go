@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// Choice is a pflag.Value that takes one of a few words.
+// Choice is a pflag.Value that accepts one of a fixed set of strings.
 type Choice struct {
 	value string
 	of    []string
 }
 
-// NewChoice makes a choice; the first word is the default.
+// NewChoice returns a Choice among the given strings. The first is the default.
 func NewChoice(of ...string) *Choice { return &Choice{value: of[0], of: of} }
 
-// Set takes one of the words.
+// Set selects text, or returns an error if it is not one of the choices.
 func (c *Choice) Set(text string) error {
 	if !slices.Contains(c.of, text) {
 		return fmt.Errorf("it must be one of %s", strings.Join(c.of, ", "))
@@ -25,19 +25,19 @@ func (c *Choice) Set(text string) error {
 	return nil
 }
 
-// String is the word chosen.
+// String returns the selected choice.
 func (c *Choice) String() string { return c.value }
 
-// Type names the value in the help.
+// Type returns the placeholder shown in the help text.
 func (c *Choice) Type() string { return strings.Join(c.of, "|") }
 
-// The two levels of etcd that slog has no name for. Both are above slog.LevelError.
+// The etcd log levels that slog lacks. Both are above slog.LevelError.
 const (
 	LevelPanic = slog.LevelError + 4
 	LevelFatal = slog.LevelError + 8
 )
 
-// NewLogLevel makes the value of --log-level with etcd's words; the default is info.
+// NewLogLevel returns a LogLevel that accepts etcd's level names. The default is info.
 func NewLogLevel() *LogLevel {
 	return &LogLevel{NewChoice("info", "debug", "warn", "error", "panic", "fatal")}
 }
@@ -45,7 +45,7 @@ func NewLogLevel() *LogLevel {
 // LogLevel is the value of --log-level.
 type LogLevel struct{ *Choice }
 
-// Level is the lowest level that is logged.
+// Level returns the minimum level to log.
 func (l *LogLevel) Level() slog.Level {
 	switch l.value {
 	case "debug":
@@ -62,11 +62,11 @@ func (l *LogLevel) Level() slog.Level {
 	return slog.LevelInfo
 }
 
-// electionMsMax is etcd's bound: a cluster that waits longer has no use for a leader.
+// electionMsMax is etcd's upper limit for the election timeout, in milliseconds.
 const electionMsMax = 50_000
 
-// CheckElection makes etcd's checks on --heartbeat-interval and --election-timeout, both in milliseconds. The error is
-// of kind failure.Config.
+// CheckElection performs etcd's checks on --heartbeat-interval and --election-timeout, both in
+// milliseconds. The error is of kind failure.Config.
 func CheckElection(heartbeatMs, electionMs uint) error {
 	switch {
 	case heartbeatMs == 0:
