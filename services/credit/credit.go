@@ -1,18 +1,20 @@
-// Package credit forms batches on a stream without a timer.
+// Package credit batches items on a stream using credit-based flow control instead of a timer.
 //
-// A gRPC send returns as soon as the message is buffered, so "what queued while the last send ran" would make batches of one.
-// Here at most Window batches that carry items await the receiver's taken mark. An idle stream therefore sends at
-// once, and under load everything that queues during one round trip goes out as the next batch.
+// A gRPC send returns as soon as the message is buffered, so batching whatever queued during the
+// previous send would produce batches of one. Instead, at most Window batches with items may be
+// unacknowledged. An idle stream therefore sends immediately, and under load everything that queues
+// during one round trip forms the next batch.
 //
-// One Lane serves one direction of one stream together with the marks of the other direction:
+// A Lane handles one direction of a stream and the acknowledgements for the other direction:
 //
 //	sender goroutine:    batch, err := lane.Next(ctx); stream.Send(batch.Items, batch.Taken)
 //	receiver goroutine:  on each message: lane.Taken(msg.taken); if it has items: lane.Received()
-//	anyone:              lane.Put(item), or lane.PutLater(ctx, patience, item)
+//	any goroutine:       lane.Put(item), or lane.PutLater(ctx, timeout, item)
 //
-// Marks ride on batches. One goes alone only when Window batches are unmarked, for then the other side may be out of credit:
-// calls that come one at a time, each answered before the next, cost one message each way. A message without items needs no
-// credit and is not counted by the receiver.
+// Acknowledgements are piggybacked on batches. One is sent alone only when Window received batches
+// are unacknowledged, because the peer may then be out of credit. Sequential calls therefore cost
+// one message in each direction. A message without items needs no credit, and the receiver does not
+// count it.
 package credit
 
 import (
@@ -23,38 +25,42 @@ import (
 	"time"
 )
 
-// Window is the number of batches that may await the receiver's mark: one in flight and one behind it keep the
-// receiver busy, more would only make batches smaller.
+// Window is the maximum number of unacknowledged batches. One in flight and one behind it keep the
+// receiver busy; more would only make batches smaller.
 const Window = 2
 
-// ErrFull says that the queue is at its bound; the item was not taken.
+// ErrFull is returned when an item is rejected because the queue is full.
 var ErrFull = errors.New("credit: queue is full")
 
-// ErrClosed says that the lane was closed; the item was not taken.
+// ErrClosed is returned by Put, PutLater and Next after the lane is closed.
 var ErrClosed = errors.New("credit: lane is closed")
 
-// Limits bound a lane. Every field but SmallBytes must be positive.
+// Limits sets the queue and batch sizes of a Lane. Every field except SmallBytes must be positive.
 type Limits struct {
-	// QueueItems bounds the items that wait in the queue.
+	// QueueItems is the maximum number of queued items.
 	QueueItems int
-	// QueueBytes bounds their sum of sizes; an item is taken while the sum before it is below the bound.
+	// QueueBytes limits the total size of queued items. An item is accepted if the total without it
+	// is below the limit.
 	QueueBytes int
-	// SmallBytes is the size up to which an item is taken whatever the sum of sizes: QueueItems alone bounds these.
+	// SmallBytes is the size up to which an item is accepted regardless of QueueBytes. Only
+	// QueueItems limits such items.
 	SmallBytes int
-	// BatchItems and BatchBytes bound one batch; a single larger item goes alone.
+	// BatchItems and BatchBytes limit one batch. An item larger than BatchBytes is sent alone.
 	BatchItems int
 	BatchBytes int
 }
 
-// Batch is what one stream message carries.
+// Batch is the content of one stream message.
 type Batch[T any] struct {
-	// Items in the order of Put; may be empty for a message that carries the mark alone.
+	// Items are in the order in which they were queued. A batch may have none, for example if it
+	// carries only an acknowledgement.
 	Items []T
-	// Taken is the cumulative number of batches received from the other side.
+	// Taken is the acknowledgement: the cumulative number of batches received from the peer.
 	Taken uint64
 }
 
-// Lane is the state of one direction. All methods may be called from any goroutine; Next from one at a time.
+// Lane is the send queue of one direction of a stream. It is safe for concurrent use, but only one
+// goroutine at a time may call Next.
 type Lane[T any] struct {
 	limits Limits
 	size   func(T) int
@@ -62,22 +68,23 @@ type Lane[T any] struct {
 	mu         sync.Mutex
 	queue      []T
 	queueBytes int
-	sent       uint64 // batches with items that Next gave out
-	taken      uint64 // of those, how many the other side has taken
-	received   uint64 // batches with items that came from the other side
-	marked     uint64 // the last value of received that Next gave out
-	nudged     bool   // a message is to go soon, whatever it carries
+	sent       uint64 // batches with items returned by Next
+	taken      uint64 // how many of those the peer has acknowledged
+	received   uint64 // batches with items received from the peer
+	marked     uint64 // last value of received that Next returned
+	nudged     bool   // Nudge was called since the last batch
 	closed     bool
-	wake       chan struct{} // capacity 1: something changed for Next
-	room       chan struct{} // closed when items leave the queue; nil if nobody waits for that
+	wake       chan struct{} // capacity 1; wakes Next
+	room       chan struct{} // closed when items leave the queue; nil if there are no waiters
 }
 
-// NewLane makes an empty lane; size gives an item's bytes.
+// NewLane returns an empty Lane. size returns the size of an item in bytes.
 func NewLane[T any](limits Limits, size func(T) int) *Lane[T] {
 	return &Lane[T]{limits: limits, size: size, wake: make(chan struct{}, 1)}
 }
 
-// Put queues an item. It never blocks: past the bounds it returns ErrFull, after Close ErrClosed.
+// Put queues an item without blocking. It returns ErrFull if the queue is full and ErrClosed after
+// Close.
 func (l *Lane[T]) Put(item T) error {
 	n := l.size(item)
 	l.mu.Lock()
@@ -99,8 +106,8 @@ func (l *Lane[T]) Put(item T) error {
 	return nil
 }
 
-// PutLater queues an item as soon as there is room. It returns ErrFull if nothing has left the queue for as long as patience or the context
-// ends, and after Close ErrClosed.
+// PutLater queues an item, blocking while the queue is full. It returns ErrFull if ctx ends or no
+// item leaves the queue for the duration patience, and ErrClosed after Close.
 func (l *Lane[T]) PutLater(ctx context.Context, patience time.Duration, item T) error {
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
@@ -125,7 +132,8 @@ func (l *Lane[T]) PutLater(ctx context.Context, patience time.Duration, item T) 
 	}
 }
 
-// Taken records the other side's cumulative mark. Marks that go back or beyond what was sent are ignored.
+// Taken records the peer's cumulative acknowledgement. It ignores a value that is stale or exceeds
+// the number of batches sent.
 func (l *Lane[T]) Taken(mark uint64) {
 	l.mu.Lock()
 	ok := mark > l.taken && mark <= l.sent
@@ -139,7 +147,7 @@ func (l *Lane[T]) Taken(mark uint64) {
 	}
 }
 
-// Received records that a batch with items came from the other side, so that the next message carries the mark.
+// Received records that a batch with items arrived from the peer. The next message acknowledges it.
 func (l *Lane[T]) Received() {
 	l.mu.Lock()
 	l.received++
@@ -150,7 +158,8 @@ func (l *Lane[T]) Received() {
 	}
 }
 
-// Nudge has Next give a batch soon, if need be without items: for what the sender puts beside them.
+// Nudge makes Next return a batch soon, even an empty one. Use it when the sender has other data to
+// attach to a message.
 func (l *Lane[T]) Nudge() {
 	l.mu.Lock()
 	l.nudged = true
@@ -158,8 +167,10 @@ func (l *Lane[T]) Nudge() {
 	l.signal()
 }
 
-// Next waits until there is something to send: items with credit, a mark, or what Nudge was called for. It returns ErrClosed after
-// Close once the queue is empty or has no credit, and the context's error if that ends first. The items belong to the caller.
+// Next blocks until there is something to send: items for which there is credit, an acknowledgement
+// that is due, or a batch requested by Nudge. The caller owns the returned items. After Close, Next
+// returns ErrClosed once the queue is empty or out of credit. It returns the context's error if ctx
+// ends first.
 func (l *Lane[T]) Next(ctx context.Context) (Batch[T], error) {
 	for {
 		if batch, ok, err := l.poll(); ok || err != nil {
@@ -173,7 +184,8 @@ func (l *Lane[T]) Next(ctx context.Context) (Batch[T], error) {
 	}
 }
 
-// Emptied gives the credit of the batch that Next gave out last back, since it goes without items after all. It is for the caller of Next.
+// Emptied refunds the credit of the last batch returned by Next, when that batch is sent without
+// its items. Only the caller of Next may call it.
 func (l *Lane[T]) Emptied() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -199,7 +211,8 @@ func (l *Lane[T]) poll() (Batch[T], bool, error) {
 	return Batch[T]{}, false, nil
 }
 
-// cut takes the next batch off the queue; the caller holds the lock and the queue is not empty.
+// cut removes the next batch from the queue and returns it. The caller holds the lock, and the
+// queue is not empty.
 func (l *Lane[T]) cut() []T {
 	n, bytes := 0, 0
 	for n < len(l.queue) && n < l.limits.BatchItems {
@@ -212,10 +225,10 @@ func (l *Lane[T]) cut() []T {
 	}
 	items := l.queue[:n:n]
 	if n == len(l.queue) {
-		// The slice goes to the caller whole, so the next one starts with a capacity that this load needs.
+		// The caller takes the whole slice. Size the next one for the current load.
 		l.queue = make([]T, 0, n)
 	} else {
-		items = slices.Clone(items) // and not what is left, which may be much more
+		items = slices.Clone(items) // do not retain the remaining queue, which may be much larger
 		clear(l.queue[:n])
 		l.queue = l.queue[n:]
 	}
@@ -224,7 +237,7 @@ func (l *Lane[T]) cut() []T {
 	return items
 }
 
-// tellRoom wakes who waits for room; the caller holds the lock.
+// tellRoom wakes the goroutines blocked in PutLater. The caller holds the lock.
 func (l *Lane[T]) tellRoom() {
 	if l.room != nil {
 		close(l.room)
@@ -232,14 +245,14 @@ func (l *Lane[T]) tellRoom() {
 	}
 }
 
-// Queued tells how many items wait.
+// Queued returns the number of queued items.
 func (l *Lane[T]) Queued() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.queue)
 }
 
-// Close refuses further items and ends Next.
+// Close rejects further items and unblocks Next and PutLater.
 func (l *Lane[T]) Close() {
 	l.mu.Lock()
 	l.closed = true
