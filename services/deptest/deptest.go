@@ -1,5 +1,5 @@
-// Package deptest makes the walls between packages tests: a Rule bans an import with a reason, and Check fails with that
-// reason when somebody adds it. Each module calls it with its own rules:
+// Package deptest enforces import rules in tests. A Rule bans an import and gives a reason, and
+// Check fails with that reason if the import is added. Each module calls Check with its own rules:
 //
 //	func TestImports(t *testing.T) {
 //		deptest.Check(t, ".", deptest.Rule{
@@ -8,8 +8,9 @@
 //		})
 //	}
 //
-// It reads the import lines of all Go files of the module, those of tests and of other platforms too, and never builds
-// anything. Directories named testdata or vendor, those that begin with a dot, and nested modules are not looked at.
+// It parses the imports of every Go file in the module, including tests and files for other
+// platforms, and builds nothing. It skips nested modules, directories named testdata or vendor, and
+// directories whose names begin with a dot or an underscore.
 package deptest
 
 import (
@@ -26,25 +27,25 @@ import (
 	"testing"
 )
 
-// Rule bans an import. Directories are relative to the module's root with forward slashes, "." is all of it, and each
-// stands for what is below it too.
+// Rule bans an import. Directories are slash-separated, relative to the module root, and include
+// their subdirectories; "." is the whole module.
 type Rule struct {
-	// Import is the banned path, with everything below it.
+	// Import is the banned import path. Paths below it are banned too.
 	Import string
-	// Except are paths at or below Import that the rule does not speak of.
+	// Except lists paths at or below Import that are exempt from the rule.
 	Except []string
-	// In are the directories the rule holds in; none means everywhere.
+	// In lists the directories to which the rule applies. If empty, it applies everywhere.
 	In []string
-	// Allowed are the directories that may import it all the same.
+	// Allowed lists the directories that are exempt from the rule.
 	Allowed []string
-	// TestsMay tells that _test.go files may import it anywhere.
+	// TestsMay exempts all _test.go files from the rule.
 	TestsMay bool
-	// Because is the reason. It is what the person who breaks the rule reads.
+	// Because is the reason for the rule, shown with each violation.
 	Because string
 }
 
-// Check fails the test for each import in the module at root that breaks a rule, and for rules that cannot be right: no
-// reason, or a directory that is not there.
+// Check fails the test for each import in the module at root that violates a rule. It also fails if
+// a rule is invalid: it has no import or reason, or names a directory that does not exist.
 func Check(tb testing.TB, root string, rules ...Rule) {
 	tb.Helper()
 	broken, err := Broken(root, rules...)
@@ -56,7 +57,8 @@ func Check(tb testing.TB, root string, rules ...Rule) {
 	}
 }
 
-// Broken is what Check reports, one line each, in the order of the files.
+// Broken returns the violations that Check reports, one line each, in file order. It returns an
+// error if a rule is invalid or a file cannot be parsed.
 func Broken(root string, rules ...Rule) ([]string, error) {
 	for _, rule := range rules {
 		if err := rule.check(root); err != nil {
@@ -80,7 +82,7 @@ func Broken(root string, rules ...Rule) ([]string, error) {
 	return broken, err
 }
 
-// skipped tells the directories that are not part of the module's own packages.
+// skipped reports whether dir is outside the module's own packages.
 func skipped(dir string) bool {
 	name := filepath.Base(dir)
 	if name == "testdata" || name == "vendor" || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_") {
@@ -115,7 +117,7 @@ func inFile(root, path string, rules []Rule) ([]string, error) {
 	return broken, nil
 }
 
-// bans tells whether the rule forbids the file to import the path.
+// bans reports whether the rule forbids file to import the path.
 func (r Rule) bans(file, imported string) bool {
 	switch {
 	case !below(imported, r.Import):
@@ -130,12 +132,13 @@ func (r Rule) bans(file, imported string) bool {
 	return !slices.ContainsFunc(r.Allowed, func(dir string) bool { return below(file, dir) })
 }
 
-// below tells whether path is prefix or lies below it.
+// below reports whether path equals prefix or lies below it.
 func below(path, prefix string) bool {
 	return prefix == "." || path == prefix || strings.HasPrefix(path, prefix+"/")
 }
 
-// check finds rules that would never hold anybody back, for a misspelt directory say.
+// check returns an error for a rule that is incomplete or names a missing directory, such as a
+// misspelled one.
 func (r Rule) check(root string) error {
 	if r.Import == "" || r.Because == "" {
 		return errors.New("deptest: a rule needs an import and a reason")
