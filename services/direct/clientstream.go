@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Context is the context the stream was opened with.
+// Context returns the context with which the stream was opened.
 func (s *clientStream) Context() context.Context { return s.client }
 
-// Header waits for the header and returns it. It is nil without an error if the stream ended without one; RecvMsg then
-// gives the status.
+// Header waits for the header and returns it. If the stream ends without a header, it returns nil
+// and no error, and RecvMsg returns the status.
 func (s *clientStream) Header() (metadata.MD, error) {
 	select {
 	case <-s.received:
@@ -25,20 +25,20 @@ func (s *clientStream) Header() (metadata.MD, error) {
 	return md, nil
 }
 
-// Trailer is the trailer, once RecvMsg has given an error.
+// Trailer returns the trailer. It is valid once RecvMsg has returned an error.
 func (s *clientStream) Trailer() metadata.MD {
 	_, md := s.seen()
 	return md
 }
 
-// CloseSend tells the handler that no message follows. It may be called more than once.
+// CloseSend signals to the handler that no more messages follow. It is idempotent.
 func (s *clientStream) CloseSend() error {
 	s.closeOnce.Do(func() { close(s.halfClosed) })
 	return nil
 }
 
-// SendMsg hands m over to the handler and waits while bufferMessages are unread. io.EOF means that the stream has
-// ended; RecvMsg then gives its status.
+// SendMsg transfers ownership of m to the handler, blocking while bufferMessages are unread. It
+// returns io.EOF if the stream has ended; RecvMsg then returns the status.
 func (s *clientStream) SendMsg(m any) error {
 	select {
 	case <-s.halfClosed:
@@ -59,8 +59,8 @@ func (s *clientStream) SendMsg(m any) error {
 	return s.ended()
 }
 
-// ended is what SendMsg returns on a stream that has ended. Generated code for a single request expects no error there
-// and finds the status by receiving.
+// ended returns the result of SendMsg on a stream that has ended. Generated code that sends a
+// single request expects nil and gets the status from RecvMsg.
 func (s *clientStream) ended() error {
 	if !s.desc.ClientStreams {
 		return nil
@@ -68,7 +68,8 @@ func (s *clientStream) ended() error {
 	return io.EOF
 }
 
-// RecvMsg moves the next message into m. io.EOF is the end with status OK, any other error the status; both stay.
+// RecvMsg moves the next message into m. When the stream ends, it returns io.EOF for status OK and
+// the status error otherwise. Later calls return the same error.
 func (s *clientStream) RecvMsg(m any) error {
 	if s.finished != nil {
 		return s.finished
@@ -87,11 +88,11 @@ func (s *clientStream) RecvMsg(m any) error {
 	return s.finish(err)
 }
 
-// single waits for the end of a stream that has given its one response: the response counts only with status OK.
+// single waits for a single-response stream to end. The response is valid only if the status is OK.
 func (s *clientStream) single() error {
 	switch _, err := s.next(); {
 	case errors.Is(err, io.EOF):
-		_ = s.finish(io.EOF) // the response counts; the next RecvMsg says the end
+		_ = s.finish(io.EOF) // the next RecvMsg returns io.EOF
 		return nil
 	case err == nil:
 		return s.finish(status.Error(codes.Internal,
@@ -101,9 +102,9 @@ func (s *clientStream) single() error {
 	}
 }
 
-// next is the next message of the handler, or the stream's end after the last one.
+// next returns the handler's next message or, after the last one, the error that ended the stream.
 func (s *clientStream) next() (any, error) {
-	// A caller whose context has ended gets that, however much lies in the buffer.
+	// A context error takes precedence over buffered messages.
 	if s.client.Err() != nil {
 		return nil, contextError(s.client)
 	}
@@ -133,7 +134,7 @@ func (s *clientStream) next() (any, error) {
 	return s.last(s.status)
 }
 
-// last gives what was sent before the end, and after that the end.
+// last returns the next buffered message, or end if there is none.
 func (s *clientStream) last(end error) (any, error) {
 	select {
 	case msg := <-s.toClient:
@@ -143,7 +144,8 @@ func (s *clientStream) last(end error) (any, error) {
 	}
 }
 
-// finish records how the stream ended, if err is an end, and lets the handler go.
+// finish records a non-nil err as the stream's result and cancels the handler's context. It returns
+// err.
 func (s *clientStream) finish(err error) error {
 	if err == nil {
 		return nil

@@ -13,21 +13,22 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// bufferMessages bounds the unread messages of a stream in each direction. Small: a batch protocol above it brings
-// its own credit, and a deep buffer would only hide a slow receiver.
+// bufferMessages is the maximum number of unread messages in each direction of a stream. It is
+// small because batching protocols have their own flow control, and a deep buffer would only hide a
+// slow receiver.
 const bufferMessages = 8
 
-// Conn is one in-process server together with the connection to it. All methods may be called at once from any
-// goroutine. Make one with New.
+// Conn is both an in-process server and the client connection to it. It is safe for concurrent use.
+// Create one with New.
 type Conn struct {
 	name string
 	peer *peer.Peer
-	// carried are the values of a handler's context, see serverContext.
+	// carried holds the base values of every handler's context. See serverContext.
 	carried context.Context
 	unary   grpc.UnaryServerInterceptor
 	stream  grpc.StreamServerInterceptor
 
-	// ctx ends when the Conn is closed, and with it every call.
+	// ctx is canceled by Close, which cancels every call.
 	ctx    context.Context
 	cancel context.CancelFunc
 
@@ -50,23 +51,23 @@ type method struct {
 	stream *grpc.StreamDesc
 }
 
-// Option changes how a Conn serves.
+// Option configures a Conn.
 type Option func(*Conn)
 
-// UnaryInterceptors puts the interceptors around every unary handler, the first one outermost, as
-// grpc.ChainUnaryInterceptor does for a server.
+// UnaryInterceptors wraps every unary handler in the interceptors, the first one outermost, like
+// grpc.ChainUnaryInterceptor.
 func UnaryInterceptors(chain ...grpc.UnaryServerInterceptor) Option {
 	return func(c *Conn) { c.unary = chainUnary(chain) }
 }
 
-// StreamInterceptors puts the interceptors around every stream handler, the first one outermost, as
-// grpc.ChainStreamInterceptor does for a server.
+// StreamInterceptors wraps every stream handler in the interceptors, the first one outermost, like
+// grpc.ChainStreamInterceptor.
 func StreamInterceptors(chain ...grpc.StreamServerInterceptor) Option {
 	return func(c *Conn) { c.stream = chainStream(chain) }
 }
 
-// New makes a Conn without services. The name says which part is behind it: it is the peer address that both sides
-// see ("direct:NAME") and stands in the texts of errors.
+// New returns a Conn with no services. name identifies the serving component in error messages and
+// in the peer address that both sides see ("direct:NAME").
 func New(name string, opts ...Option) *Conn {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peer.Peer{Addr: address(name), LocalAddr: address(name)}
@@ -80,8 +81,9 @@ func New(name string, opts ...Option) *Conn {
 	return c
 }
 
-// RegisterService adds a service; generated code calls it. Calls that came earlier got Unimplemented. It panics, as a
-// gRPC server does, if the service is there already or impl does not implement it: both are mistakes of wiring.
+// RegisterService registers a service; generated code calls it. Calls made before registration fail
+// with Unimplemented. It panics if the service is already registered or impl does not implement it,
+// which a gRPC server also treats as fatal.
 func (c *Conn) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	if want := reflect.TypeOf(desc.HandlerType).Elem(); impl != nil && !reflect.TypeOf(impl).Implements(want) {
 		panic(fmt.Sprintf("direct: %T does not implement %v", impl, want))
@@ -100,8 +102,8 @@ func (c *Conn) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	}
 }
 
-// Close ends every call: handlers see their context end, clients get Unavailable, and later calls get Unavailable too.
-// It returns when all handlers have returned. It may be called more than once, but not from a handler.
+// Close cancels every call and waits for the handlers to return. Pending and later calls fail with
+// Unavailable. Close is idempotent, but must not be called from a handler.
 func (c *Conn) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -110,8 +112,8 @@ func (c *Conn) Close() {
 	c.running.Wait()
 }
 
-// admit looks the method up and counts the call as running; the caller calls c.running.Done when its handler has
-// returned.
+// admit looks up the method and counts the call as running. On success, the caller must call
+// c.running.Done after the handler returns.
 func (c *Conn) admit(fullMethod string, stream bool) (method, error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -130,7 +132,8 @@ func (c *Conn) errClosed() error {
 	return status.Errorf(codes.Unavailable, "direct: %s is closed", c.name)
 }
 
-// errUnimplemented uses the two texts of a gRPC server. The caller holds c.mu.
+// errUnimplemented returns the error that a gRPC server returns for an unknown service or method.
+// The caller holds c.mu.
 func (c *Conn) errUnimplemented(fullMethod string) error {
 	service, name, ok := strings.Cut(strings.TrimPrefix(fullMethod, "/"), "/")
 	if !ok {

@@ -10,27 +10,29 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// isolated is the client's context as the other side of a network would see it: its end and its deadline, and only the
-// values that a network carries.
+// isolated is the client's context as a remote server would see it. It keeps the cancellation and
+// deadline, but only the values that gRPC transmits.
 type isolated struct {
 	context.Context
 	carried context.Context
 }
 
-// Value hides the client's values, among them its outgoing metadata and its trace span.
+// Value hides the client's values, including its outgoing metadata and trace span.
 func (c isolated) Value(key any) any { return c.carried.Value(key) }
 
-// AfterFunc lets the context package attach children without a goroutine for each: hiding values also hides the
-// marker by which it would have recognised its own types.
+// AfterFunc lets package context attach children without a goroutine for each. It is needed because
+// Value also hides the key by which that package recognizes its own types.
 func (c isolated) AfterFunc(f func()) func() bool { return context.AfterFunc(c.Context, f) }
 
-// carried are the values of every handler's context without metadata: made once, since most calls have none.
+// carried returns the values of a handler's context for a call without metadata. Most calls have
+// none, so a Conn builds them once.
 func carried(p *peer.Peer) context.Context {
 	return peer.NewContext(metadata.NewIncomingContext(context.Background(), metadata.MD{}), p)
 }
 
-// serverContext makes the handler's context for a client's: with its end and deadline, its outgoing metadata as
-// incoming metadata, and the peer. It ends on Close as well, and when release is called, which must happen.
+// serverContext derives a handler's context from the client's. It has the client's cancellation and
+// deadline, the client's outgoing metadata as incoming metadata, and the peer. It is also canceled
+// by Close and by release, which the caller must call.
 func (c *Conn) serverContext(client context.Context, r *reply) (ctx context.Context, release func()) {
 	values := c.carried
 	if md, ok := metadata.FromOutgoingContext(client); ok {
@@ -42,14 +44,15 @@ func (c *Conn) serverContext(client context.Context, r *reply) (ctx context.Cont
 	return ctx, func() { stop(); cancel() }
 }
 
-// address is the peer address of both sides: the name of the part behind the Conn.
+// address is the peer address that both sides see: the name of the Conn.
 type address string
 
 func (address) Network() string  { return "direct" }
 func (a address) String() string { return "direct:" + string(a) }
 
-// handlerError is what the client gets for a handler's error: a status as it is, a context's error as Canceled or
-// DeadlineExceeded, anything else as Unknown with its text.
+// handlerError converts a handler's error to the client's error. A status is unchanged, a context
+// error becomes Canceled or DeadlineExceeded, and anything else becomes Unknown with the same
+// message.
 func handlerError(err error) error {
 	if err == nil {
 		return nil
@@ -61,7 +64,7 @@ func handlerError(err error) error {
 	return st.Err()
 }
 
-// contextError is the status of an ended context; the caller knows that it ended.
+// contextError returns the status error for ctx, which must have ended.
 func contextError(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()

@@ -1,39 +1,41 @@
-// Package direct is the in-process binding of a gRPC contract: the same generated code that joins two processes over
-// HTTP/2 joins two parts of one process without bytes in between.
+// Package direct is an in-process gRPC transport. The generated code that connects two processes
+// over HTTP/2 can use it to connect two components of one process without serialization.
 //
-// A Conn is both ends. Generated RegisterXServer functions register on it, and generated NewXClient functions call
-// through it:
+// A Conn is both server and client. Pass it to the generated RegisterXServer and NewXClient
+// functions:
 //
 //	conn := direct.New("watch-hub")
 //	hubpb.RegisterHubServer(conn, hub)
 //	client := hubpb.NewHubClient(conn)
 //
-// # What is the same as over the network
+// # Behavior shared with gRPC
 //
-// A program cannot tell the two bindings apart by what it may rely on. Outgoing metadata of the client's context
-// arrives as incoming metadata, and nothing else of that context does (no values). The deadline and the end of the
-// client's context reach the handler; the handler's return ends its context. Headers, trailers, status errors with
-// their details, the peer, io.EOF at the end of a stream, CloseSend and the call options Header, Trailer, Peer and
-// OnFinish behave as in gRPC. An error of a handler that is not a status arrives as Unknown, or as Canceled or
-// DeadlineExceeded when it is a context's error. What a handler sent before it returned can be read before its status.
-// A caller whose context ends is let go at once, even if the handler does not notice.
+// The client's outgoing metadata arrives as incoming metadata; other context values do not. The
+// client's deadline and cancellation reach the handler, and the handler's context is canceled when
+// it returns. Headers, trailers, status errors and their details, the peer, io.EOF at the end of a
+// stream, CloseSend, and the call options Header, Trailer, Peer and OnFinish behave as in gRPC. A
+// handler error that is not a status arrives as Unknown, or as Canceled or DeadlineExceeded if it
+// is a context error. Messages that a handler sent before returning can be read before its status.
+// A call returns as soon as its context ends, even if the handler keeps running.
 //
-// # What differs
+// # Differences from gRPC
 //
-//   - Ownership. A message passed to Send, SendMsg, Invoke or returned from a unary handler belongs to the receiver from
-//     then on: nothing is copied but the outermost struct, so the two sides share every slice, map and submessage. (gRPC
-//     forbids changing a sent message too, but its receiver may change what it got.) Its sender and all
-//     receivers must then treat what hangs on it as read-only if it was sent to several. Such a message must not be
-//     marshalled while a receiver may be taking it over (sent on a real connection at the same time, say), because
-//     marshalling writes a cache in it: give each kind of connection an outer message of its own.
-//   - Both sides must use the same Go type for a message; anything else is codes.Internal.
-//   - Message size limits, compression and codecs have no meaning here and are ignored; per-call credentials are refused
+//   - A message passed to Send, SendMsg or Invoke, or returned by a unary handler, belongs to the
+//     receiver from then on. Only the outermost struct is copied, so both sides share every slice,
+//     map and submessage. (gRPC also forbids modifying a sent message, but its receivers get
+//     private copies.) If a message is sent to several receivers, the sender and all receivers must
+//     treat the shared data as read-only. Marshaling writes a cache in the message, so a message
+//     must not be marshaled, for example for a network connection, while a receiver may be copying
+//     it. Use a separate outer message for each kind of connection.
+//   - Both sides must use the same Go type for a message, or the call fails with codes.Internal.
+//   - Message size limits, compression and codecs are ignored. Per-call credentials are rejected
 //     with codes.Internal rather than dropped.
-//   - Flow control counts messages, not bytes: a sender waits once bufferMessages are unread in its direction.
-//   - Only interceptors given to New run; client-side interceptors and stats handlers belong to a real connection.
+//   - Flow control counts messages, not bytes: a sender blocks once bufferMessages are unread in
+//     its direction.
+//   - Only the interceptors passed to New run. There are no client interceptors or stats handlers.
 //
-// # What it asks of its caller
+// # Caller's responsibilities
 //
-// As with gRPC, a client that opened a stream reads it until an error, or cancels its context; otherwise the handler
-// runs on. Close ends everything and waits for the handlers.
+// As with gRPC, a client that opens a stream must read it until an error or cancel its context;
+// otherwise the handler keeps running. Close cancels all calls and waits for their handlers.
 package direct

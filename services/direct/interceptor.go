@@ -6,7 +6,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// chainUnary folds interceptors into one, the first one outermost; nil for none.
+// chainUnary combines interceptors into one, the first outermost. It returns nil for an empty
+// chain.
 func chainUnary(chain []grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	switch len(chain) {
 	case 0:
@@ -22,7 +23,8 @@ func chainUnary(chain []grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor
 	}
 }
 
-// chainStream folds interceptors into one, the first one outermost; nil for none.
+// chainStream combines interceptors into one, the first outermost. It returns nil for an empty
+// chain.
 func chainStream(chain []grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
 	switch len(chain) {
 	case 0:

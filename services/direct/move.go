@@ -9,10 +9,11 @@ import (
 
 // move transfers the message that src points to into dst by copying the outermost struct.
 //
-// For a generated protobuf message that copies its MessageState as well, which vet forbids in general because a copy
-// in use beside the original would share state by accident. Here the sender has given src up, so there is one user
-// left; and the state holds no lock, only the pointer to the type's immutable descriptor and a cached size.
-// proto.Merge would instead walk the message and copy every byte slice.
+// For a generated protobuf message this also copies the MessageState. Vet forbids that in general,
+// because a copy used alongside the original would share state by accident. It is safe here: the
+// sender has given up src, and the state holds no lock, only a pointer to the type's immutable
+// descriptor and a cached size. proto.Merge would instead traverse the message and copy every byte
+// slice.
 func move(dst, src any) error {
 	to, from := reflect.ValueOf(dst), reflect.ValueOf(src)
 	if to.Kind() != reflect.Pointer || to.Type() != from.Type() {

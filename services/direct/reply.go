@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errHeaderSent answers header calls that come too late, as a gRPC server's.
+// errHeaderSent returns the error for metadata that is set too late, as a gRPC server does.
 func errHeaderSent() error {
 	return status.Error(codes.Internal, "direct: the header was sent already")
 }
 
-// reply is the server's metadata on its way to the client. It is the grpc.ServerTransportStream behind grpc.SetHeader
-// and its like.
+// reply holds the header and trailer of a call. It is the grpc.ServerTransportStream that
+// grpc.SetHeader and related functions use.
 type reply struct {
 	method string
 
@@ -25,15 +25,15 @@ type reply struct {
 	trailer  metadata.MD
 	sent     bool
 	ended    bool
-	received chan struct{} // closed once the header is final; nil for a unary call, where nobody waits for it
+	received chan struct{} // closed once the header is final; nil for a unary call
 }
 
 var _ grpc.ServerTransportStream = (*reply)(nil)
 
-// Method is the full method name, "/service/method".
+// Method returns the full method name, "/service/method".
 func (r *reply) Method() string { return r.method }
 
-// SetHeader adds to the header until it is sent.
+// SetHeader adds md to the header. It fails once the header has been sent.
 func (r *reply) SetHeader(md metadata.MD) error {
 	if md.Len() == 0 {
 		return nil
@@ -59,7 +59,7 @@ func (r *reply) SendHeader(md metadata.MD) error {
 	return nil
 }
 
-// SetTrailer adds to the trailer until the handler returns.
+// SetTrailer adds md to the trailer. It fails once the handler has returned.
 func (r *reply) SetTrailer(md metadata.MD) error {
 	if md.Len() == 0 {
 		return nil
@@ -92,8 +92,8 @@ func (r *reply) sendLocked() {
 	}
 }
 
-// end closes the reply when the handler has returned. A header that was set but not sent goes out, as in gRPC; with
-// none the client sees a reply of trailers only.
+// end finalizes the reply after the handler returns. As in gRPC, a header that was set but not sent
+// is sent now; without one, the client sees a trailers-only response.
 func (r *reply) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -108,8 +108,8 @@ func (r *reply) end() {
 	}
 }
 
-// seen gives what the client may see now: the header once it is sent, the trailer once the call has ended. The client
-// gets copies that it may keep and change.
+// seen returns copies of the metadata visible to the client: the header once it has been sent, and
+// the trailer once the call has ended.
 func (r *reply) seen() (header, trailer metadata.MD) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,7 +122,7 @@ func (r *reply) seen() (header, trailer metadata.MD) {
 	return header, trailer
 }
 
-// checkOptions refuses the call options that ask for something this binding cannot give and must not drop.
+// checkOptions rejects call options that this transport neither supports nor can safely ignore.
 func checkOptions(opts []grpc.CallOption) error {
 	for _, opt := range opts {
 		if _, ok := opt.(grpc.PerRPCCredsCallOption); ok {
@@ -132,7 +132,7 @@ func checkOptions(opts []grpc.CallOption) error {
 	return nil
 }
 
-// finish fills in what the call options ask for at the end of a call.
+// finish fills in the results requested by the call options and runs OnFinish callbacks.
 func finish(opts []grpc.CallOption, r *reply, p *peer.Peer, err error) {
 	for _, opt := range opts {
 		switch opt := opt.(type) {

@@ -10,14 +10,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Context ends when the client's does, when the Conn closes, or when the handler returns.
+// Context returns the handler's context. It ends when the client's context ends, the Conn is
+// closed, or the handler returns.
 func (s *serverStream) Context() context.Context { return s.server }
 
-// SetTrailer adds to the trailer until the handler returns.
+// SetTrailer adds md to the trailer. It has no effect once the handler has returned.
 func (s *serverStream) SetTrailer(md metadata.MD) { _ = s.reply.SetTrailer(md) }
 
-// SendMsg hands m over to the client and waits while bufferMessages are unread. Its error is a status: the context has
-// ended, and the handler should return.
+// SendMsg transfers ownership of m to the client, blocking while bufferMessages are unread. It
+// returns a status error if the context has ended; the handler should then return.
 func (s *serverStream) SendMsg(m any) error {
 	if s.server.Err() != nil {
 		return contextError(s.server)
@@ -31,7 +32,8 @@ func (s *serverStream) SendMsg(m any) error {
 	}
 }
 
-// RecvMsg moves the client's next message into m. io.EOF means that the client called CloseSend and nothing is left.
+// RecvMsg moves the client's next message into m. It returns io.EOF once the client has called
+// CloseSend and all messages have been read.
 func (s *serverStream) RecvMsg(m any) error {
 	msg, err := s.next()
 	if err == nil {
@@ -44,7 +46,7 @@ func (s *serverStream) RecvMsg(m any) error {
 	return err
 }
 
-// next is the client's next message, or how its direction ended.
+// next returns the client's next message, io.EOF after the last one, or the context's status error.
 func (s *serverStream) next() (any, error) {
 	if s.server.Err() != nil {
 		return nil, contextError(s.server)
@@ -60,7 +62,7 @@ func (s *serverStream) next() (any, error) {
 	case <-s.server.Done():
 		return nil, contextError(s.server)
 	case <-s.halfClosed:
-		// What was sent before CloseSend is in the buffer already.
+		// Messages sent before CloseSend are already in the buffer.
 		select {
 		case msg := <-s.toServer:
 			return msg, nil

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// stream is what the two ends of one streaming call share.
+// stream is the state shared by both ends of a streaming call.
 type stream struct {
 	reply
 	desc *grpc.StreamDesc
@@ -20,16 +20,17 @@ type stream struct {
 
 	toServer chan any
 	toClient chan any
-	// halfClosed is closed by CloseSend. The channel toServer itself never is: a late Send must fail, not panic.
+	// halfClosed is closed by CloseSend. toServer is never closed, so that a late Send fails
+	// instead of panicking.
 	halfClosed chan struct{}
 
-	// done is closed when the handler has returned; status is set before.
+	// done is closed after the handler has returned and status is set.
 	done   chan struct{}
 	status error
 }
 
-// NewStream opens a streaming call; generated code calls it. The handler runs at once on a goroutine of its own, until
-// it returns; its context ends with ctx, with Close, or when it returns.
+// NewStream opens a streaming call; generated code calls it. The handler starts immediately in its
+// own goroutine. Its context ends when ctx ends, the Conn is closed, or the handler returns.
 func (c *Conn) NewStream(
 	ctx context.Context, desc *grpc.StreamDesc, fullMethod string, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
@@ -64,8 +65,8 @@ func newStream(client context.Context, fullMethod string, desc *grpc.StreamDesc)
 	}
 }
 
-// refused is a stream to a method that is not there: opening works and reading gives the status, since over a network
-// the server's refusal comes later too.
+// refused returns a stream for an unknown method. As over a network, opening the stream succeeds
+// and the first read returns the error.
 func (c *Conn) refused(
 	ctx context.Context, desc *grpc.StreamDesc, fullMethod string, opts []grpc.CallOption, err error,
 ) grpc.ClientStream {

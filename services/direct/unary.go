@@ -6,9 +6,9 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Invoke performs a unary call and moves the answer into out; generated code calls it. The request in belongs to the
-// handler from then on, also when the call fails. The handler runs on a goroutine of its own, so that the end of ctx
-// frees the caller at once.
+// Invoke performs a unary call and moves the response into out; generated code calls it. The
+// handler takes ownership of in, even if the call fails. The handler runs in its own goroutine, so
+// that Invoke returns as soon as ctx ends.
 func (c *Conn) Invoke(ctx context.Context, fullMethod string, in, out any, opts ...grpc.CallOption) error {
 	r := &reply{method: fullMethod}
 	err := c.invoke(ctx, r, in, out, opts)
@@ -18,7 +18,7 @@ func (c *Conn) Invoke(ctx context.Context, fullMethod string, in, out any, opts 
 	return err
 }
 
-// outcome is what a unary handler gave.
+// outcome is the result of a unary handler.
 type outcome struct {
 	msg any
 	err error
@@ -35,7 +35,7 @@ func (c *Conn) invoke(ctx context.Context, r *reply, in, out any, opts []grpc.Ca
 	if err != nil {
 		return err
 	}
-	// One slot: a handler that outlives its caller leaves its answer there and ends.
+	// Buffered, so that a handler that outlives its caller does not block.
 	answered := make(chan outcome, 1)
 	go c.serveUnary(ctx, m, r, in, answered)
 	select {
@@ -57,13 +57,13 @@ func (c *Conn) serveUnary(client context.Context, m method, r *reply, in any, an
 	answered <- outcome{msg, err}
 }
 
-// settle turns the handler's outcome into the caller's.
+// settle moves the handler's response into out, or returns the error for the caller.
 func (c *Conn) settle(ctx context.Context, o outcome, out any) error {
 	if o.err == nil {
 		return move(out, o.msg)
 	}
-	// A handler that gave up because its context ended may put that in its own words; the caller's context, or the
-	// closed connection, is the truth, and over the network it would have come first.
+	// A canceled handler may return any error. Prefer the caller's context error or the closed
+	// connection, which would have arrived first over a network.
 	if ctx.Err() != nil {
 		return contextError(ctx)
 	}
