@@ -1,3 +1,3 @@
-// Package services holds, in the packages below it, what every service of Holdfast is made of. It knows no service: the
-// import rules in imports_test.go hold that wall.
+// Package services is the root of the libraries shared by all Holdfast services. These libraries
+// must not import a service; the rules in imports_test.go enforce that.
 package services
