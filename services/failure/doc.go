@@ -1,11 +1,11 @@
-// Package failure knows the ways in which Holdfast's parts fail, and what each looks like from outside.
+// Package failure classifies Holdfast's errors and maps them to gRPC errors and exit codes.
 //
-// Inside a service an error that somebody acts on has a Kind. Make one with New or Wrap, ask with KindOf or Is. At the
-// edge one table turns kinds into the errors that etcd's clients know (package rpctypes): same code, same text. That
-// table is the only place where the two meet.
+// Within a service, any error that a caller acts on has a Kind. Create such an error with New or
+// Wrap, and inspect it with KindOf or Is. At the API boundary a single table maps kinds to the
+// errors that etcd clients know (package rpctypes), with the same codes and messages.
 //
-// It promises that internal text never leaves the process: a Kind that the table gives a text of etcd's goes out with
-// that text alone, and an error without a kind goes out as Unknown "internal error" and into the log instead.
+// Internal error text never reaches a client. A Kind that maps to an etcd error is sent with etcd's
+// message only. An error without a kind is logged and sent as Unknown "internal error".
 //
-// ExitCode does the same for a process that ends.
+// ExitCode maps an error to a process exit code.
 package failure

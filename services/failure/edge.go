@@ -7,14 +7,15 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Edge maps what handlers return to what clients get, and logs what it keeps back. Put its interceptors around every
-// handler of a server, innermost, so that other interceptors see what the client will see.
+// Edge maps handler errors to client errors and logs the errors that it hides. Install its
+// interceptors innermost on every server, so that other interceptors see the same error as the
+// client.
 type Edge struct {
-	// Logger receives the errors that clients see only as internal, at level error.
+	// Logger logs, at error level, the errors that clients see only as "internal error".
 	Logger *slog.Logger
 }
 
-// Map is ToGRPC with the log line for an internal error; method says where it happened.
+// Map is like ToGRPC but also logs an internal error, with the name of the method that returned it.
 func (e Edge) Map(ctx context.Context, method string, err error) error {
 	internal, out := toGRPC(err)
 	if internal {

@@ -4,14 +4,15 @@ import "errors"
 
 // The exit codes of every Holdfast process.
 const (
-	ExitOK      = 0 // ended by SIGTERM or SIGINT, or done
-	ExitInput   = 1 // bad input or configuration, and every failure without a code of its own
-	ExitStorage = 2 // a failed write or fsync, or corruption: look at the disk before starting again
-	ExitRemoved = 3 // removed from the cluster: starting again is no use
+	ExitOK      = 0 // finished, or stopped by SIGTERM or SIGINT
+	ExitInput   = 1 // invalid input or configuration, or any failure without its own code
+	ExitStorage = 2 // failed write or fsync, or corruption: check the disk before restarting
+	ExitRemoved = 3 // removed from the cluster: do not restart
 )
 
-// ExitCode is the exit code for the error a process ended with; nil is ExitOK. The gravest kind anywhere in the chain
-// or in joined errors decides, so that wrapping a storage failure cannot hide it from a supervisor.
+// ExitCode returns the exit code for the error that ended a process, or ExitOK for nil. The most
+// severe kind anywhere in the error tree decides, so that wrapping cannot hide a storage failure
+// from a supervisor.
 func ExitCode(err error) int {
 	switch {
 	case err == nil:

@@ -5,25 +5,26 @@ import (
 	"errors"
 )
 
-// Error is a failure of a known kind.
+// Error is an error with a Kind.
 type Error struct {
-	// Kind is what callers act on and what the edge maps.
+	// Kind classifies the error and determines what clients receive.
 	Kind Kind
-	// Text says what failed, for the log; see Kind for the few kinds whose text goes out to clients. May be empty.
+	// Text describes the failure for the log and may be empty. A few kinds also send it to clients;
+	// see Kind.
 	Text string
-	// Cause is the error behind this one, or nil. It never goes out.
+	// Cause is the underlying error, or nil. It is never sent to clients.
 	Cause error
 }
 
-// New makes an error of a kind. An empty text is fine where the kind says all.
+// New returns an error of the given kind. text may be empty if the kind is descriptive enough.
 func New(kind Kind, text string) *Error { return &Error{Kind: kind, Text: text} }
 
-// Wrap makes an error of a kind with a cause, which errors.Is and errors.As still find.
+// Wrap returns an error of the given kind that wraps cause, which errors.Is and errors.As can find.
 func Wrap(kind Kind, text string, cause error) *Error {
 	return &Error{Kind: kind, Text: text, Cause: cause}
 }
 
-// Error joins the text (or the kind's name) and the cause.
+// Error returns the text, or the kind's name if there is none, followed by the cause.
 func (e *Error) Error() string {
 	text := e.Text
 	if text == "" {
@@ -35,7 +36,7 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Unwrap is the cause.
+// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Cause }
 
 // Is makes errors.Is(err, failure.New(kind, "")) match any error of that kind.
@@ -44,9 +45,9 @@ func (e *Error) Is(target error) bool {
 	return ok && t.Text == "" && t.Cause == nil && t.Kind == e.Kind
 }
 
-// KindOf is the kind of the outermost Error in err's chain; of an error that came from another service, the kind that
-// was mapped there; of a context's error, Canceled or DeadlineExceeded; Internal for anything else. It is Internal for
-// nil too: ask only about errors.
+// KindOf returns the kind of the outermost Error in err's chain. For a gRPC status from another
+// service, it returns the kind that maps to that status, and for a context error, Canceled or
+// DeadlineExceeded. It returns Internal for anything else, including nil.
 func KindOf(err error) Kind {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Kind
@@ -63,12 +64,12 @@ func KindOf(err error) Kind {
 	return Internal
 }
 
-// Is tells whether err is an error of the kind. It is false for nil.
+// Is reports whether err is non-nil and of the given kind.
 func Is(err error, kind Kind) bool { return err != nil && KindOf(err) == kind }
 
-// FromWait gives the error for a request whose context ended while it waited for consensus, where etcd has errors of
-// its own: "etcdserver: request timed out" (Unavailable) instead of DeadlineExceeded, and "etcdserver: request canceled"
-// instead of the context's text. Other errors pass unchanged.
+// FromWait converts the context error of a request that was waiting for consensus to the error that
+// etcd returns in that case: "etcdserver: request timed out" (Unavailable) for a deadline and
+// "etcdserver: request canceled" for a cancellation. It returns other errors unchanged.
 func FromWait(err error) error {
 	switch {
 	case errors.Is(err, context.Canceled):

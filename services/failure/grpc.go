@@ -8,21 +8,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// internalText is all that a client learns of an error that has no kind for clients.
+// internalText is the message that clients receive for an internal error.
 const internalText = "internal error"
 
-// ToGRPC is the error to send to a client for err; nil for nil.
+// ToGRPC returns the error to send to a client for err, or nil if err is nil.
 //
-// An error of a kind becomes what the table says. A gRPC status passes unchanged: it came from a peer that mapped it,
-// or is one of rpctypes. A context's error becomes Canceled or DeadlineExceeded with the context's text, as a gRPC
-// server makes it and as etcd answers; see FromWait for where etcd does otherwise. All else becomes Unknown "internal
-// error"; Edge logs what that hides.
+// An Error is mapped by its kind. A gRPC status passes through unchanged, because it comes from
+// rpctypes or from a peer that already mapped it. A context error becomes Canceled or
+// DeadlineExceeded with the context's message, as in gRPC and etcd; see FromWait for the exception.
+// Anything else becomes Unknown "internal error"; use Edge to log the original.
 func ToGRPC(err error) error {
 	_, out := toGRPC(err)
 	return out
 }
 
-// toGRPC is ToGRPC, and whether err is internal, so that nothing of it goes out.
+// toGRPC implements ToGRPC and also reports whether err is internal and therefore hidden.
 func toGRPC(err error) (internal bool, out error) {
 	if err == nil {
 		return false, nil
@@ -60,7 +60,7 @@ func (e *Error) toGRPC() (internal bool, out error) {
 	return true, status.Error(codes.Unknown, internalText)
 }
 
-// contextStatus drops what was wrapped around the context's error.
+// contextStatus returns the status for a context error, without any text wrapped around it.
 func contextStatus(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return status.Error(codes.DeadlineExceeded, context.DeadlineExceeded.Error())
@@ -68,7 +68,7 @@ func contextStatus(err error) error {
 	return status.Error(codes.Canceled, context.Canceled.Error())
 }
 
-// statusOf finds a gRPC status in err's chain, without the text that was wrapped around it: that text is ours.
+// statusOf returns the gRPC status in err's chain, without the internal text wrapped around it.
 func statusOf(err error) (*status.Status, bool) {
 	var s interface{ GRPCStatus() *status.Status }
 	if !errors.As(err, &s) || s.GRPCStatus() == nil {
@@ -77,8 +77,8 @@ func statusOf(err error) (*status.Status, bool) {
 	return s.GRPCStatus(), true
 }
 
-// kindOfStatus reads the table backwards, so that a service can act on what another answered. An etcd error is known
-// by its text, which is unique; a status of another text by its code.
+// kindOfStatus maps a gRPC status back to a kind, so that a service can act on another service's
+// error. etcd errors are matched by their unique messages, and other statuses by code.
 func kindOfStatus(err error) (Kind, bool) {
 	st, ok := statusOf(err)
 	if !ok {

@@ -1,34 +1,34 @@
 package failure
 
-// Kind says what went wrong, as far as anybody acts on it.
+// Kind classifies an error in as much detail as callers need to act on it.
 type Kind uint8
 
-// The kinds. Those with a gRPC error of etcd's are named for it.
+// Error kinds. A kind that maps to an etcd error is named after that error.
 const (
-	// Internal is a bug or an unforeseen error: whatever has no other kind.
+	// Internal is a bug, or an unexpected error that has no other kind.
 	Internal Kind = iota
-	// InvalidArgument is a request that can never succeed. Its Text is written for the client and goes out.
+	// InvalidArgument is a request that can never succeed. Its Text is sent to the client.
 	InvalidArgument
-	// NotFound is a thing the client named that does not exist. Its Text goes out.
+	// NotFound is a request for something that does not exist. Its Text is sent to the client.
 	NotFound
-	// Unimplemented is a call or option that Holdfast does not have yet. Its Text goes out.
+	// Unimplemented is an unsupported call or option. Its Text is sent to the client.
 	Unimplemented
-	// Unavailable is a part that cannot be reached now; a later try may succeed. Its Text goes out.
+	// Unavailable is an unreachable component; a retry may succeed. Its Text is sent to the client.
 	Unavailable
-	// ResourceExhausted is a bound of this process (per connection, stream or queue) that the caller ran into. Its
-	// Text goes out.
+	// ResourceExhausted is a request that exceeds a limit of this process (per connection, stream
+	// or queue). Its Text is sent to the client.
 	ResourceExhausted
-	// Canceled is a caller that went away.
+	// Canceled is a request that the caller canceled.
 	Canceled
-	// DeadlineExceeded is a caller's deadline that passed.
+	// DeadlineExceeded is a request whose deadline passed.
 	DeadlineExceeded
 	// EmptyKey is a request without a key.
 	EmptyKey
 	// KeyNotFound is a put that keeps the value or lease of a key that does not exist.
 	KeyNotFound
-	// ValueProvided is a put that gives a value and asks to keep the old one.
+	// ValueProvided is a put that sets both a value and ignore_value.
 	ValueProvided
-	// LeaseProvided is a put that gives a lease and asks to keep the old one.
+	// LeaseProvided is a put that sets both a lease and ignore_lease.
 	LeaseProvided
 	// TooManyOps is a transaction with more operations than allowed.
 	TooManyOps
@@ -44,77 +44,80 @@ const (
 	FutureRevision
 	// NoSpace is a database over its quota.
 	NoSpace
-	// LeaseNotFound is a lease that does not exist (any more).
+	// LeaseNotFound is a lease that does not exist or has expired.
 	LeaseNotFound
-	// LeaseExists is a lease granted under an id that is taken.
+	// LeaseExists is a grant of a lease ID that is already in use.
 	LeaseExists
 	// LeaseTTLTooLarge is a TTL over the limit.
 	LeaseTTLTooLarge
-	// WatchCanceled is a watch that its client ended.
+	// WatchCanceled is a watch that its client canceled.
 	WatchCanceled
-	// MemberExists is a member added under an id that is taken.
+	// MemberExists is a new member whose ID is already in use.
 	MemberExists
-	// PeerURLExists is a member added with a peer URL of another.
+	// PeerURLExists is a peer URL that another member already uses.
 	PeerURLExists
-	// MemberBadURLs is a member with URLs that are none.
+	// MemberBadURLs is a member with invalid URLs.
 	MemberBadURLs
-	// MemberNotFound is a member id that is not in the cluster.
+	// MemberNotFound is a member ID that is not in the cluster.
 	MemberNotFound
-	// MemberNotLearner is a promotion of a member that votes already.
+	// MemberNotLearner is a promotion of a member that is already a voter.
 	MemberNotLearner
-	// MemberNotEnoughStarted is a change of membership that would lose the quorum.
+	// MemberNotEnoughStarted is a membership change that would lose quorum.
 	MemberNotEnoughStarted
-	// LearnerNotReady is a promotion of a learner that lags.
+	// LearnerNotReady is a promotion of a learner that has not caught up.
 	LearnerNotReady
 	// TooManyLearners is a learner over the limit.
 	TooManyLearners
 	// NotSupportedForLearner is a call that a learner does not serve.
 	NotSupportedForLearner
-	// BadLeaderTransferee is a leadership move to a member that cannot lead.
+	// BadLeaderTransferee is a leadership transfer to a member that cannot become leader.
 	BadLeaderTransferee
 	// ClusterIDMismatch is a node, client or data directory of another cluster.
 	ClusterIDMismatch
-	// TooManyRequests is back-pressure: apply or the log is behind. The request was not proposed.
+	// TooManyRequests is backpressure: apply or the log is behind. The request was not proposed.
 	TooManyRequests
 	// NoLeader is a cluster without a leader.
 	NoLeader
 	// NotLeader is a call for the leader that reached another node. The request was not proposed.
 	NotLeader
-	// LeaderChanged is a wait that a change of leader ended.
+	// LeaderChanged is a request interrupted by a leader change.
 	LeaderChanged
 	// Stopped is a server that is shutting down.
 	Stopped
-	// Timeout is a request that consensus did not answer in time; whether it took effect is unknown.
+	// Timeout is a request that timed out waiting for consensus. It may or may not have taken
+	// effect.
 	Timeout
-	// TimeoutLeaderFailed is Timeout, where the leader was lost meanwhile.
+	// TimeoutLeaderFailed is a Timeout during which the leader was lost.
 	TimeoutLeaderFailed
-	// TimeoutConnectionLost is Timeout, where the leader had no connection to a quorum.
+	// TimeoutConnectionLost is a Timeout during which the leader was not connected to a quorum.
 	TimeoutConnectionLost
 	// TimeoutAppliedIndex is a read that waited too long for this node to catch up.
 	TimeoutAppliedIndex
-	// RequestCanceled is a client that went away while its request waited for consensus.
+	// RequestCanceled is a request that the client canceled while it waited for consensus.
 	RequestCanceled
-	// Unhealthy is a cluster that cannot take the change of membership now.
+	// Unhealthy is a cluster that cannot safely change its membership now.
 	Unhealthy
 	// NotCapable is a feature that the cluster's version does not allow.
 	NotCapable
 	// Corrupt is a node whose data disagrees with the cluster's.
 	Corrupt
-	// AuthNotEnabled is an authentication while authentication is off.
+	// AuthNotEnabled is an attempt to authenticate while authentication is disabled.
 	AuthNotEnabled
 	// PermissionDenied is a call that the user may not make.
 	PermissionDenied
-	// InvalidAuthToken is a token that is unknown or ran out.
+	// InvalidAuthToken is a token that is unknown or has expired.
 	InvalidAuthToken
-	// AuthOldRevision is a check made under an older auth revision than the one at apply.
+	// AuthOldRevision is a request authorized at an auth revision that was outdated when the
+	// request was applied.
 	AuthOldRevision
-	// Config is bad input or configuration at start: a flag, a URL, a data directory of another. Its Text is one
-	// line that says what and how to mend it. Ends the process with code 1; never a client's error.
+	// Config is invalid input or configuration at startup, such as a flag, a URL or another
+	// member's data directory. Its Text is one line that states the problem and the fix. The
+	// process exits with code 1. It is never sent to clients.
 	Config
-	// Storage is a failed write or fsync, or corruption on disk. The process must end (code 2), because what the
-	// disk holds is unknown.
+	// Storage is a failed write or fsync, or corruption on disk. The process must exit (code 2),
+	// because the state of the disk is unknown.
 	Storage
-	// Removed is this member being removed from the cluster. The process ends with code 3.
+	// Removed means that this member was removed from the cluster. The process exits with code 3.
 	Removed
 
 	kinds // the number of kinds

@@ -5,16 +5,16 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// row is one kind as the world sees it.
+// row is the external representation of a kind.
 type row struct {
 	name string
-	// etcd is the error that goes out as it is. Where it is nil, code goes out with the Error's own text, which is
-	// written for clients; where both are zero the error is internal.
+	// etcd, if set, is sent to the client unchanged. Otherwise code is sent with the Error's Text,
+	// which must be written for clients. If both are zero, the error is internal.
 	etcd error
 	code codes.Code
 }
 
-// table is the one mapping from kinds to what goes out. It is indexed by Kind and never changes.
+// table is the only mapping from kinds to client errors. It is indexed by Kind and never modified.
 var table = [kinds]row{
 	Internal:               {name: "internal"},
 	InvalidArgument:        {name: "invalid argument", code: codes.InvalidArgument},
@@ -72,7 +72,7 @@ var table = [kinds]row{
 	Removed:                {name: "removed"},
 }
 
-// String is the kind in words.
+// String returns the name of the kind.
 func (k Kind) String() string {
 	if k >= kinds {
 		return "unknown kind"
