@@ -1,7 +1,9 @@
-// Package health is the command that asks a process for its health, from beside it: images of static binaries have no shell and no
-// curl, and container runtimes judge a process by a command's exit code.
+// Package health implements the health subcommand, which queries a running process on the same
+// host. Container runtimes check health by a command's exit code, and images that hold only a
+// static binary have no shell or curl.
 //
-// It asks over plain HTTP/1, never through a proxy of the environment, and answers within Patience. It knows no service.
+// Requests use plain HTTP/1, ignore proxy environment variables and time out after Patience. The
+// package does not depend on any service.
 package health
 
 import (
@@ -17,16 +19,18 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// Command is the first argument that asks for health instead of starting the service.
+// Command is the first argument that runs a health check instead of the service.
 const Command = "health"
 
-// Patience bounds one question. It lies under what container runtimes commonly give a check.
+// Patience is the timeout of one health check. It is shorter than the timeouts commonly configured
+// in container runtimes.
 const Patience = 4 * time.Second
 
-// answerBytesMax bounds what of an answer is shown.
+// answerBytesMax limits how much of a response is printed.
 const answerBytesMax = 4 << 10
 
-// Asked tells whether the arguments ask for health, and gives those that follow.
+// Asked reports whether args begin with Command. If so, it returns the remaining arguments;
+// otherwise it returns args unchanged.
 func Asked(args []string) (rest []string, asked bool) {
 	if len(args) == 0 || args[0] != Command {
 		return args, false
@@ -34,8 +38,10 @@ func Asked(args []string) (rest []string, asked bool) {
 	return args[1:], true
 }
 
-// Own asks this host's process that listens on the first of the addresses, host:port as for a listener, at /health. flag names
-// where the addresses come from. The error is of kind failure.Config if there is no address, else failure.Unavailable.
+// Own checks /health of the local process that listens on the first of addresses, which are
+// host:port listen addresses. flag names the flag that supplied them. The error is of kind
+// failure.Config if the address is missing or malformed, and failure.Unavailable if the check
+// fails.
 func Own(ctx context.Context, out io.Writer, flag string, addresses []string) error {
 	if len(addresses) == 0 {
 		return failure.New(failure.Config, fmt.Sprintf("--%s is empty: the process would serve no /health to ask", flag))
@@ -44,15 +50,16 @@ func Own(ctx context.Context, out io.Writer, flag string, addresses []string) er
 	if err != nil {
 		return failure.Wrap(failure.Config, "--"+flag+" is malformed", err)
 	}
-	// Who listens on every address listens on this one.
+	// A wildcard listener is reachable on localhost.
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
 	}
 	return Ask(ctx, out, "http://"+net.JoinHostPort(host, port)+"/health")
 }
 
-// Ask gets the URL and prints the answer. Any answer but 200, and none within Patience, is an error of kind failure.Unavailable;
-// a URL that is none is of kind failure.Config.
+// Ask fetches the URL and writes the response body to out. A status other than 200, or no response
+// within Patience, is an error of kind failure.Unavailable. An invalid URL is an error of kind
+// failure.Config.
 func Ask(ctx context.Context, out io.Writer, address string) error {
 	parsed, err := url.Parse(address)
 	if err != nil || parsed.Scheme != "http" || parsed.Host == "" {
