@@ -1,5 +1,6 @@
-// Package leaks finds goroutines that outlive the tests of a package. It gives them more time than goleak does by itself: on a busy machine
-// a connection that the last test closed may take seconds to end. Tests alone use it.
+// Package leaks detects goroutines that outlive a package's tests. It waits longer than goleak
+// does, because on a loaded machine a connection closed by the last test can take seconds to shut
+// down. It is for use in tests only.
 package leaks
 
 import (
@@ -11,10 +12,10 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is for how long goroutines may still end.
+// patience is how long to wait for goroutines to exit.
 const patience = 10 * time.Second
 
-// Main is for TestMain: it runs the tests and ends the process, which fails if they leave a goroutine behind.
+// Main runs the tests and exits, with a failure if they leaked a goroutine. Call it from TestMain.
 func Main(m *testing.M) {
 	code := m.Run()
 	if code == 0 {
@@ -26,12 +27,13 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// Find waits until no goroutine is left but those that the options ignore, and tells which are there after 10 s.
+// Find waits up to 10 seconds for all other goroutines to exit, except those that options ignore.
+// It returns an error that lists the remaining ones.
 func Find(options ...goleak.Option) error { return find(patience, options...) }
 
 func find(within time.Duration, options ...goleak.Option) error {
 	for began := time.Now(); ; {
-		err := goleak.Find(options...) // looks again and again for half a second
+		err := goleak.Find(options...) // retries for half a second
 		if err == nil || time.Since(began) >= within {
 			return err
 		}
