@@ -35,7 +35,7 @@ func run(t *testing.T, path string, args ...string) (string, error) {
 }
 
 // flagLine matches a flag in help output, with the type of its value if it has one.
-var flagLine = regexp.MustCompile(`(?m)^  (?:-(\w), |    )--([a-z0-9-]+)(?: (\S+))?  `)
+var flagLine = regexp.MustCompile(`(?m)^  (?:-(\w), |    )--([a-z0-9-]+)(?:\[=true\|false\])?(?: (\S+))?  `)
 
 // Every flag in the released help is passed to the current program with a value of its type. An
 // invalid value for a further flag stops the program after parsing, which reports all problems.
@@ -49,7 +49,8 @@ func TestReleasedFlagsStillParse(t *testing.T) {
 		help, err := run(t, framework.Released(t, program), "--help")
 		require.NoError(t, err)
 		flags := flagLine.FindAllStringSubmatch(help, -1)
-		require.Greater(t, len(flags), 10, help)
+		require.Len(t, flags, len(regexp.MustCompile(`(?m)^ {2,6}-`).FindAllString(help, -1)), help)
+		require.NotEmpty(t, flags)
 		var args []string
 		for _, flag := range flags {
 			name, kind := flag[2], flag[3]
