@@ -10,7 +10,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Field numbers of mvccpb.Event, and of its repetition in etcdserverpb.WatchResponse.
+// Field numbers of mvccpb.Event and of the events field of etcdserverpb.WatchResponse.
 const (
 	eventType      protowire.Number = 1
 	eventKv        protowire.Number = 2
@@ -20,21 +20,21 @@ const (
 	eventTypeDelete = 1
 )
 
-// Events is a run of whole revisions, encoded once as the repeated events field of etcdserverpb.WatchResponse, and shared
-// by every response that carries them. It is immutable.
+// Events is a sequence of complete revisions, encoded once as the repeated events field of
+// etcdserverpb.WatchResponse and shared by every response that carries them. It is immutable.
 type Events struct {
 	data []byte
-	// revisions and their ends in data, in increasing order.
+	// revisions holds each revision and its end offset in data, in increasing order.
 	revisions []revisionMark
-	// eventEnds are the ends of single events in data, for fragments.
+	// eventEnds holds the end offset of each event in data, for splitting into fragments.
 	eventEnds []int
-	// spans are the span contexts of sampled writes; most batches have none.
+	// spans holds the span contexts of sampled writes. Most batches have none.
 	spans []spanMark
-	// whole is a response with all of this, if many are to send one.
+	// whole caches a response containing all the events. It is nil unless ForMany was called.
 	whole *atomic.Pointer[whole]
 }
 
-// whole is a response, and the head that it has.
+// whole is an encoded response and the head that it was encoded with.
 type whole struct {
 	head WatchHead
 	data []byte
@@ -50,7 +50,8 @@ type spanMark struct {
 	context  []byte
 }
 
-// EncodeEvents composes the events of the revisions, which must increase. Previous values are left out unless asked for.
+// EncodeEvents encodes the events of revisions, which must be in increasing order. It includes
+// previous values only if previous is true.
 func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
 	size, count := 0, 0
 	for _, revision := range revisions {
@@ -75,7 +76,7 @@ func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
 		}
 		e.revisions = append(e.revisions, revisionMark{revision.GetRevision(), len(e.data)})
 		if span := revision.GetSpanContext(); len(span) > 0 {
-			e.spans = append(e.spans, spanMark{revision.GetRevision(), bytes.Clone(span)}) // it is a piece of a large message
+			e.spans = append(e.spans, spanMark{revision.GetRevision(), bytes.Clone(span)}) // do not retain the large source message
 		}
 	}
 	return e
@@ -108,11 +109,12 @@ func appendEvent(b []byte, event *feedv1.Event, previous bool) []byte {
 	return b
 }
 
-// ForMany says that many streams get these events, before the first does.
+// ForMany enables response caching for events that go to many streams. It must be called before e
+// is shared.
 func (e *Events) ForMany() { e.whole = &atomic.Pointer[whole]{} }
 
-// Response gives the encoded response of all these events behind a head. Of many streams most have a single watch, whose responses do not
-// differ: they share one.
+// Response returns the encoded response consisting of head and all the events. Most streams have a
+// single watch and therefore identical heads, so after ForMany they share one cached response.
 func (e *Events) Response(head *WatchHead) []byte {
 	if e.whole == nil {
 		return e.response(head)
@@ -132,7 +134,7 @@ func (e *Events) response(head *WatchHead) []byte {
 	return append(head.Append(make([]byte, 0, HeadBytesMax+len(e.data))), e.data...)
 }
 
-// WithoutPrevious is the i-th revision alone, without previous values.
+// WithoutPrevious returns a copy of the i-th revision without previous values.
 func (e *Events) WithoutPrevious(i int) *Events {
 	start, end := e.start(i), e.revisions[i].end
 	bare := &Events{data: make([]byte, 0, end-start)}
@@ -148,7 +150,7 @@ func (e *Events) WithoutPrevious(i int) *Events {
 	return bare
 }
 
-// appendWithout appends a field that holds a message, and leaves a field of the message out.
+// appendWithout appends the encoded message field to b, omitting the nested field numbered without.
 func appendWithout(b, field []byte, without protowire.Number) []byte {
 	number, kind, n := protowire.ConsumeTag(field)
 	message, _ := protowire.ConsumeBytes(field[n:])
@@ -163,13 +165,13 @@ func appendWithout(b, field []byte, without protowire.Number) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, number, kind), kept)
 }
 
-// Len is the number of revisions.
+// Len returns the number of revisions.
 func (e *Events) Len() int { return len(e.revisions) }
 
-// Revision is the i-th revision.
+// Revision returns the number of the i-th revision.
 func (e *Events) Revision(i int) int64 { return e.revisions[i].revision }
 
-// After gives the position of the first revision above r.
+// After returns the index of the first revision above r, or Len if there is none.
 func (e *Events) After(r int64) int {
 	if len(e.revisions) == 0 || e.revisions[0].revision > r {
 		return 0
@@ -177,7 +179,7 @@ func (e *Events) After(r int64) int {
 	return sort.Search(len(e.revisions), func(i int) bool { return e.revisions[i].revision > r })
 }
 
-// Bytes gives the encoded revisions [from, to).
+// Bytes returns the encoded revisions at indexes [from, to).
 func (e *Events) Bytes(from, to int) []byte {
 	if from >= to {
 		return nil
@@ -185,15 +187,15 @@ func (e *Events) Bytes(from, to int) []byte {
 	return e.data[e.start(from):e.revisions[to-1].end]
 }
 
-// Count is the number of events in the revisions [from, to).
+// Count returns the number of events in the revisions at indexes [from, to).
 func (e *Events) Count(from, to int) int {
-	if from >= to || len(e.eventEnds) == len(e.revisions) { // mostly each has one
+	if from >= to || len(e.eventEnds) == len(e.revisions) { // common case: one event per revision
 		return max(0, to-from)
 	}
 	return sort.SearchInts(e.eventEnds, e.revisions[to-1].end) - sort.SearchInts(e.eventEnds, e.start(from)+1) + 1
 }
 
-// Size is len(Bytes(from, to)).
+// Size returns len(e.Bytes(from, to)).
 func (e *Events) Size(from, to int) int {
 	if from >= to {
 		return 0
@@ -201,7 +203,8 @@ func (e *Events) Size(from, to int) int {
 	return e.revisions[to-1].end - e.start(from)
 }
 
-// Split cuts the i-th revision into runs of whole events, each below bytesMax where an event alone is.
+// Split divides the i-th revision at event boundaries into parts of at most bytesMax bytes. A
+// larger event gets a part of its own.
 func (e *Events) Split(i, bytesMax int) [][]byte {
 	start, end := e.start(i), e.revisions[i].end
 	first := sort.SearchInts(e.eventEnds, start+1)
@@ -217,7 +220,8 @@ func (e *Events) Split(i, bytesMax int) [][]byte {
 	return append(parts, e.data[start:last])
 }
 
-// Spans calls yield with the span context of every sampled write in the revisions [from, to).
+// Spans calls yield with the span context of each sampled write in the revisions at indexes [from,
+// to).
 func (e *Events) Spans(from, to int, yield func(context []byte)) {
 	for _, span := range e.spans {
 		if from < to && span.revision >= e.revisions[from].revision && span.revision <= e.revisions[to-1].revision {

@@ -9,21 +9,23 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// Frame is one gRPC message that is passed on as it is. A received frame owns its bytes; the bytes of a frame that is sent
-// must not change afterwards. Several slices are one message: concatenated protobuf fields are valid wire.
+// Frame is a gRPC message that is passed through without decoding. A received frame owns its bytes.
+// The bytes of a sent frame must not be modified afterwards. A frame may consist of several slices,
+// because concatenated protobuf fields form a valid message.
 type Frame struct {
-	// Data is the message of a received frame, and the first part of a sent one.
+	// Data is the whole message of a received frame, or the first part of a sent one.
 	Data []byte
 	// Shared follows Data when the frame is sent.
 	Shared [][]byte
-	// Buffers, if not nil, gets Data when that is sent and is long.
+	// Buffers, if not nil, is the pool to which a large Data is returned after sending.
 	Buffers *buffers.Pool
 }
 
 // Counter counts bytes.
 type Counter interface{ Add(bytes float64) }
 
-// Codec is the server's codec: frames pass through, every other message goes to the codec that gRPC would have used.
+// Codec is the server's gRPC codec. It passes a Frame through and delegates every other message to
+// the wrapped codec.
 type Codec struct {
 	proto          encoding.CodecV2
 	sent, received Counter
@@ -31,15 +33,17 @@ type Codec struct {
 
 var _ encoding.CodecV2 = Codec{}
 
-// NewCodec makes a codec in front of another one, normally encoding.GetCodecV2("proto"). It counts the bytes of all messages.
+// NewCodec returns a Codec that wraps proto, normally encoding.GetCodecV2("proto"). It adds the
+// size of every message to sent or received.
 func NewCodec(proto encoding.CodecV2, sent, received Counter) Codec {
 	return Codec{proto: proto, sent: sent, received: received}
 }
 
-// Name is the name of the codec behind it, so that the content type on the wire stays the usual one.
+// Name returns the wrapped codec's name, so that the content type is unchanged.
 func (c Codec) Name() string { return c.proto.Name() }
 
-// Marshal gives the frame's parts without copying them.
+// Marshal returns a Frame's slices without copying them, and encodes any other message with the
+// wrapped codec.
 func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	frame, ok := v.(*Frame)
 	if !ok {
@@ -53,7 +57,7 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	out := make(mem.BufferSlice, 0, 1+len(frame.Shared))
 	switch {
 	case frame.Buffers != nil && buffers.Lent(len(frame.Data)):
-		out = append(out, mem.NewBuffer(new(frame.Data), frame.Buffers)) // the pool must not keep the frame
+		out = append(out, mem.NewBuffer(new(frame.Data), frame.Buffers)) // copy the slice header so that the pool does not retain the frame
 	case len(frame.Data) > 0:
 		out = append(out, mem.SliceBuffer(frame.Data))
 	}
@@ -66,8 +70,9 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	return out, nil
 }
 
-// Unmarshal copies the received bytes once: gRPC takes its buffers back when this returns. The error is that of the codec behind it: gRPC sends it
-// to the client.
+// Unmarshal copies data into a Frame, because gRPC reclaims its buffers on return, and decodes any
+// other message with the wrapped codec. That codec's error is returned unwrapped because gRPC sends
+// it to the client.
 func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.received.Add(float64(data.Len()))
 	frame, ok := v.(*Frame)

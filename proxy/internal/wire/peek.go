@@ -2,7 +2,7 @@ package wire
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// Field numbers of etcdserverpb's requests that the way of a call depends on.
+// Field numbers of the etcdserverpb request fields that affect how a call is routed.
 const (
 	alarmAction            protowire.Number = 1
 	compactPhysical        protowire.Number = 2
@@ -12,59 +12,65 @@ const (
 	txnSuccess             protowire.Number = 2
 	txnFailure             protowire.Number = 3
 	deletePrevious         protowire.Number = 3
-	opRange                protowire.Number = 1 // of RequestOp
+	opRange                protowire.Number = 1 // in RequestOp
 	opDelete               protowire.Number = 3
 	opTxn                  protowire.Number = 4
 )
 
-// RangeSerializable tells whether an encoded etcdserverpb.RangeRequest asks for a serializable read. Malformed bytes
-// count as linearizable: the node that decodes them fully says what is wrong.
+// RangeSerializable reports whether an encoded etcdserverpb.RangeRequest is serializable. A
+// malformed request counts as linearizable; the node reports the error when it decodes it.
 func RangeSerializable(request []byte) bool { return peekBool(request, rangeSerializable) }
 
-// RangeMany tells whether an encoded etcdserverpb.RangeRequest may ask for more than one key. Malformed bytes do.
+// RangeMany reports whether an encoded etcdserverpb.RangeRequest may cover more than one key. It
+// returns true for a malformed request.
 func RangeMany(request []byte) bool {
 	return !eachBytes(request, func(field protowire.Number, _ []byte) bool { return field != rangeEnd })
 }
 
-// MemberListLinearizable tells whether an encoded etcdserverpb.MemberListRequest asks for a linearizable list.
+// MemberListLinearizable reports whether an encoded etcdserverpb.MemberListRequest is linearizable.
 func MemberListLinearizable(request []byte) bool { return peekBool(request, memberListLinearizable) }
 
-// AlarmChanges tells whether an encoded etcdserverpb.AlarmRequest is for more than the list.
+// AlarmChanges reports whether an encoded etcdserverpb.AlarmRequest has an action other than GET.
 func AlarmChanges(request []byte) bool { return peekBool(request, alarmAction) }
 
-// CompactPhysical tells whether an encoded etcdserverpb.CompactionRequest waits until the history is gone from the disk.
+// CompactPhysical reports whether an encoded etcdserverpb.CompactionRequest waits until the history
+// is removed from disk.
 func CompactPhysical(request []byte) bool { return peekBool(request, compactPhysical) }
 
-// TxnSerializable tells whether any member may answer an encoded etcdserverpb.TxnRequest: as in etcd, if every operation of both branches is a
-// serializable range. Transactions that write are told by their first operation. Malformed bytes count as a write.
+// TxnSerializable reports whether any member may serve an encoded etcdserverpb.TxnRequest. As in
+// etcd, every operation in both branches must be a serializable range. The scan stops at the first
+// other operation. A malformed request counts as a write.
 func TxnSerializable(request []byte) bool {
 	return eachOp(request, func(op protowire.Number, body []byte) bool { return op == opRange && RangeSerializable(body) })
 }
 
-// TxnReadOnly tells whether an encoded etcdserverpb.TxnRequest writes nothing: as in etcd, if every operation of both branches is a range.
+// TxnReadOnly reports whether an encoded etcdserverpb.TxnRequest is read-only. As in etcd, every
+// operation in both branches must be a range.
 func TxnReadOnly(request []byte) bool {
 	return eachOp(request, func(op protowire.Number, _ []byte) bool { return op == opRange })
 }
 
-// TxnMany tells whether an encoded etcdserverpb.TxnRequest may be answered with more than a key for each operation. What is nested is not looked at,
-// and counts as such.
+// TxnMany reports whether any operation of an encoded etcdserverpb.TxnRequest may return more than
+// one key. It assumes so for nested transactions without inspecting them.
 func TxnMany(request []byte) bool {
 	return !eachOp(request, func(op protowire.Number, body []byte) bool {
 		return op != opTxn && (op != opRange || !RangeMany(body)) && (op != opDelete || !DeleteMany(body))
 	})
 }
 
-// DeleteMany tells whether an encoded etcdserverpb.DeleteRangeRequest may be answered with more than one key.
+// DeleteMany reports whether an encoded etcdserverpb.DeleteRangeRequest may return more than one
+// key.
 func DeleteMany(request []byte) bool { return peekBool(request, deletePrevious) && RangeMany(request) }
 
-// eachOp is eachBytes for the operations of both branches of a transaction.
+// eachOp is like eachBytes, but visits the operations in both branches of a transaction.
 func eachOp(txn []byte, fn func(protowire.Number, []byte) bool) bool {
 	return eachBytes(txn, func(field protowire.Number, op []byte) bool {
 		return field != txnSuccess && field != txnFailure || len(op) > 0 && eachBytes(op, fn)
 	})
 }
 
-// eachBytes calls fn for the fields of type bytes, until it returns false; false then, and where the bytes are malformed.
+// eachBytes calls fn for each length-delimited field in b. It stops and returns false if fn returns
+// false or b is malformed.
 func eachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeTag(b)
@@ -85,7 +91,8 @@ func eachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
 	return true
 }
 
-// peekBool walks the top-level fields; the last value of the field wins, as in protobuf.
+// peekBool reports whether a top-level varint field is nonzero. The last occurrence wins, as in
+// protobuf. It returns false if b is malformed.
 func peekBool(b []byte, field protowire.Number) bool {
 	value := false
 	for len(b) > 0 {

@@ -2,7 +2,7 @@ package wire
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// Header is an etcdserverpb.ResponseHeader.
+// Header mirrors etcdserverpb.ResponseHeader.
 type Header struct {
 	ClusterID uint64
 	MemberID  uint64
@@ -10,7 +10,7 @@ type Header struct {
 	Term      uint64
 }
 
-// WatchHead is everything of an etcdserverpb.WatchResponse but its events.
+// WatchHead holds the fields of an etcdserverpb.WatchResponse other than its events.
 type WatchHead struct {
 	Header          Header
 	WatchID         int64
@@ -21,10 +21,10 @@ type WatchHead struct {
 	Fragment        bool
 }
 
-// HeadBytesMax bounds the encoded size of a WatchHead without a cancel reason.
+// HeadBytesMax is an upper bound on the encoded size of a WatchHead without a cancel reason.
 const HeadBytesMax = 96
 
-// Append appends the encoded head to b. Events fields may follow it directly.
+// Append appends the encoded head to b. Encoded events can be appended directly after it.
 func (h *WatchHead) Append(b []byte) []byte {
 	b = protowire.AppendTag(b, 1, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(h.Header.size()))
@@ -62,7 +62,7 @@ func (h *Header) size() int {
 		sizeVarint(3, uint64(h.Revision)) + sizeVarint(4, h.Term)
 }
 
-// A zero is left out, as proto3 does.
+// appendVarint appends a varint field. It omits a zero value, as proto3 does.
 func appendVarint(b []byte, field protowire.Number, v uint64) []byte {
 	if v == 0 {
 		return b
