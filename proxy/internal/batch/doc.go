@@ -1,9 +1,10 @@
-// Package batch carries many calls over one stream in batches that form by credit (see services/credit), and matches
-// the answers, which come in any order, to their callers.
+// Package batch multiplexes calls over one stream. It batches them using credit-based flow control
+// (see services/credit) and matches the responses, which may arrive in any order, to their callers.
 //
-// It promises that every call that Go accepted is done exactly once: with its answer, with ErrNotSent if it never left this
-// process, or with ErrLost if the stream broke after it was sent, so that nobody knows what became of it. It knows neither
-// the calls nor the contract: a Binding turns batches into the contract's messages.
+// Every call that Stream.Go accepts completes exactly once unless it is cancelled or withdrawn:
+// with its response, with ErrNotSent if it never left this process, or with ErrLost if the stream
+// broke after it was sent and the outcome is unknown. The package is independent of the call types
+// and the protocol; a Binding converts batches to protocol messages.
 //
-// It asks its caller that Waiter.Done does not block, since one goroutine serves all the answers of a stream.
+// Waiter.Done must not block, because one goroutine delivers all responses of a stream.
 package batch

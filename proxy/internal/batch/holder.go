@@ -7,38 +7,44 @@ import (
 	"time"
 )
 
-// reopenAfter keeps a peer that refuses streams from being asked by every single call.
+// reopenAfter is the minimum interval between attempts to open a stream. It keeps every call from
+// retrying a peer that refuses streams.
 const reopenAfter = 20 * time.Millisecond
 
-// errHolderClosed is what Stream gives after Close.
+// errHolderClosed is returned by Stream after Close.
 var errHolderClosed = errors.New("batch: closed")
 
-// Holder keeps the stream to one peer and opens it again when it broke. All methods may be called from any goroutine.
+// Holder maintains the stream to one peer and reopens it after a failure. All methods are safe for
+// concurrent use.
 type Holder[Q any, A Answer] struct {
 	open func() (*Stream[Q, A], error)
-	// stream is the last that was opened, so that calls need no lock while it lives.
+	// stream is the most recently opened stream. It is atomic so that calls need no lock while it
+	// is healthy.
 	stream atomic.Pointer[Stream[Q, A]]
 
 	mu sync.Mutex
-	// opened is when the last attempt to open a stream ended, and err why there is none since.
+	// opened is when the last attempt to open a stream finished. err is the error from that attempt
+	// or from the stream that it opened.
 	opened time.Time
 	err    error
 	closed bool
 }
 
-// NewHolder makes a Holder without a stream; open is called by one goroutine at a time and must end soon by itself.
+// NewHolder returns a Holder with no stream yet. The open function is never called concurrently and
+// must enforce its own short timeout.
 func NewHolder[Q any, A Answer](open func() (*Stream[Q, A], error)) *Holder[Q, A] {
 	return &Holder[Q, A]{open: open}
 }
 
-// Live gives the stream if there is a live one; it does not block.
+// Live returns the current stream and whether it is healthy. It does not block.
 func (h *Holder[Q, A]) Live() (*Stream[Q, A], bool) {
 	stream := h.stream.Load()
 	return stream, stream != nil && stream.Err() == nil
 }
 
-// Stream gives the live stream, opened now if need be, which may block. It fails at once if the last attempt failed only
-// just, or led to a stream that broke as soon. One that broke after it had worked tells nothing against the next.
+// Stream returns a healthy stream, blocking to open one if necessary. Within reopenAfter of the
+// last attempt, it immediately returns the error of that attempt or of its stream. A stream that
+// breaks later than that is reopened without delay.
 func (h *Holder[Q, A]) Stream() (*Stream[Q, A], error) {
 	if stream, ok := h.Live(); ok {
 		return stream, nil
@@ -68,7 +74,7 @@ func (h *Holder[Q, A]) Stream() (*Stream[Q, A], error) {
 	return stream, nil
 }
 
-// Close ends the stream; Stream fails from then on.
+// Close closes the stream. Later calls to Stream fail.
 func (h *Holder[Q, A]) Close() {
 	h.mu.Lock()
 	stream := h.stream.Swap(nil)

@@ -11,50 +11,56 @@ import (
 	"github.com/holdfastdb/holdfast/services/credit"
 )
 
-// cancelsWait is how long cancelled ids wait for a batch to go with, and for each other: clients that were served together give up together.
+// cancelsWait is how long cancelled IDs wait for an outgoing batch before they are sent on their
+// own. The delay also groups them, since clients that were served together time out together.
 const cancelsWait = 10 * time.Millisecond
 
-// Errors that a call is done with, or refused with; test them with errors.Is.
+// Errors with which a call fails or is rejected. Test for them with errors.Is.
 var (
-	// ErrNotSent says that the call never left: it may be sent elsewhere.
+	// ErrNotSent means that the call was never sent, so it is safe to retry elsewhere.
 	ErrNotSent = errors.New("batch: stream ended before the call was sent")
-	// ErrLost says that the stream ended after the call was sent: it may or may not have been carried out.
+	// ErrLost means that the stream ended after the call was sent. It may or may not have been
+	// executed.
 	ErrLost = errors.New("batch: stream ended before the answer came")
-	// ErrFull says that too many calls wait or are in flight; the call was not taken.
+	// ErrFull means that the call was rejected because too many calls are queued or in flight.
 	ErrFull = errors.New("batch: too many calls in flight")
 )
 
-// Answer is what a contract's answers have in common.
+// Answer is the response to one call.
 type Answer interface {
-	// GetId is the id of the call that it answers.
+	// GetId returns the ID of the call.
 	GetId() uint64
 }
 
-// Binding speaks one contract over one open stream. Send is called by one goroutine at a time, and Recv by another.
+// Binding implements one protocol over an open stream. One goroutine calls Send and another calls
+// Recv.
 type Binding[Q any, A Answer] interface {
-	// Send sends a batch. One without calls carries the mark alone. The slice and the calls belong to the binding.
+	// Send sends a batch. A batch without calls carries only the acknowledgement and any
+	// cancellations. Ownership of the slice and the calls passes to the binding.
 	Send(calls []Q, cancelled []uint64, taken uint64) error
-	// Recv waits for a batch; one without answers carries the mark alone.
+	// Recv waits for a batch. A batch without answers carries only the acknowledgement.
 	Recv() (answers []A, taken uint64, err error)
 }
 
-// Waiter is told the outcome of a call.
+// Waiter receives the outcome of a call.
 type Waiter[A Answer] interface {
-	// Done is called once, from the stream's goroutine or from Go's caller; it must not block. The error is nil,
-	// or wraps ErrNotSent or ErrLost.
+	// Done is called once, from one of the stream's goroutines, and must not block. The error is
+	// nil or wraps ErrNotSent or ErrLost.
 	Done(answer A, err error)
 }
 
-// Limits bound a stream. QueueBytes bounds the calls that wait for an answer too, sent or not, but for those of up to SmallBytes: the other
-// side takes no batch while it has too much to do, and what is small would wait behind what is large.
+// Limits bounds a Stream. QueueBytes also limits all unanswered calls, sent or not; calls of up to
+// SmallBytes are exempt. An overloaded peer stops accepting batches, so without this limit small
+// calls would queue behind large ones.
 type Limits struct {
 	credit.Limits
-	// InFlight bounds the calls that wait for an answer, sent or not.
+	// InFlight limits the number of unanswered calls, sent or not.
 	InFlight int
 }
 
-// DefaultLimits suit the calls of one proxy: batches up to 1 MiB (one larger call goes alone), and enough in flight for
-// tens of thousands of clients. The bytes are half of what a node takes from one proxy.
+// DefaultLimits returns the limits for one proxy: batches of up to 1 MiB (a larger call is sent
+// alone) and enough calls in flight for tens of thousands of clients. The byte limit is half of
+// what a node accepts from one proxy.
 func DefaultLimits() Limits {
 	return Limits{
 		Limits:   credit.Limits{QueueItems: 32 << 10, QueueBytes: 32 << 20, SmallBytes: 1 << 10, BatchItems: 4 << 10, BatchBytes: 1 << 20},
@@ -62,7 +68,7 @@ func DefaultLimits() Limits {
 	}
 }
 
-// Stream is one open stream. Make one with Open. All methods may be called from any goroutine.
+// Stream is one open stream. Create one with Open. All methods are safe for concurrent use.
 type Stream[Q any, A Answer] struct {
 	lane    *credit.Lane[*entry[Q, A]]
 	binding Binding[Q, A]
@@ -70,12 +76,12 @@ type Stream[Q any, A Answer] struct {
 	setID   func(Q, uint64)
 	cancel  context.CancelFunc
 	done    chan struct{}
-	ended   atomic.Bool // once err is set
+	ended   atomic.Bool // true once err is set
 
 	mu        sync.Mutex
 	nextID    uint64
 	waiting   map[uint64]*entry[Q, A]
-	bytes     int // of them
+	bytes     int // total size of the calls in waiting
 	cancelled []uint64
 	err       error
 }
@@ -89,8 +95,9 @@ type entry[Q any, A Answer] struct {
 	waiter Waiter[A]
 }
 
-// Open starts the two goroutines of a stream. They end, and Done is closed, when the binding fails or after Close; cancel
-// must make a blocked Send and Recv of the binding return. setID puts the stream's id into a call.
+// Open returns a Stream and starts its send and receive goroutines. They exit, and Done is closed,
+// when the binding fails or Close is called. The cancel function must unblock the binding's Send
+// and Recv. setID stores the ID that the stream assigns in a call.
 func Open[Q any, A Answer](
 	binding Binding[Q, A], cancel context.CancelFunc, limits Limits, setID func(call Q, id uint64),
 ) *Stream[Q, A] {
@@ -110,8 +117,9 @@ func Open[Q any, A Answer](
 	return s
 }
 
-// Go queues a call of about so many bytes and returns its id. It does not block. With an error (ErrFull, or ErrNotSent
-// after the stream's end) the call was not taken and the waiter is not called.
+// Go queues a call of approximately the given size and returns its ID. It does not block. It
+// returns ErrFull if a limit is reached and ErrNotSent if the stream has ended; the waiter is then
+// not called.
 func (s *Stream[Q, A]) Go(call Q, bytes int, waiter Waiter[A]) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +132,7 @@ func (s *Stream[Q, A]) Go(call Q, bytes int, waiter Waiter[A]) (uint64, error) {
 	s.nextID++
 	e := &entry[Q, A]{call: call, id: s.nextID, bytes: bytes, waiter: waiter}
 	s.setID(call, e.id)
-	// Under the lock, so that ids leave in increasing order.
+	// Queue under the lock so that IDs are sent in increasing order.
 	if err := s.lane.Put(e); err != nil {
 		if errors.Is(err, credit.ErrFull) {
 			return 0, ErrFull
@@ -136,14 +144,15 @@ func (s *Stream[Q, A]) Go(call Q, bytes int, waiter Waiter[A]) (uint64, error) {
 	return e.id, nil
 }
 
-// forget drops a call that waits; the caller holds the lock.
+// forget removes an unanswered call. The caller must hold s.mu.
 func (s *Stream[Q, A]) forget(e *entry[Q, A]) {
 	delete(s.waiting, e.id)
 	s.bytes -= e.bytes
 }
 
-// Cancel forgets a call: its waiter is not called any more, unless that is happening now. It tells whether the call may
-// have been sent; if not, it never will be. The other side hears of it with the next batch, or soon without one: it may be at work for the call.
+// Cancel abandons a call. Its waiter is not called unless that is already under way. Cancel reports
+// whether the call may have been sent; if not, it never will be. The peer may be executing a sent
+// call, so it is notified with the next batch or after cancelsWait.
 func (s *Stream[Q, A]) Cancel(id uint64) (sent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +170,7 @@ func (s *Stream[Q, A]) Cancel(id uint64) (sent bool) {
 	return e.sent
 }
 
-// sendCancels has the cancelled ids sent that went with no batch.
+// sendCancels flushes the cancelled IDs that no batch has carried yet.
 func (s *Stream[Q, A]) sendCancels() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,7 +179,8 @@ func (s *Stream[Q, A]) sendCancels() {
 	}
 }
 
-// Withdraw takes back a call that was not sent: it never will be, and its waiter is not called. One that may have been sent stays as it is.
+// Withdraw removes a call that has not been sent; its waiter is not called. If the call may have
+// been sent, Withdraw does nothing and returns true.
 func (s *Stream[Q, A]) Withdraw(id uint64) (sent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,12 +193,12 @@ func (s *Stream[Q, A]) Withdraw(id uint64) (sent bool) {
 	return false
 }
 
-// Done is closed when the stream has ended and every call is done.
+// Done returns a channel that is closed when the stream has ended and every call has completed.
 func (s *Stream[Q, A]) Done() <-chan struct{} { return s.done }
 
-// Err tells why the stream ended, nil while it lives.
+// Err returns the error that ended the stream, or nil while it is open.
 func (s *Stream[Q, A]) Err() error {
-	if !s.ended.Load() { // each call asks
+	if !s.ended.Load() { // lock-free fast path, taken by every call
 		return nil
 	}
 	s.mu.Lock()
@@ -196,7 +206,7 @@ func (s *Stream[Q, A]) Err() error {
 	return s.err
 }
 
-// Close ends the stream and waits until every call is done.
+// Close ends the stream and waits until every call has completed.
 func (s *Stream[Q, A]) Close() {
 	s.fail(errors.New("closed"))
 	<-s.done
@@ -218,7 +228,8 @@ func (s *Stream[Q, A]) send() error {
 	}
 }
 
-// depart marks calls as sent and leaves out those whose caller has gone: it may have made the call elsewhere.
+// depart marks entries as sent and returns their calls and the pending cancellations. It skips
+// cancelled and withdrawn calls, which the caller may have retried elsewhere.
 func (s *Stream[Q, A]) depart(entries []*entry[Q, A]) (calls []Q, cancelled []uint64) {
 	if len(entries) > 0 {
 		calls = make([]Q, 0, len(entries))
@@ -257,7 +268,8 @@ func (s *Stream[Q, A]) receive() error {
 	}
 }
 
-// matched appends the waiter of each answer, nil where nobody waits any more; none of them waits from here on.
+// matched appends the waiter of each answer to waiters, or nil if the call is no longer pending. It
+// removes those calls from s.waiting.
 func (s *Stream[Q, A]) matched(waiters []Waiter[A], answers []A) []Waiter[A] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,7 +284,7 @@ func (s *Stream[Q, A]) matched(waiters []Waiter[A], answers []A) []Waiter[A] {
 	return waiters
 }
 
-// fail ends the stream with the first error.
+// fail ends the stream. Only the first error is recorded.
 func (s *Stream[Q, A]) fail(err error) {
 	s.mu.Lock()
 	if s.err == nil {
@@ -284,7 +296,7 @@ func (s *Stream[Q, A]) fail(err error) {
 	s.cancel()
 }
 
-// abandon tells every waiter that is left that no answer will come.
+// abandon fails all remaining calls with ErrNotSent or ErrLost.
 func (s *Stream[Q, A]) abandon() {
 	s.mu.Lock()
 	left, err := s.waiting, s.err
