@@ -11,179 +11,194 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// Limits bound one client stream.
+// Limits bounds the responses and memory of one client stream.
 type Limits struct {
-	// ResponseBytes bounds one response, where whole revisions allow it.
+	// ResponseBytes limits the size of a response. A single revision may exceed it.
 	ResponseBytes int
-	// FragmentBytes bounds one response of a watch that asked for fragments.
+	// FragmentBytes limits the size of a response for a watch that requested fragments.
 	FragmentBytes int
-	// BufferBytes bounds the events that wait for the client; one delivery may exceed it. A client that has stopped reading gets
-	// less: see Core.At.
+	// BufferBytes limits the events buffered for the client. One delivery may exceed it. A client
+	// that has stopped reading has a lower limit; see Core.At.
 	BufferBytes int
 }
 
-// DefaultLimits keep a response below the 4 MiB that a plain gRPC client takes.
+// DefaultLimits returns limits that keep responses below gRPC's default receive limit of 4 MiB.
 func DefaultLimits() Limits {
 	return Limits{ResponseBytes: 4<<20 - 64<<10, FragmentBytes: 2 << 20, BufferBytes: 16 << 20}
 }
 
-// Fence is where a linearizable observer stood after a creation arrived.
+// Fence is the result of a linearizable read barrier that started after a create request arrived.
 type Fence struct {
 	Header          wire.Header
 	CompactRevision int64
 }
 
-// Position is how far the live path of one hub stream has come. The stream raises it after it has delivered everything up
-// to there; any Core may read it.
+// Position is the live position of one hub stream. The stream raises it after delivering everything
+// up to that revision. Any Core may read it concurrently.
 type Position struct{ revision atomic.Int64 }
 
-// Raise moves the position forward.
+// Raise advances the position to revision if that is higher.
 func (p *Position) Raise(revision int64) {
 	if revision > p.revision.Load() {
 		p.revision.Store(revision)
 	}
 }
 
-// Revision is the position.
+// Revision returns the position.
 func (p *Position) Revision() int64 { return p.revision.Load() }
 
-// Effects are what the hubs must be told, in order: Drop first.
+// Effects holds the requests to send to the hubs. Drop must be executed before Register.
 type Effects struct {
-	// Drop are registrations that end.
+	// Drop lists the IDs of the registrations to cancel.
 	Drop []uint64
-	// Register are watches that need a hub.
+	// Register lists the watches to register with a hub.
 	Register []Registration
-	// Holes counts those of them that need it anew because their hub left something out.
+	// Holes is the number of watches that register again because of a gap in their hub's stream.
 	Holes int
 }
 
-// Registration is one to be made. What a hub says for it goes back to the Core with its id and its watch.
+// Registration is a request to register a watch with a hub. The caller passes its ID and Watch back
+// to the Core with each of the hub's messages for it.
 type Registration struct {
 	ID uint64
 	*Watch
-	// Next is the first revision that is needed.
+	// Next is the first revision that the watch needs.
 	Next int64
 }
 
-// Spec is what a watch is for. It never changes, so anybody may read it.
+// Spec describes what a watch matches. It is immutable, so any goroutine may read it.
 type Spec struct {
-	// Key and End are in etcd's forms: End is empty for one key, and "\0" for all from Key on.
+	// Key and End use etcd's encoding: End is empty for a single key, and "\x00" for all keys from
+	// Key on.
 	Key, End                    string
 	NoPut, NoDelete, PreviousKV bool
 
-	fragment bool // a large revision may come in parts
+	fragment bool // a large revision may be split into fragments
 }
 
-// Core is the state of one client stream. It is not safe for use from several goroutines.
+// Core is the state of one client stream. It is not safe for concurrent use.
 type Core struct {
 	limits Limits
-	// newID gives registration ids that were never used in this process.
+	// newID returns a registration ID that is unique within this process.
 	newID func() uint64
 
-	header  wire.Header // of the last fence
-	watches roster      // in the order of their ids; a map takes several times as much
+	header  wire.Header // from the last read barrier
+	watches roster      // sorted by ID; a map would use several times the memory
 	nextID  int64
-	// live counts the watches that have not ended.
+	// live is the number of watches that have not ended.
 	live    int
 	pending []*pb.WatchRequest
 	ready   []entry
-	// answers is how many of ready a client's request led to: the others are the turns of its watches.
+	// answers is the number of entries in ready that respond to a client request. The others are
+	// events and periodic notifications.
 	answers int
-	// bytes of events that wait in queues.
+	// bytes is the total size of the buffered events.
 	bytes int
-	// waitingSince is when At first found events waiting after the client last took some; zero if it has not. stopped: that is long ago.
+	// waitingSince is when At first saw buffered events since the client last read, or zero.
+	// stopped is true once the client is considered to have stopped reading.
 	waitingSince time.Time
 	stopped      bool
-	// lastBytes are those of the events in the last two responses: one is taken while the one before is still on its way.
+	// lastBytes holds the event sizes of the last two responses. One response is taken while the
+	// previous one is still in transit.
 	lastBytes [2]int
-	// suspended are in the order in which they were.
+	// suspended holds the suspended watches, oldest first.
 	suspended roster
-	// owed was suspended for longest when there was room again: its next events are taken however many others wait. Nil if there is none.
+	// owed, if not nil, is the longest-suspended watch of the last resume. Its next delivery is
+	// accepted even if the buffer is full.
 	owed  *Watch
-	spare *run // to be used again: the queue of a watch mostly holds one
-	// fragments are left of a response of the watch whose turn it is.
+	spare *run // kept for reuse, since a watch's queue usually holds one run
+	// fragments holds the unsent fragments for the watch at the front of ready.
 	fragments [][]byte
-	parts     [][]byte // scratch of one response
-	// asked counts the progress requests that wait for Progress; due is the revision that the last answer was to reach, 0 once one has.
+	parts     [][]byte // scratch space for one response
+	// asked is the number of progress requests waiting for Progress. due is the target revision of
+	// the last progress response, or 0 once a response has reached it.
 	asked int
 	due   int64
-	// wanted: a progress request found no watch that it could be answered for.
+	// wanted is true if a progress request was deferred because no watch could answer it.
 	wanted  bool
 	effects Effects
 }
 
-// entry is one turn in the queue of responses: a finished response, the events of a watch, or a progress notice that is
-// worked out when its turn comes.
+// entry is an item in the response queue: a prepared response, a watch's events, or a progress
+// notification that is computed when it reaches the front.
 type entry struct {
 	control *wire.WatchHead
-	// creates is a watch that the client is told of.
+	// creates is the watch whose created response is to be sent.
 	creates *Watch
 	watch   *Watch
 	notice  bool
-	// all: the answer to a client's progress request.
+	// all marks the response to a client's progress request.
 	all bool
 }
 
-// isAnswer tells whether a client's request led to the turn.
+// isAnswer reports whether e responds to a client request.
 func (e *entry) isAnswer() bool { return e.control != nil || e.creates != nil || e.all }
 
-// Watch is one watch of the client. All but its Spec is the Core's. There may be very many that are idle: what few need for a
-// while is kept elsewhere.
+// Watch is one client watch. Only the Core may access fields other than Spec. There may be a great
+// many idle watches, so temporary state that few of them need is stored elsewhere.
 type Watch struct {
 	Spec
 
 	id int64
-	// start is the first revision that the client wants.
+	// start is the first revision that the client requested.
 	start int64
-	// told is the highest revision that a header on this watch carried.
+	// told is the highest header revision sent for this watch.
 	told int64
 
-	reg     uint64 // the present registration, 0 if there is none
+	reg     uint64 // ID of the current registration, or 0
 	covered int64
 	feed    *Position
 
-	// last is the newest of the runs that wait for the client, in a ring: what follows it is the oldest. Nil if none waits.
+	// last is the newest run in a circular list of buffered events, so last.next is the oldest. It
+	// is nil if nothing is buffered.
 	last *run
-	// finish is the compact revision that ended the watch, until the client is told.
+	// finish is the compact revision that ended the watch. It is cleared once sent to the client.
 	finish int64
 
-	// compacted: it was made to start at the compact revision, and what keys held before that is no longer told.
+	// compacted is true if the watch starts at the compact revision, whose previous values are
+	// omitted.
 	compacted bool
-	// notify: the client wants notices while idle, and none waits for it; idle: nothing was sent since the last tick.
+	// notify is true if the client wants periodic progress notifications and none is queued. idle
+	// is true if no events were sent since the last Tick.
 	notify, idle bool
-	// announced: the client was told that the watch is there. To clientv3 a response for any other is a stray, and it cancels it.
+	// announced is true once the created response was sent. clientv3 cancels any watch that it gets
+	// a response for but does not know.
 	announced bool
 	inReady   bool
-	// catchesUp: it may be long until it joins the live path, so progress requests do not wait for it.
+	// catchesUp is true if the watch may take long to become live, so progress requests do not wait
+	// for it.
 	catchesUp bool
-	// ended watches keep their id until they are canceled by the client, as in etcd.
+	// An ended watch keeps its ID until the client cancels it, as in etcd.
 	ended, canceled bool
 }
 
-// NewCore makes the state of a new stream. newID must never give the same id twice in one process.
+// NewCore returns the state for a new stream. newID must never return the same ID twice in one
+// process.
 func NewCore(limits Limits, newID func() uint64) *Core {
 	return &Core{limits: limits, newID: newID}
 }
 
-// Take gives the effects since the last Take.
+// Take returns the effects accumulated since the last Take.
 func (c *Core) Take() Effects {
 	e := c.effects
-	if len(e.Drop) > 0 || len(e.Register) > 0 { // mostly not
+	if len(e.Drop) > 0 || len(e.Register) > 0 { // usually false
 		c.effects = Effects{}
-		// What was made and ended in between must not be made: its Drop comes first.
+		// Skip registrations that have already been dropped, because Drop is executed first.
 		e.Register = slices.DeleteFunc(e.Register, func(r Registration) bool { return r.reg != r.ID })
 	}
 	return e
 }
 
-// Backlog is the number of requests that wait and of answers to them, for the caller to stop reading from a client that asks more
-// than it takes. Events and notices do not count: where many watches are busy some always wait, and the client must be heard.
+// Backlog returns the number of pending requests and unsent responses to requests. The caller uses
+// it to stop reading from a client that sends faster than it receives. Events and periodic
+// notifications do not count: a stream with many busy watches always has some queued, and its
+// requests must still be read.
 func (c *Core) Backlog() int { return len(c.pending) + c.asked + c.answers }
 
-// Watches is the number of watches that live.
+// Watches returns the number of watches that have not ended.
 func (c *Core) Watches() int { return c.live }
 
-// Suspended is the number of watches that were taken off their hub because the client does not read.
+// Suspended returns the number of watches that were unregistered because the client is not reading.
 func (c *Core) Suspended() int { return c.suspended.size() }
 
 // Close ends all watches.
@@ -197,7 +212,7 @@ func (c *Core) Close() {
 	c.asked, c.due, c.wanted = 0, 0, false
 }
 
-// position is up to where the watch needs nothing more from a hub.
+// position returns the revision up to which the watch needs nothing more from a hub.
 func (w *Watch) position() int64 {
 	if w.feed != nil {
 		return max(w.covered, w.feed.Revision())
@@ -205,7 +220,7 @@ func (w *Watch) position() int64 {
 	return w.covered
 }
 
-// sent is up to where the client was sent everything.
+// sent returns the revision up to which all events have been sent to the client.
 func (w *Watch) sent() int64 {
 	if r := w.first(); r != nil {
 		return r.events.Revision(r.from) - 1
@@ -213,12 +228,13 @@ func (w *Watch) sent() int64 {
 	return w.position()
 }
 
-// current: in the live path, started, and not behind what the client was told.
+// current reports whether the watch is live, has started, and has caught up with the last header
+// revision sent for it.
 func (w *Watch) current() bool {
 	return !w.ended && w.feed != nil && w.sent() >= w.told && !w.future()
 }
 
-// future: it starts beyond the revision after the last that is known to exist.
+// future reports whether the watch starts more than one revision after the last known revision.
 func (w *Watch) future() bool { return w.start-1 > max(w.told, w.feed.Revision()) }
 
 func (c *Core) head(w *Watch) wire.WatchHead {
@@ -227,7 +243,7 @@ func (c *Core) head(w *Watch) wire.WatchHead {
 	return wire.WatchHead{Header: header, WatchID: w.id}
 }
 
-// find gives the place of a watch id, and whether it is taken.
+// find returns the index or insertion point of id in c.watches, and whether the ID is in use.
 func (c *Core) find(id int64) (at int, taken bool) {
 	at, found := slices.BinarySearchFunc(c.watches.all, id, func(w *Watch, id int64) int { return cmp.Compare(w.id, id) })
 	return at, found && !c.watches.all[at].canceled
@@ -235,13 +251,13 @@ func (c *Core) find(id int64) (at int, taken bool) {
 
 func (c *Core) control(head wire.WatchHead) { c.answer(entry{control: &head}) }
 
-// answer gives an answer its turn behind all others.
+// answer adds a response to a client request at the back of the queue.
 func (c *Core) answer(e entry) {
 	c.ready = append(c.ready, e)
 	c.answers++
 }
 
-// answerFirst gives answers their turns before all others.
+// answerFirst adds responses to client requests at the front of the queue.
 func (c *Core) answerFirst(answers ...entry) {
 	c.ready = append(answers, c.ready...)
 	c.answers += len(answers)

@@ -6,16 +6,18 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// A client has stopped reading when events have waited for stoppedAfter and it took none, and when what it took last would have reached it at
-// slowestBytesPerS. It has one part in stoppedShare of the buffer then.
+// A client has stopped reading if it has read none of its buffered events for stoppedAfter, or for
+// the time that its last responses take at slowestBytesPerS if that is longer. Its buffer then
+// shrinks to 1/stoppedShare of the limit.
 const (
 	slowestBytesPerS = 256 << 10
 	stoppedAfter     = time.Second
 	stoppedShare     = 16
 )
 
-// At tells the time of the deliveries that follow. The buffer is for bursts: to fill it for a client that has stopped reading would cost memory,
-// and all others the time to match, send and encode what can be fetched when it reads again.
+// At sets the time of the following deliveries and checks whether the client has stopped reading.
+// The buffer is meant for bursts. Filling it for a stalled client would waste memory, and slow
+// other clients by matching, sending and encoding events that can be fetched later.
 func (c *Core) At(now time.Time) {
 	switch {
 	case c.bytes == 0:
@@ -28,10 +30,10 @@ func (c *Core) At(now time.Time) {
 	}
 }
 
-// reading takes in that the client has not stopped.
+// reading records that the client has not stopped reading.
 func (c *Core) reading() { c.waitingSince, c.stopped = time.Time{}, false }
 
-// buffer is how many bytes of events may wait now.
+// buffer returns the current limit on buffered event bytes.
 func (c *Core) buffer() int {
 	if c.stopped {
 		return c.limits.BufferBytes / stoppedShare
@@ -39,9 +41,9 @@ func (c *Core) buffer() int {
 	return c.limits.BufferBytes
 }
 
-// Deliver takes in one interval (from, to] of a registration with its events; those at or below what is covered already
-// are dropped. An interval that starts beyond the covered position leaves a hole: the watch registers anew. This and all else
-// that hubs say for registrations that are gone is passed over.
+// Deliver processes the events of registration reg in (from, to], dropping those at or below the
+// watch's position. An interval that starts beyond that position is a gap, and the watch registers
+// again. Like the other methods that take reg, it ignores a stale registration.
 func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events) {
 	if w.reg != reg {
 		return
@@ -69,7 +71,7 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 	w.covered = to
 }
 
-// take puts the revisions from the first on into the queue, and gives their size.
+// take buffers the revisions from index first on and returns their size.
 func (c *Core) take(w *Watch, events *wire.Events, first int) (size int) {
 	if w.compacted && w.PreviousKV && events.Revision(first) == w.start {
 		bare := events.WithoutPrevious(first)
@@ -83,7 +85,7 @@ func (c *Core) take(w *Watch, events *wire.Events, first int) (size int) {
 	return size + events.Size(first, events.Len())
 }
 
-// Joined takes in that a registration is in the live path of its hub's stream from liveTo on.
+// Joined records that registration reg is live on its hub's stream from revision liveTo on.
 func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	if w.reg == reg {
 		w.covered, w.feed, w.catchesUp = max(w.position(), liveTo), feed, false
@@ -91,7 +93,8 @@ func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	}
 }
 
-// Missed takes in that the live path of a registration's hub has left something out: if it has joined, the watch registers anew.
+// Missed handles a gap in the live intervals of reg's hub. If reg has joined, the watch registers
+// again.
 func (c *Core) Missed(w *Watch, reg uint64) {
 	if w.reg == reg && w.feed != nil {
 		c.effects.Holes++
@@ -99,20 +102,21 @@ func (c *Core) Missed(w *Watch, reg uint64) {
 	}
 }
 
-// Broken takes in that a registration's hub has gone, or lost track: the watch registers anew.
+// Broken registers the watch again because reg's hub has failed or lost the registration.
 func (c *Core) Broken(w *Watch, reg uint64) {
 	if w.reg == reg {
 		c.again(w)
 	}
 }
 
-// Compacted takes in that a hub gave a registration up because what comes next is compacted: the watch ends.
+// Compacted handles a hub ending reg because the next revision is compacted. The watch ends, unless
+// it no longer needs the compacted revisions.
 func (c *Core) Compacted(w *Watch, reg uint64, compactRevision int64) {
 	if w.reg != reg {
 		return
 	}
 	if w.position()+1 >= compactRevision {
-		// The hub spoke of an earlier position than the one that was reached since.
+		// The watch has advanced past the position that the hub referred to.
 		c.again(w)
 		return
 	}
@@ -120,7 +124,7 @@ func (c *Core) Compacted(w *Watch, reg uint64, compactRevision int64) {
 	c.compacted(w, compactRevision)
 }
 
-// compacted ends a watch after the events that wait before it.
+// compacted ends a watch as compacted. Its buffered events are sent first.
 func (c *Core) compacted(w *Watch, compactRevision int64) {
 	w.ended, w.finish = true, compactRevision
 	c.live--
@@ -128,13 +132,13 @@ func (c *Core) compacted(w *Watch, compactRevision int64) {
 	c.served(w)
 }
 
-// register asks for a hub from the covered position on.
+// register requests a new registration that starts after the covered position.
 func (c *Core) register(w *Watch) {
 	w.reg = c.newID()
 	c.effects.Register = append(c.effects.Register, Registration{ID: w.reg, Watch: w, Next: w.covered + 1})
 }
 
-// unregister takes the watch off its hub and keeps what was covered.
+// unregister drops the watch's registration and saves its position.
 func (c *Core) unregister(w *Watch) {
 	if w.reg == 0 {
 		return
@@ -155,11 +159,13 @@ func (c *Core) suspend(w *Watch) {
 	c.suspended.all = append(c.suspended.all, w)
 }
 
-// resumeMax is how many suspended watches come back at a time: the hubs' deliveries to all clients wait meanwhile.
+// resumeMax limits how many suspended watches resume at once, because resuming blocks the hubs'
+// deliveries to all clients.
 const resumeMax = 1000
 
-// resume puts suspended watches back when half of the buffer is free again. The first of them has its turn for certain: beside busy ones there may
-// never be room for a large delivery. Others follow when it has had that.
+// resume registers suspended watches again once half of the buffer is free. The first of them is
+// guaranteed its next delivery, since busy watches could otherwise starve a large one. Further
+// watches resume only after that.
 func (c *Core) resume() {
 	if c.suspended.size() == 0 || c.owed != nil || c.bytes > c.buffer()/2 {
 		return
@@ -171,7 +177,8 @@ func (c *Core) resume() {
 	}
 }
 
-// served takes in that a watch needs no turn any more: it has ended, or has got all that it missed.
+// served ends w's delivery guarantee, if it has one, and resumes more watches. It is called when w
+// receives events, catches up or ends.
 func (c *Core) served(w *Watch) {
 	if c.owed == w {
 		c.owed = nil
@@ -179,7 +186,7 @@ func (c *Core) served(w *Watch) {
 	}
 }
 
-// enqueue gives the watch a turn unless it has one.
+// enqueue adds w to the response queue unless it is already there.
 func (c *Core) enqueue(w *Watch) {
 	if !w.inReady {
 		w.inReady = true

@@ -7,16 +7,17 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// Asked is the number of progress requests that wait for Progress.
+// Asked returns the number of progress requests waiting for Progress.
 func (c *Core) Asked() int { return c.asked }
 
-// Reached tells whether the watches that are worth waiting for have been sent everything up to a revision: all but those that catch up.
+// Reached reports whether the watches have been sent everything up to revision. It ignores watches
+// that are catching up or start later.
 func (c *Core) Reached(revision int64) bool {
 	return !slices.ContainsFunc(c.watches.all, func(w *Watch) bool { return !w.catchesUp && w.short(revision) })
 }
 
-// Progress answers the first n progress requests with what is so now. Where that is less than the revision for any watch, one more answer follows
-// when all have come there.
+// Progress answers the first n progress requests with the current positions. If any watch is still
+// behind revision, one more response follows when all have reached it.
 func (c *Core) Progress(n int, revision int64) {
 	for range min(n, c.asked) {
 		c.asked--
@@ -27,21 +28,22 @@ func (c *Core) Progress(n int, revision int64) {
 		return
 	}
 	for _, w := range c.watches.all {
-		w.catchesUp = w.feed == nil // it was waited for once
+		w.catchesUp = w.feed == nil // wait only once for a watch that is not live
 	}
 }
 
-// short tells that a watch is yet to come to where it can be given a notice at a revision.
+// short reports whether w has yet to catch up far enough for a notification at revision. It is
+// false for a watch that has ended or starts later.
 func (w *Watch) short(revision int64) bool {
 	return !w.ended && w.start-1 <= revision && (!w.current() || w.sent() < revision)
 }
 
-// dueNow tells that an answer is owed, and can be given.
+// dueNow reports whether a progress response is owed and the watches have reached its revision.
 func (c *Core) dueNow() bool {
 	return c.due > 0 && !slices.ContainsFunc(c.watches.all, func(w *Watch) bool { return w.short(c.due) })
 }
 
-// Wanted tells that a progress request is remembered; Next looks again each time.
+// Wanted reports whether a progress request is deferred. Next rechecks it on every call.
 func (c *Core) Wanted() bool { return c.wanted || c.due > 0 }
 
 func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
@@ -49,19 +51,20 @@ func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
 	return c.head(w)
 }
 
-// progress answers a client's progress request; see the package comment for the rule. The answers go before everything
-// else that waits: what they say is true at this moment. Watches that the client has not been told of do not count: clientv3
-// would cancel them as strays.
+// progress answers a client's progress request; see the package comment for the rules. The
+// responses go to the front of the queue because they describe the current state. Watches whose
+// created response has not been sent are skipped, because clientv3 would cancel them as unknown.
 func (c *Core) progress() {
 	if c.dueNow() {
 		c.due = 0
 	}
 	live, current, untold := 0, 0, false
-	least, needed := int64(math.MaxInt64), int64(0) // where the watches are, and what a common notice must reach
+	least, needed := int64(math.MaxInt64), int64(0) // lowest position; minimum revision for a stream-wide notification
 	var any *Watch
 	for _, w := range c.watches.all {
 		if w.ended || !w.announced {
-			// The common notice would speak for one that ended as compacted, too, as long as its client does not know.
+			// A stream-wide notification would also advance a compacted watch whose cancellation
+			// the client has not received yet.
 			untold = untold || w.announced && w.finish > 0
 			continue
 		}
@@ -75,7 +78,7 @@ func (c *Core) progress() {
 	}
 	switch {
 	case live == 0:
-		// They have ended since it was asked.
+		// All watches have ended since the request.
 	case current == 0:
 		c.wanted = true
 	case current == live && least >= needed && !untold:
@@ -90,7 +93,7 @@ func (c *Core) progress() {
 	default:
 		var notices []entry
 		for _, w := range c.watches.all {
-			if w.announced && w.current() && w.id != invalidID { // what that one is told would be for all
+			if w.announced && w.current() && w.id != invalidID { // a notification for ID -1 would apply to all watches
 				head := c.notice(w, w.sent())
 				notices = append(notices, entry{control: &head})
 			}

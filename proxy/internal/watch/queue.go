@@ -2,14 +2,14 @@ package watch
 
 import "github.com/holdfastdb/holdfast/proxy/internal/wire"
 
-// run is a run of revisions in shared events, in the queue of a watch.
+// run is an element of a watch's queue: the revisions at indexes [from, to) of shared events.
 type run struct {
 	events   *wire.Events
 	from, to int
 	next     *run
 }
 
-// first is the oldest run that waits, nil if none does.
+// first returns the oldest buffered run, or nil if there is none.
 func (w *Watch) first() *run {
 	if w.last == nil {
 		return nil
@@ -17,7 +17,7 @@ func (w *Watch) first() *run {
 	return w.last.next
 }
 
-// push has the events from a first revision on wait behind the others.
+// push appends the revisions of events from index from on to w's queue.
 func (c *Core) push(w *Watch, events *wire.Events, from int) {
 	r := c.spare
 	if c.spare = nil; r == nil {
@@ -30,7 +30,7 @@ func (c *Core) push(w *Watch, events *wire.Events, from int) {
 	w.last = r
 }
 
-// shift takes the oldest run out. There must be one.
+// shift removes the oldest run from w's queue, which must not be empty.
 func (c *Core) shift(w *Watch) {
 	r := w.last.next
 	if w.last.next = r.next; r == w.last {

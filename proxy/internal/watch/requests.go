@@ -10,16 +10,17 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// invalidID is the watch id of responses that belong to no watch (clientv3.InvalidWatchID). A client may choose it for one all the same, as in etcd.
+// invalidID is the watch ID of responses that belong to no watch (clientv3.InvalidWatchID). As in
+// etcd, a client may still choose it for a watch.
 const invalidID = -1
 
-// Texts of etcd's mvcc package, which reach clients as cancel reasons.
+// Error messages from etcd's mvcc package, which clients receive as cancel reasons.
 const (
 	reasonEmptyRange  = "mvcc: watcher range is empty"
 	reasonDuplicateID = "mvcc: duplicate watch ID provided on the WatchStream"
 )
 
-// Request takes in what the client asks. The request belongs to the Core from here on.
+// Request processes a client request and takes ownership of it.
 func (c *Core) Request(request *pb.WatchRequest) {
 	if len(c.pending) > 0 || request.GetCreateRequest() != nil {
 		c.pending = append(c.pending, request)
@@ -28,10 +29,11 @@ func (c *Core) Request(request *pb.WatchRequest) {
 	c.handle(request, nil)
 }
 
-// Fences is the number of requests that wait for a fence. A fence taken from now on serves them all.
+// Fences returns the number of requests waiting for a read barrier. A barrier started after this
+// call is valid for all of them.
 func (c *Core) Fences() int { return len(c.pending) }
 
-// Fenced takes in a fence for the first n requests that wait.
+// Fenced processes the first n waiting requests with the result of a read barrier.
 func (c *Core) Fenced(n int, fence Fence) {
 	c.header = fence.Header
 	served := c.pending[:min(n, len(c.pending))]
@@ -40,7 +42,7 @@ func (c *Core) Fenced(n int, fence Fence) {
 	}
 	clear(served)
 	c.pending = rest(c.pending, len(served))
-	// What does not need a fence, and has no creation before it any more, need not wait for one.
+	// Requests up to the next create request need no barrier, so process them now.
 	for len(c.pending) > 0 && c.pending[0].GetCreateRequest() == nil {
 		c.handle(c.pending[0], nil)
 		c.pending[0] = nil
@@ -48,7 +50,7 @@ func (c *Core) Fenced(n int, fence Fence) {
 	}
 }
 
-// handle carries out one request; requests of no known kind do nothing, as in etcd.
+// handle executes one request. It ignores unknown request types, as etcd does.
 func (c *Core) handle(request *pb.WatchRequest, fence *Fence) {
 	switch union := request.GetRequestUnion().(type) {
 	case *pb.WatchRequest_CreateRequest:
@@ -58,7 +60,7 @@ func (c *Core) handle(request *pb.WatchRequest, fence *Fence) {
 			c.cancel(union.CancelRequest.GetWatchId())
 		}
 	case *pb.WatchRequest_ProgressRequest:
-		if union.ProgressRequest != nil && c.live > 0 { // etcd says nothing where nobody watches
+		if union.ProgressRequest != nil && c.live > 0 { // etcd does not respond on a stream without watches
 			c.asked++
 		}
 	}
@@ -75,14 +77,15 @@ func (c *Core) create(request *pb.WatchCreateRequest, fence *Fence) {
 	c.watches.insert(at, w)
 	c.live++
 	c.answer(entry{creates: w})
-	if w.start < fence.CompactRevision { // one that starts at it still has everything from there on
+	if w.start < fence.CompactRevision { // a watch may start at the compact revision itself
 		c.compacted(w, fence.CompactRevision)
 		return
 	}
 	c.register(w)
 }
 
-// admit makes the watch and gives its place, or says why not in etcd's words.
+// admit validates request and returns the new watch and its index in c.watches, or etcd's cancel
+// reason.
 func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at int, reason string) {
 	key, end, start := buffers.String(request.GetKey()), buffers.String(request.GetRangeEnd()), request.GetStartRevision()
 	if key == "" {
@@ -122,14 +125,14 @@ func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at
 	}, at, ""
 }
 
-// cancel ends a watch at the client's wish; an unknown id is passed over in silence, as in etcd.
+// cancel ends a watch at the client's request. It silently ignores an unknown ID, as etcd does.
 func (c *Core) cancel(id int64) {
 	at, ok := c.find(id)
 	if !ok {
 		return
 	}
 	w := c.watches.all[at]
-	suspended := !w.ended && w.reg == 0 // all others that live are registered
+	suspended := !w.ended && w.reg == 0 // every other active watch is registered
 	c.unregister(w)
 	if !w.ended {
 		w.ended = true
@@ -144,15 +147,16 @@ func (c *Core) cancel(id int64) {
 	head := c.head(w)
 	head.Canceled = true
 	if parted := c.forget(w); parted {
-		c.ready[0] = entry{control: &head} // clientv3 drops what comes for another watch after a fragment that is not the last
+		c.ready[0] = entry{control: &head} // after a non-final fragment, clientv3 drops a response for another watch
 		c.answers++
 		return
 	}
 	c.control(head)
 }
 
-// forget drops the events that wait for a watch. A turn that it has in the queue of responses passes without one. parted: the client has some
-// fragments of a revision, and the turn, the first in the queue, was to bring the others.
+// forget drops the events buffered for w; its entry in the response queue then produces nothing. It
+// reports whether w was partway through a fragmented revision, in which case that entry is at the
+// front of the queue.
 func (c *Core) forget(w *Watch) (parted bool) {
 	for r := w.first(); r != nil; r = w.first() {
 		c.bytes -= r.events.Size(r.from, r.to)
@@ -169,7 +173,8 @@ func (c *Core) forget(w *Watch) (parted bool) {
 	return parted
 }
 
-// Tick is one progress interval: watches that asked for notices and were sent nothing since the last tick get one.
+// Tick ends a progress interval. It queues a notification for each watch that requested them and
+// was sent no events since the last Tick.
 func (c *Core) Tick() {
 	for _, w := range c.watches.all {
 		if !w.notify || w.ended {

@@ -2,26 +2,28 @@ package watch
 
 import "github.com/holdfastdb/holdfast/proxy/internal/wire"
 
-// spansMax bounds the span contexts that one response names.
+// spansMax limits the number of span contexts in one Response.
 const spansMax = 128
 
-// Response is one response to the client: the head, then the parts, which are shared and read-only. The slice that holds them is good
-// until the next call of Next.
+// Response is one response to the client: Head followed by Parts. The parts are shared and
+// read-only, and the Parts slice is valid until the next call to Next.
 type Response struct {
 	Head  wire.WatchHead
 	Parts [][]byte
-	// All is what the only part is all of; nil where there are others, or it is some of them.
+	// All is the source of the events if the response consists of exactly one complete Events
+	// value, and nil otherwise.
 	All *wire.Events
-	// Spans are the span contexts of sampled writes among the events.
+	// Spans holds the span contexts of the sampled writes among the events.
 	Spans [][]byte
-	// Events is how many events end with this response: those of a revision in fragments come with the first.
+	// Events is the number of events in the response. All events of a fragmented revision are
+	// counted in its first fragment.
 	Events int
 }
 
-// Next gives the next response, or false if there is none now.
+// Next returns the next response, or false if none is ready.
 func (c *Core) Next() (Response, bool) {
 	if len(c.parts) > 0 {
-		clear(c.parts) // they were sent, and must not be kept for an idle client
+		clear(c.parts) // do not retain sent events for an idle client
 		c.parts = c.parts[:0]
 	}
 	if len(c.ready) == 0 && (c.wanted || c.dueNow()) {
@@ -66,7 +68,7 @@ func (c *Core) Next() (Response, bool) {
 	return Response{}, false
 }
 
-// Idle tells that Next has nothing to give before something else comes in.
+// Idle reports whether Next has nothing to return until the Core receives more input.
 func (c *Core) Idle() bool { return len(c.ready) == 0 && !c.Wanted() }
 
 func (c *Core) pop() {
@@ -77,11 +79,11 @@ func (c *Core) pop() {
 	c.ready = rest(c.ready, 1)
 }
 
-// keptMax is the longest queue whose array is used again when it is empty.
+// keptMax is the largest capacity at which an empty queue's array is reused.
 const keptMax = 64
 
-// rest is a queue without its first n, which were cleared. An empty one begins again in its array: a queue that mostly holds
-// one would otherwise need a new array each time.
+// rest returns queue without its first n elements, which the caller has cleared. An emptied queue
+// reuses its array; otherwise a queue that usually holds one element would allocate every time.
 func rest[T any](queue []T, n int) []T {
 	switch {
 	case n < len(queue):
@@ -92,8 +94,8 @@ func rest[T any](queue []T, n int) []T {
 	return queue[:0]
 }
 
-// requeue gives a watch its next turn behind the others if it has more to say: a busy watch must not starve the rest of the
-// stream.
+// requeue moves w to the back of the response queue if it has more to send, so that a busy watch
+// cannot starve the others.
 func (c *Core) requeue(w *Watch) {
 	w.inReady = false
 	if w.last != nil || w.finish > 0 {
@@ -101,7 +103,8 @@ func (c *Core) requeue(w *Watch) {
 	}
 }
 
-// turn gives the next response of a watch: one, or all the fragments of one, which must not be parted by other responses.
+// turn returns the next response for w, or false if there is none. The fragments of a revision are
+// returned consecutively, with no other responses between them.
 func (c *Core) turn(w *Watch) (Response, bool) {
 	switch {
 	case len(c.fragments) > 0:
@@ -117,7 +120,7 @@ func (c *Core) turn(w *Watch) (Response, bool) {
 	return Response{}, false
 }
 
-// events joins what waits for the watch into one response of whole revisions.
+// events combines w's buffered events into one response of complete revisions.
 func (c *Core) events(w *Watch) Response {
 	bound := c.limits.ResponseBytes
 	if w.fragment {
@@ -132,7 +135,7 @@ func (c *Core) events(w *Watch) Response {
 			if size > 0 {
 				break
 			}
-			// One revision above the bound goes whole, or in fragments.
+			// A single revision over the limit is sent whole, or in fragments if requested.
 			to, n = r.from+1, r.events.Size(r.from, r.from+1)
 			if w.fragment {
 				return c.split(w, r)
@@ -164,7 +167,7 @@ func (c *Core) events(w *Watch) Response {
 	return response
 }
 
-// fit gives the end and size of the revisions that fit into so many bytes.
+// fit returns the end index and size of the longest prefix of r that fits into bytesMax.
 func fit(r *run, bytesMax int) (to, size int) {
 	if size = r.events.Size(r.from, r.to); size <= bytesMax {
 		return r.to, size
@@ -181,7 +184,7 @@ func fit(r *run, bytesMax int) (to, size int) {
 	return low, r.events.Size(r.from, low)
 }
 
-// split cuts the first revision of r into fragments and gives the first of them.
+// split divides the first revision of r into fragments and returns the first one.
 func (c *Core) split(w *Watch, r *run) Response {
 	revision := r.events.Revision(r.from)
 	c.fragments = r.events.Split(r.from, c.limits.FragmentBytes-wire.HeadBytesMax)
@@ -201,7 +204,7 @@ func (c *Core) split(w *Watch, r *run) Response {
 func (c *Core) nextFragment(w *Watch) Response {
 	part := c.fragments[0]
 	if c.fragments = c.fragments[1:]; len(c.fragments) == 0 {
-		c.fragments = nil // it would keep the revision as long as the stream is idle
+		c.fragments = nil // do not retain the revision while the stream is idle
 	}
 	c.sent(w, w.told, len(part))
 	head := c.head(w)
@@ -209,7 +212,7 @@ func (c *Core) nextFragment(w *Watch) Response {
 	return Response{Head: head, Parts: [][]byte{part}}
 }
 
-// sent books a response that goes out now.
+// sent updates the state for an outgoing response and resumes suspended watches if possible.
 func (c *Core) sent(w *Watch, revision int64, bytes int) {
 	w.told = max(w.told, revision)
 	w.idle = false

@@ -2,16 +2,17 @@ package watch
 
 import "slices"
 
-// roster is a list of watches that any of them may leave at small cost: those that were cancelled are taken out once they are half of it.
+// roster is a list of watches with cheap removal. Cancelled watches stay in the list until they
+// make up half of it.
 type roster struct {
 	all  []*Watch
-	gone int // how many of them were cancelled
+	gone int // number of cancelled watches in all
 }
 
-// size is how many were not cancelled.
+// size returns the number of watches that are not cancelled.
 func (r *roster) size() int { return len(r.all) - r.gone }
 
-// insert puts a watch at a place, where one that was cancelled may have the same id.
+// insert adds w at index at, replacing a cancelled watch with the same ID if there is one.
 func (r *roster) insert(at int, w *Watch) {
 	if at < len(r.all) && r.all[at].id == w.id {
 		r.all[at] = w
@@ -21,14 +22,14 @@ func (r *roster) insert(at int, w *Watch) {
 	r.all = slices.Insert(r.all, at, w)
 }
 
-// left takes in that one of them was cancelled.
+// left records that one of the watches was cancelled.
 func (r *roster) left() {
 	if r.gone++; 2*r.gone >= len(r.all) {
 		r.purge()
 	}
 }
 
-// next takes the first out that was not cancelled. There must be one.
+// next removes and returns the first watch that is not cancelled. There must be one.
 func (r *roster) next() *Watch {
 	for {
 		w := r.all[0]
