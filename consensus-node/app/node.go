@@ -28,6 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -250,6 +251,7 @@ func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 // RegisterConsensus puts the service for proxies, watch-hubs and lease-services alone on a server, such as a direct binding.
 func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 	consensusv1.RegisterConsensusServer(registrar, n.server)
+	statusv1.RegisterNodeServer(registrar, edge.Describer{Node: n.machine, Registry: n.registry})
 }
 
 // Take starts one call of a proxy in this process and answers it once, maybe before it returns: it does what the Calls stream of the Consensus

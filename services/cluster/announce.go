@@ -2,15 +2,22 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 const (
+	// announceEvery is the interval between announcements, from which nodes see that a service runs.
+	announceEvery = time.Second
+	// recheckEvery is the interval between health checks of an unhealthy service.
+	recheckEvery = 100 * time.Millisecond
 	// leaveTimeout bounds the wait for nodes to acknowledge a shutdown.
 	leaveTimeout = 500 * time.Millisecond
 )
@@ -22,7 +29,7 @@ type announcer struct {
 }
 
 func newAnnouncer(identity *consensusv1.Announcement) *announcer {
-	first := &consensusv1.Announcement{}
+	first := &consensusv1.Announcement{Version: version.Holdfast}
 	proto.Merge(first, identity)
 	a := &announcer{}
 	a.current.set(first)
@@ -52,6 +59,43 @@ func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinC
 			return
 		}
 	}
+}
+
+// reportHealth announces the service's health every announceEvery, and a recovery at once.
+func (c *Client) reportHealth(ctx context.Context) {
+	ticker := clock.Boottime{}.NewTicker(announceEvery)
+	defer ticker.Stop()
+	for due := true; ; {
+		health := c.checkHealth()
+		var recheck <-chan time.Time
+		if health.GetProblem() != "" {
+			recheck = time.After(recheckEvery)
+		}
+		if due || health.GetProblem() == "" {
+			state, _ := c.State()
+			c.announcer.update(func(a *consensusv1.Announcement) { a.Health, a.MemberId = health, state.ownID })
+		}
+		select {
+		case <-ticker.C():
+			due = true
+		case <-recheck:
+			due = false
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *Client) checkHealth() *consensusv1.ServiceHealth {
+	if c.config.Health == nil {
+		return nil
+	}
+	lag, problem := c.config.Health()
+	health := &consensusv1.ServiceHealth{Lag: lag}
+	if problem != nil {
+		health.Problem = strings.ToValidUTF8(problem.Error(), "?")
+	}
+	return health
 }
 
 // leave announces the shutdown and waits until the reachable nodes have recorded it. Without that

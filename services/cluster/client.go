@@ -22,6 +22,8 @@ type Config struct {
 	Own string
 	// Announcement identifies the service to the nodes.
 	Announcement *consensusv1.Announcement
+	// Health, if set, is polled for the lag and the problem that `holdfast status` shows.
+	Health func() (lag uint64, problem error)
 	// Dial connects to host:port without waiting. If nil, the Client dials through Network, checks the
 	// cluster generation of nodes, and receives long messages into Buffers. Both may be nil.
 	Dial    func(address string) (Conn, error)
@@ -90,6 +92,7 @@ func (c *Client) Parts() []lifecycle.Part {
 func (c *Client) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
+	running.Go(func() { c.reportHealth(ctx) })
 	sessions := map[string]*session{}
 	for ctx.Err() == nil {
 		state, changed := c.State()

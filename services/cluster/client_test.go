@@ -143,7 +143,7 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 		nodes := &fakeNodes{}
 		a := nodes.add("a:1", report(1, 1, 1, 1, "a", "b"))
 		c, _, stop := start(t, Config{
-			Endpoints: []string{"http://a:1"}, Dial: nodes.dial,
+			Endpoints: []string{"http://a:1"}, Dial: nodes.dial, Health: func() (uint64, error) { return 3, errors.New("lagging") },
 		})
 		synctest.Wait()
 		state, _ := c.State()
@@ -153,6 +153,9 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 		time.Sleep(2 * backoffMax)
 		for _, node := range []*fakeNode{a, b} {
 			require.Equal(t, "hub1", node.last().GetName())
+			require.NotEmpty(t, node.last().GetVersion())
+			require.Equal(t, "lagging", node.last().GetHealth().GetProblem())
+			require.EqualValues(t, 3, node.last().GetHealth().GetLag())
 			require.False(t, node.last().GetDraining())
 		}
 		stop()

@@ -71,7 +71,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	}
 	h := &Hub{config: config, deps: deps}
 	nodes := cluster.Config{
-		Endpoints: config.ConsensusEndpoints, Network: deps.Network, Log: deps.Logger,
+		Endpoints: config.ConsensusEndpoints, Network: deps.Network, Health: h.status, Log: deps.Logger,
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address,
 		},
@@ -151,4 +151,13 @@ func (h *Hub) check() error {
 		return err
 	}
 	return errors.New("not following the change feed yet")
+}
+
+// status returns the lag and the problem that the hub announces.
+func (h *Hub) status() (lag uint64, problem error) {
+	lag, unfit := h.engine.Lag()
+	if problem = h.check(); problem == nil && unfit {
+		problem = errors.New("lagging, or no up-to-date consensus node is reachable")
+	}
+	return lag, problem
 }

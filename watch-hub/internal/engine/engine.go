@@ -75,6 +75,7 @@ type Engine struct {
 	hasLeader atomic.Bool
 	following atomic.Bool
 	unfit     atomic.Bool
+	behind    atomic.Uint64
 }
 
 // New makes an Engine.

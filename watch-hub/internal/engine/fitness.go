@@ -14,6 +14,7 @@ func (e *Engine) judge(now time.Time) {
 	stats := e.core.Stats()
 	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), e.feeder.CutOff()
 	e.config.Metrics.observe(stats, lag)
+	e.behind.Store(uint64(max(stats.Head-stats.Position, 0)))
 	switch unfit := cutOff || lag >= lagMax; {
 	case e.unfit.Swap(unfit) == unfit:
 	case unfit:
@@ -22,6 +23,10 @@ func (e *Engine) judge(now time.Time) {
 		e.config.Log.Info("the hub is fit for watches again")
 	}
 }
+
+// Lag returns how many known revisions the hub has not matched yet, and whether it asks proxies to
+// prefer other hubs.
+func (e *Engine) Lag() (revisions uint64, unfit bool) { return e.behind.Load(), e.unfit.Load() }
 
 // lag remembers since when the revisions beyond the live position have been known, the oldest first.
 type lag struct{ heads []knownHead }

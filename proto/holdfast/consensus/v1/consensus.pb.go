@@ -964,7 +964,14 @@ type Announcement struct {
 	// Where others reach it, host:port; empty if nobody calls it.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// A draining service takes no new work.
-	Draining      bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
+	Draining bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
+	// Holdfast version of the process. A service that sets it also repeats its announcement every second and sets draining before it
+	// shuts down.
+	Version string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
+	// The member in whose process a proxy runs; 0 in the split system.
+	MemberId uint64 `protobuf:"varint,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// Unset until the service has checked itself. Nodes omit it from Topology, where it would cause a broadcast for each change.
+	Health        *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1034,6 +1041,82 @@ func (x *Announcement) GetDraining() bool {
 	return false
 }
 
+func (x *Announcement) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *Announcement) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *Announcement) GetHealth() *ServiceHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+// ServiceHealth is the result of a service's check of itself.
+type ServiceHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the service cannot do all of its work; empty if it can.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Changes that the service knows to exist and has not processed yet.
+	Lag           uint64 `protobuf:"varint,2,opt,name=lag,proto3" json:"lag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceHealth) Reset() {
+	*x = ServiceHealth{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceHealth) ProtoMessage() {}
+
+func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceHealth.ProtoReflect.Descriptor instead.
+func (*ServiceHealth) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ServiceHealth) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ServiceHealth) GetLag() uint64 {
+	if x != nil {
+		return x.Lag
+	}
+	return 0
+}
+
 type Topology struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1058,7 +1141,7 @@ type Topology struct {
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1153,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1166,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Topology) GetClusterId() uint64 {
@@ -1169,7 +1252,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1264,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1277,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Member) GetId() uint64 {
@@ -1240,7 +1323,7 @@ type SetMemberResponse struct {
 
 func (x *SetMemberResponse) Reset() {
 	*x = SetMemberResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1335,7 @@ func (x *SetMemberResponse) String() string {
 func (*SetMemberResponse) ProtoMessage() {}
 
 func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1348,7 @@ func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberResponse.ProtoReflect.Descriptor instead.
 func (*SetMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
 }
 
 type FeedRequest struct {
@@ -1281,7 +1364,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1376,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1389,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FeedRequest) GetName() string {
@@ -1339,7 +1422,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1434,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1447,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HistoryRequest) GetAfterRevision() int64 {
@@ -1406,7 +1489,7 @@ type KeyRange struct {
 
 func (x *KeyRange) Reset() {
 	*x = KeyRange{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1501,7 @@ func (x *KeyRange) String() string {
 func (*KeyRange) ProtoMessage() {}
 
 func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1514,7 @@ func (x *KeyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
 func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *KeyRange) GetKey() []byte {
@@ -1457,7 +1540,7 @@ type PreviousValuesRequest struct {
 
 func (x *PreviousValuesRequest) Reset() {
 	*x = PreviousValuesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1552,7 @@ func (x *PreviousValuesRequest) String() string {
 func (*PreviousValuesRequest) ProtoMessage() {}
 
 func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1565,7 @@ func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesRequest.ProtoReflect.Descriptor instead.
 func (*PreviousValuesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PreviousValuesRequest) GetKeys() []*KeyAt {
@@ -1502,7 +1585,7 @@ type KeyAt struct {
 
 func (x *KeyAt) Reset() {
 	*x = KeyAt{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1597,7 @@ func (x *KeyAt) String() string {
 func (*KeyAt) ProtoMessage() {}
 
 func (x *KeyAt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1610,7 @@ func (x *KeyAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyAt.ProtoReflect.Descriptor instead.
 func (*KeyAt) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeyAt) GetKey() []byte {
@@ -1554,7 +1637,7 @@ type PreviousValuesResponse struct {
 
 func (x *PreviousValuesResponse) Reset() {
 	*x = PreviousValuesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1649,7 @@ func (x *PreviousValuesResponse) String() string {
 func (*PreviousValuesResponse) ProtoMessage() {}
 
 func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1662,7 @@ func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesResponse.ProtoReflect.Descriptor instead.
 func (*PreviousValuesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PreviousValuesResponse) GetKvs() [][]byte {
@@ -1604,7 +1687,7 @@ type LeaseTableRequest struct {
 
 func (x *LeaseTableRequest) Reset() {
 	*x = LeaseTableRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1699,7 @@ func (x *LeaseTableRequest) String() string {
 func (*LeaseTableRequest) ProtoMessage() {}
 
 func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1712,7 @@ func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableRequest.ProtoReflect.Descriptor instead.
 func (*LeaseTableRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LeaseTableRequest) GetAfterId() int64 {
@@ -1674,7 +1757,7 @@ type LeaseTableResponse struct {
 
 func (x *LeaseTableResponse) Reset() {
 	*x = LeaseTableResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1769,7 @@ func (x *LeaseTableResponse) String() string {
 func (*LeaseTableResponse) ProtoMessage() {}
 
 func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1782,7 @@ func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableResponse.ProtoReflect.Descriptor instead.
 func (*LeaseTableResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LeaseTableResponse) GetSequence() uint64 {
@@ -1755,7 +1838,7 @@ type LeaseEntry struct {
 
 func (x *LeaseEntry) Reset() {
 	*x = LeaseEntry{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1850,7 @@ func (x *LeaseEntry) String() string {
 func (*LeaseEntry) ProtoMessage() {}
 
 func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1863,7 @@ func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseEntry.ProtoReflect.Descriptor instead.
 func (*LeaseEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LeaseEntry) GetId() int64 {
@@ -1829,7 +1912,7 @@ type LeaseHeartbeatRequest struct {
 
 func (x *LeaseHeartbeatRequest) Reset() {
 	*x = LeaseHeartbeatRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1924,7 @@ func (x *LeaseHeartbeatRequest) String() string {
 func (*LeaseHeartbeatRequest) ProtoMessage() {}
 
 func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1937,7 @@ func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeaseHeartbeatRequest) GetInstance() *v1.Instance {
@@ -1883,7 +1966,7 @@ type LeaseHeartbeatResponse struct {
 
 func (x *LeaseHeartbeatResponse) Reset() {
 	*x = LeaseHeartbeatResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +1978,7 @@ func (x *LeaseHeartbeatResponse) String() string {
 func (*LeaseHeartbeatResponse) ProtoMessage() {}
 
 func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +1991,7 @@ func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LeaseHeartbeatResponse) GetSequence() uint64 {
@@ -1948,7 +2031,7 @@ type ExpireLeasesRequest struct {
 
 func (x *ExpireLeasesRequest) Reset() {
 	*x = ExpireLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2043,7 @@ func (x *ExpireLeasesRequest) String() string {
 func (*ExpireLeasesRequest) ProtoMessage() {}
 
 func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2056,7 @@ func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExpireLeasesRequest) GetIds() []int64 {
@@ -2022,7 +2105,7 @@ type ExpireLeasesResponse struct {
 
 func (x *ExpireLeasesResponse) Reset() {
 	*x = ExpireLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2034,7 +2117,7 @@ func (x *ExpireLeasesResponse) String() string {
 func (*ExpireLeasesResponse) ProtoMessage() {}
 
 func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2047,7 +2130,7 @@ func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExpireLeasesResponse) GetSequence() uint64 {
@@ -2079,7 +2162,7 @@ type CheckpointLeasesRequest struct {
 
 func (x *CheckpointLeasesRequest) Reset() {
 	*x = CheckpointLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2174,7 @@ func (x *CheckpointLeasesRequest) String() string {
 func (*CheckpointLeasesRequest) ProtoMessage() {}
 
 func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2187,7 @@ func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesRequest.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckpointLeasesRequest) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -2151,7 +2234,7 @@ type CheckpointLeasesResponse struct {
 
 func (x *CheckpointLeasesResponse) Reset() {
 	*x = CheckpointLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2246,7 @@ func (x *CheckpointLeasesResponse) String() string {
 func (*CheckpointLeasesResponse) ProtoMessage() {}
 
 func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2259,7 @@ func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesResponse.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CheckpointLeasesResponse) GetSequence() uint64 {
@@ -2195,7 +2278,7 @@ type ReadLeasesRequest struct {
 
 func (x *ReadLeasesRequest) Reset() {
 	*x = ReadLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2290,7 @@ func (x *ReadLeasesRequest) String() string {
 func (*ReadLeasesRequest) ProtoMessage() {}
 
 func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2303,7 @@ func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ReadLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadLeasesRequest) GetIds() []int64 {
@@ -2241,7 +2324,7 @@ type ReadLeasesResponse struct {
 
 func (x *ReadLeasesResponse) Reset() {
 	*x = ReadLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2336,7 @@ func (x *ReadLeasesResponse) String() string {
 func (*ReadLeasesResponse) ProtoMessage() {}
 
 func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2349,7 @@ func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ReadLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReadLeasesResponse) GetSequence() uint64 {
@@ -2343,13 +2426,19 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xa2\x01\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x97\x02\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\x04R\x03run\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x1a\n" +
-	"\bdraining\x18\x05 \x01(\bR\bdraining\"\xf3\x02\n" +
+	"\bdraining\x18\x05 \x01(\bR\bdraining\x12\x18\n" +
+	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1b\n" +
+	"\tmember_id\x18\a \x01(\x04R\bmemberId\x12<\n" +
+	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\";\n" +
+	"\rServiceHealth\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
+	"\x03lag\x18\x02 \x01(\x04R\x03lag\"\xf3\x02\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -2511,7 +2600,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -2527,30 +2616,31 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*FenceRequest)(nil),             // 11: holdfast.consensus.v1.FenceRequest
 	(*FenceResponse)(nil),            // 12: holdfast.consensus.v1.FenceResponse
 	(*Announcement)(nil),             // 13: holdfast.consensus.v1.Announcement
-	(*Topology)(nil),                 // 14: holdfast.consensus.v1.Topology
-	(*Member)(nil),                   // 15: holdfast.consensus.v1.Member
-	(*SetMemberResponse)(nil),        // 16: holdfast.consensus.v1.SetMemberResponse
-	(*FeedRequest)(nil),              // 17: holdfast.consensus.v1.FeedRequest
-	(*HistoryRequest)(nil),           // 18: holdfast.consensus.v1.HistoryRequest
-	(*KeyRange)(nil),                 // 19: holdfast.consensus.v1.KeyRange
-	(*PreviousValuesRequest)(nil),    // 20: holdfast.consensus.v1.PreviousValuesRequest
-	(*KeyAt)(nil),                    // 21: holdfast.consensus.v1.KeyAt
-	(*PreviousValuesResponse)(nil),   // 22: holdfast.consensus.v1.PreviousValuesResponse
-	(*LeaseTableRequest)(nil),        // 23: holdfast.consensus.v1.LeaseTableRequest
-	(*LeaseTableResponse)(nil),       // 24: holdfast.consensus.v1.LeaseTableResponse
-	(*LeaseEntry)(nil),               // 25: holdfast.consensus.v1.LeaseEntry
-	(*LeaseHeartbeatRequest)(nil),    // 26: holdfast.consensus.v1.LeaseHeartbeatRequest
-	(*LeaseHeartbeatResponse)(nil),   // 27: holdfast.consensus.v1.LeaseHeartbeatResponse
-	(*ExpireLeasesRequest)(nil),      // 28: holdfast.consensus.v1.ExpireLeasesRequest
-	(*ExpireLeasesResponse)(nil),     // 29: holdfast.consensus.v1.ExpireLeasesResponse
-	(*CheckpointLeasesRequest)(nil),  // 30: holdfast.consensus.v1.CheckpointLeasesRequest
-	(*CheckpointLeasesResponse)(nil), // 31: holdfast.consensus.v1.CheckpointLeasesResponse
-	(*ReadLeasesRequest)(nil),        // 32: holdfast.consensus.v1.ReadLeasesRequest
-	(*ReadLeasesResponse)(nil),       // 33: holdfast.consensus.v1.ReadLeasesResponse
-	(*v1.View)(nil),                  // 34: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 35: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 36: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 37: holdfast.feed.v1.Message
+	(*ServiceHealth)(nil),            // 14: holdfast.consensus.v1.ServiceHealth
+	(*Topology)(nil),                 // 15: holdfast.consensus.v1.Topology
+	(*Member)(nil),                   // 16: holdfast.consensus.v1.Member
+	(*SetMemberResponse)(nil),        // 17: holdfast.consensus.v1.SetMemberResponse
+	(*FeedRequest)(nil),              // 18: holdfast.consensus.v1.FeedRequest
+	(*HistoryRequest)(nil),           // 19: holdfast.consensus.v1.HistoryRequest
+	(*KeyRange)(nil),                 // 20: holdfast.consensus.v1.KeyRange
+	(*PreviousValuesRequest)(nil),    // 21: holdfast.consensus.v1.PreviousValuesRequest
+	(*KeyAt)(nil),                    // 22: holdfast.consensus.v1.KeyAt
+	(*PreviousValuesResponse)(nil),   // 23: holdfast.consensus.v1.PreviousValuesResponse
+	(*LeaseTableRequest)(nil),        // 24: holdfast.consensus.v1.LeaseTableRequest
+	(*LeaseTableResponse)(nil),       // 25: holdfast.consensus.v1.LeaseTableResponse
+	(*LeaseEntry)(nil),               // 26: holdfast.consensus.v1.LeaseEntry
+	(*LeaseHeartbeatRequest)(nil),    // 27: holdfast.consensus.v1.LeaseHeartbeatRequest
+	(*LeaseHeartbeatResponse)(nil),   // 28: holdfast.consensus.v1.LeaseHeartbeatResponse
+	(*ExpireLeasesRequest)(nil),      // 29: holdfast.consensus.v1.ExpireLeasesRequest
+	(*ExpireLeasesResponse)(nil),     // 30: holdfast.consensus.v1.ExpireLeasesResponse
+	(*CheckpointLeasesRequest)(nil),  // 31: holdfast.consensus.v1.CheckpointLeasesRequest
+	(*CheckpointLeasesResponse)(nil), // 32: holdfast.consensus.v1.CheckpointLeasesResponse
+	(*ReadLeasesRequest)(nil),        // 33: holdfast.consensus.v1.ReadLeasesRequest
+	(*ReadLeasesResponse)(nil),       // 34: holdfast.consensus.v1.ReadLeasesResponse
+	(*v1.View)(nil),                  // 35: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 36: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 37: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 38: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -2561,48 +2651,49 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	8,  // 5: holdfast.consensus.v1.AnswerBatch.answers:type_name -> holdfast.consensus.v1.Answer
 	5,  // 6: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
 	1,  // 7: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
-	15, // 8: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	13, // 9: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	34, // 10: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	19, // 11: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	21, // 12: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	34, // 13: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	25, // 14: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	35, // 15: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	34, // 16: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
-	2,  // 17: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	36, // 18: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 19: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	9,  // 20: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	13, // 21: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	17, // 22: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	18, // 23: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	20, // 24: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	23, // 25: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	26, // 26: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	28, // 27: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	30, // 28: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	15, // 29: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	32, // 30: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 31: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	7,  // 32: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	10, // 33: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	14, // 34: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	37, // 35: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	37, // 36: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	22, // 37: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	24, // 38: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	27, // 39: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	29, // 40: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	31, // 41: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	16, // 42: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	33, // 43: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	8,  // 44: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	32, // [32:45] is the sub-list for method output_type
-	19, // [19:32] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	14, // 8: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
+	16, // 9: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	13, // 10: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	35, // 11: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	20, // 12: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	22, // 13: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	35, // 14: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	26, // 15: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	36, // 16: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	35, // 17: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	2,  // 18: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	37, // 19: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 20: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	9,  // 21: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	13, // 22: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	18, // 23: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	19, // 24: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	21, // 25: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	24, // 26: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	27, // 27: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	29, // 28: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	31, // 29: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	16, // 30: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	33, // 31: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 32: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	7,  // 33: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	10, // 34: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	15, // 35: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	38, // 36: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	38, // 37: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	23, // 38: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	25, // 39: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	28, // 40: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	30, // 41: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	32, // 42: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	17, // 43: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	34, // 44: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	8,  // 45: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	33, // [33:46] is the sub-list for method output_type
+	20, // [20:33] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -2610,16 +2701,16 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 	if File_holdfast_consensus_v1_consensus_proto != nil {
 		return
 	}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[14].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[21].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[15].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[22].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
