@@ -60,7 +60,7 @@ func topology(t *testing.T, d *datadriven.TestData) *consensusv1.Topology {
 	d.ScanArgs(t, "leader", &top.Leader)
 	d.ScanArgs(t, "term", &top.Term)
 	d.MaybeScanArgs(t, "version", &top.MembersVersion)
-	top.Busy = d.HasArg("busy")
+	top.Busy, top.Unhealthy = d.HasArg("busy"), d.HasArg("unhealthy")
 	for line := range strings.Lines(d.Input) {
 		f := strings.Fields(line)
 		switch f[0] {

@@ -16,8 +16,9 @@ func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
 	for _, member := range state.Members {
 		report, up := state.Reports[member.Address]
 		t.Nodes = append(t.Nodes, Node{
-			ID: member.ID, Endpoint: member.Address, Learner: member.Learner, Up: up,
-			Follows: up && !member.Learner && t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
+			ID: member.ID, Endpoint: member.Address, Learner: member.Learner, Up: up, Unhealthy: report.GetUnhealthy(),
+			Follows: up && !member.Learner && !report.GetUnhealthy() &&
+				t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
 		})
 		busy = busy || member.ID == t.Leader && report.GetBusy()
 	}
