@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -20,11 +21,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/httpapi"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
+	"github.com/holdfastdb/holdfast/proxy/internal/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -75,7 +79,10 @@ type Proxy struct {
 	hubs     *fanout.Hubs
 	leases   *lease.Instances
 	edge     *edge.Edge
-	checks   *edge.Checks
+	prober   *topology.Prober
+	observer *edge.Observer
+	metrics  *edge.Metrics
+	http     *httpapi.API
 	server   *grpcserver.Server
 	ready    chan struct{}
 }
@@ -97,8 +104,8 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		deps.Run = uint64(time.Now().UnixNano())
 	}
 	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
-	metrics := p.wire(deps)
-	sent, received := metrics.Bytes()
+	p.wire(deps, listeners)
+	sent, received := p.metrics.Bytes()
 	p.server = deps.Network.Serve(grpcserver.Config{
 		Logger: deps.Logger, HTTP: p.HTTP(deps.MetricsHandler),
 		RecvBytesMax: int(config.RequestBytesMax) + requestOverhead, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
@@ -111,6 +118,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	}, listeners...)
 	p.edge.Register(p.server) //nolint:contextcheck // each call has its own
 	p.edge.RegisterAuth(p.server)
+	statusv1.RegisterClusterServer(p.server, &overview.Server{Cluster: p.topology.Client, Calls: p.calls})
 	return p, nil
 }
 
@@ -125,27 +133,32 @@ func (d Dependencies) clientListeners(ctx context.Context, config *Config) ([]ne
 }
 
 // wire joins the parts.
-func (p *Proxy) wire(deps Dependencies) *edge.Metrics {
+func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	var tracer trace.Tracer
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/proxy")
 	}
+	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run}
+	if len(listeners) > 0 {
+		self.Address = listeners[0].Addr().String()
+	}
 	p.topology = topology.New(topology.Config{
 		Own: p.config.Own, Endpoints: p.config.ConsensusEndpoints, Log: p.log,
 		Dial: deps.Dial, Network: deps.Network, Buffers: deps.Buffers,
-		Announcement: &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run},
+		Announcement: self, Health: p.status,
 	})
 	p.pool = p.topology.Pool()
+	p.prober = topology.NewProber(p.topology)
 	p.monitor = topology.NewMonitor(p.topology, p.config.election())
 	timeout := requestBase + 2*p.config.election()
 	p.calls = calls.New(calls.Config{
 		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(),
 		Timeout: timeout,
 	})
-	metrics := edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
-	p.checks = edge.NewChecks(deps.Metrics)
-	observer := edge.NewObserver(metrics, tracer)
-	p.hubs = fanout.NewHubs(fanout.HubsConfig{Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: observer, Log: p.log})
+	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
+	p.observer = edge.NewObserver(p.metrics, tracer)
+	p.http = httpapi.New(httpapi.Config{Calls: p.calls, Topology: p.topology, Prober: p.prober, Metrics: deps.Metrics})
+	p.hubs = fanout.NewHubs(fanout.HubsConfig{Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: p.observer, Log: p.log})
 	limits := watch.DefaultLimits()
 	limits.BufferBytes = int(p.config.WatchBufferBytes)
 	limits.FragmentBytes = int(p.config.RequestBytesMax) + requestOverhead
@@ -162,12 +175,27 @@ func (p *Proxy) wire(deps Dependencies) *edge.Metrics {
 		Calls: p.calls,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Fencer: fanout.NewFencer(p.fence), Limits: limits,
-			NotifyInterval: p.config.WatchNotifyInterval, Observer: observer, Log: p.log,
+			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,
 		}),
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, removal, timeout, p.log),
-		Topology: p.topology, Monitor: p.monitor, Metrics: metrics, Tracer: tracer, Buffers: deps.Buffers,
+		Topology: p.topology, Monitor: p.monitor, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
-	return metrics
+}
+
+// status returns the lag and the problem that the proxy announces.
+func (p *Proxy) status() (lag uint64, problem error) {
+	state, _ := p.topology.State()
+	switch unreachable := p.prober.Problem(); {
+	case p.http.Draining():
+		problem = errors.New("shutting down")
+	case state.Leader == 0:
+		problem = errors.New("RAFT NO LEADER")
+	case state.LeaderErr() != nil:
+		problem = state.LeaderErr()
+	case unreachable != "":
+		problem = errors.New(unreachable)
+	}
+	return p.observer.LastLag(), problem
 }
 
 // fence asks the consensus tier where a linearizable observer stands.
@@ -200,7 +228,7 @@ func (p *Proxy) Addresses() []net.Addr { return p.server.Addresses() }
 
 // HTTP serves /health, /livez, /readyz, /version and metrics, for a port of their own.
 func (p *Proxy) HTTP(metrics http.Handler) http.Handler {
-	return telemetry.WithProfiles(p.config.Profiles, p.edge.HTTP(metrics, p.checks))
+	return telemetry.WithProfiles(p.config.Profiles, p.http.Handler(metrics))
 }
 
 // Ready is closed when a leader was first reached: from then on client requests are served.
@@ -222,6 +250,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
 	return append(parts, []lifecycle.Part{
 		{Name: "proxy leader monitor", Run: endless(p.monitor.Run)},
+		{Name: "proxy prober", Run: endless(p.prober.Run)},
 		{Name: "proxy calls", Stop: closing(p.calls.Close)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
@@ -236,7 +265,7 @@ func (p *Proxy) clients() lifecycle.Part {
 	part := p.server.Part("proxy clients")
 	stop := part.Stop
 	part.Stop = func(ctx context.Context) error {
-		p.edge.Drain()
+		p.http.Drain()
 		p.server.SetServing(false)
 		select {
 		case <-time.After(p.config.DrainDelay):
@@ -251,9 +280,11 @@ func (p *Proxy) clients() lifecycle.Part {
 // asks it would otherwise end a member that has lost the majority, or give up its serializable reads and watches. A proxy without a node
 // serves only while it reaches the leader: others may still do, and a balancer then goes to them.
 func (p *Proxy) readiness(ctx context.Context) {
-	said := false
-	p.edge.FollowReadiness(ctx, func(serving bool) {
-		p.server.SetServing((serving || said && p.config.Own != "") && !p.edge.Draining())
+	for said := false; ; {
+		table, changed := p.topology.Changed()
+		_, serving := table.Route(routing.Write, 0, "")
+		p.server.SetServing((serving || said && p.config.Own != "") && !p.http.Draining())
+		p.metrics.SetHasLeader(table.HasLeader())
 		if serving && !said {
 			said = true
 			close(p.ready)
@@ -261,7 +292,12 @@ func (p *Proxy) readiness(ctx context.Context) {
 				p.log.Info("ready to serve client requests", "urls", strings.Join(p.config.AdvertiseClientURLs.Strings(), ","))
 			}
 		}
-	})
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // Run runs the proxy until the context ends.

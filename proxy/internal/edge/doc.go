@@ -1,5 +1,5 @@
-// Package edge is what clients see: etcd's gRPC services by their full names, and /health, /version and /metrics beside
-// them on the same port.
+// Package edge is what clients see: etcd's gRPC services by their full names. Package httpapi serves the HTTP
+// routes on the same port.
 //
 // It promises that requests and responses of unary calls pass through without being decoded, except the few that take
 // more than one step, and so do the messages of streamed answers, each when its client has taken the one before; that a

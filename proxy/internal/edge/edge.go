@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 	"strings"
-	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/attribute"
@@ -42,8 +41,7 @@ type Config struct {
 type Edge struct {
 	config Config
 	// server is how each span is started, made once.
-	server   []trace.SpanStartOption
-	draining atomic.Bool
+	server []trace.SpanStartOption
 }
 
 // New makes an Edge.

@@ -30,8 +30,6 @@ type Metrics struct {
 	lag       prometheus.Gauge
 	lagTime   prometheus.Gauge
 	moved     *prometheus.CounterVec
-	healthy   prometheus.Counter
-	unhealthy prometheus.Counter
 	hasLeader prometheus.Gauge
 }
 
@@ -72,12 +70,9 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 		moved: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "holdfast_watch_moved_total", Help: "Watches registered anew with a watch-hub, by cause.",
 		}, []string{"cause"}),
-		healthy:   counter("etcd_server_health_success", "The total number of successful health checks."),
-		unhealthy: counter("etcd_server_health_failures", "The total number of failed health checks."),
 		hasLeader: gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not."),
 	}
-	registerer.MustRegister(m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved,
-		m.healthy, m.unhealthy)
+	registerer.MustRegister(m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved)
 	// A node in the same process says whether it has a leader, and says it first.
 	if err := registerer.Register(m.hasLeader); err != nil && !errors.As(err, new(prometheus.AlreadyRegisteredError)) {
 		panic(err)
@@ -89,6 +84,15 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 		registerer.MustRegister(m.seconds)
 	}
 	return m
+}
+
+// SetHasLeader records whether a leader is known.
+func (m *Metrics) SetHasLeader(known bool) {
+	value := 0.0
+	if known {
+		value = 1
+	}
+	m.hasLeader.Set(value)
 }
 
 // methodCounts are the counters of one method, resolved ahead of the calls.

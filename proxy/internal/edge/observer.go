@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -16,6 +17,7 @@ import (
 type Observer struct {
 	metrics *Metrics
 	tracer  trace.Tracer
+	lag     atomic.Int64
 }
 
 // NewObserver makes an Observer; a nil tracer makes no spans.
@@ -37,9 +39,13 @@ func (o *Observer) Watches(change, suspendedChange int) {
 
 // Lag implements fanout.Seen.
 func (o *Observer) Lag(revisions int64, since time.Duration) {
+	o.lag.Store(revisions)
 	o.metrics.lag.Set(float64(revisions))
 	o.metrics.lagTime.Set(since.Seconds())
 }
+
+// LastLag returns the revisions last passed to Lag.
+func (o *Observer) LastLag() uint64 { return uint64(max(o.lag.Load(), 0)) }
 
 // Moved implements fanout.Seen.
 func (o *Observer) Moved(cause fanout.Cause, watches int) {

@@ -1,4 +1,4 @@
-package edge
+package httpapi
 
 import (
 	"context"
@@ -6,17 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
 // check is one of the checks of /livez and /readyz.
@@ -26,88 +20,73 @@ type check struct {
 }
 
 // livez are etcd's checks of whether the process is worth keeping.
-func (e *Edge) livez() []check {
-	return []check{{"serializable_read", e.checkMember}}
+func (a *API) livez() []check {
+	return []check{{"serializable_read", a.checkMember}}
 }
 
 // readyz are etcd's checks of whether clients should come, and one more while the proxy drains. Beside a node they are about that node. A
 // proxy of the split system has none: there they are about the member that answers its clients' serializable reads, which is never a learner.
-func (e *Edge) readyz() []check {
+func (a *API) readyz() []check {
 	checks := []check{
-		{"data_corruption", e.checkCorruption},
-		{"serializable_read", e.checkMember},
-		{"linearizable_read", e.checkLinearizable},
-		{"non_learner", e.checkVotes},
+		{"data_corruption", a.checkCorruption},
+		{"serializable_read", a.checkMember},
+		{"linearizable_read", a.checkLinearizable},
+		{"non_learner", a.checkVotes},
 	}
-	if e.draining.Load() {
+	if a.draining.Load() {
 		checks = append(checks, check{"shutdown", func(context.Context) error { return errors.New("process is shutting down") }})
 	}
 	return checks
 }
 
-func (e *Edge) checkMember(ctx context.Context) error {
-	_, err := e.member(ctx)
+func (a *API) checkMember(ctx context.Context) error {
+	_, err := a.member(ctx)
 	return err
 }
 
-func (e *Edge) checkCorruption(ctx context.Context) error {
-	member, err := e.member(ctx)
+func (a *API) checkCorruption(ctx context.Context) error {
+	member, err := a.member(ctx)
 	if err != nil {
 		return err
 	}
-	corrupt := pb.AlarmType_CORRUPT.String()
-	if slices.ContainsFunc(member.GetErrors(), func(text string) bool { return strings.Contains(text, corrupt) }) {
-		return fmt.Errorf("alarm activated: %s", corrupt)
+	alarms, err := a.alarms(ctx, member)
+	if slices.Contains(alarms, pb.AlarmType_CORRUPT) {
+		return errors.New("alarm activated: CORRUPT")
 	}
-	if damage := e.ownFault(member, []string{pb.AlarmType_NOSPACE.String()}); damage != "" {
+	if damage := a.ownFault(member, []string{pb.AlarmType_NOSPACE.String()}); damage != "" {
 		return errors.New(damage)
 	}
-	return nil
+	return err
 }
 
 // checkLinearizable fails for a member with a storage fault, although the leader answers its reads.
-func (e *Edge) checkLinearizable(ctx context.Context) error {
-	if e.config.Topology.Table().Own != "" {
-		member, _ := e.member(ctx) // without a Status the read below fails
-		if fault := e.ownFault(member, nil); fault != "" {
+func (a *API) checkLinearizable(ctx context.Context) error {
+	if a.config.Topology.Table().Own != "" {
+		member, _ := a.member(ctx) // without a Status the read below fails
+		if fault := a.ownFault(member, nil); fault != "" {
 			return errors.New(fault)
 		}
 	}
-	return e.read(ctx, false)
+	return a.read(ctx, false)
 }
 
-func (e *Edge) checkVotes(ctx context.Context) error {
-	member, err := e.member(ctx)
+func (a *API) checkVotes(ctx context.Context) error {
+	member, err := a.member(ctx)
 	if err == nil && member.GetIsLearner() {
 		err = errors.New("not supported for learner")
 	}
 	return err
 }
 
-// member gives the Status of the member that the checks are about. It comes from the data that serializable reads see, and needs no leader. Such
-// a read itself would be refused by a learner and by a member that is still joining, and a probe must not end those for that.
-func (e *Edge) member(ctx context.Context) (*pb.StatusResponse, error) {
-	call := &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Class: routing.Serializable}
-	if e.config.Topology.Table().Own != "" {
-		call.Class = routing.Member
-	}
-	answer, err := e.config.Calls.Do(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	response := &pb.StatusResponse{}
-	return response, proto.Unmarshal(answer.GetResponse(), response)
-}
-
-// Checks are the metrics of /livez and /readyz.
-type Checks struct {
+// checkMetrics are the metrics of /livez and /readyz.
+type checkMetrics struct {
 	last  *prometheus.GaugeVec
 	total *prometheus.CounterVec
 }
 
-// NewChecks makes the metrics and registers them.
-func NewChecks(registerer prometheus.Registerer) *Checks {
-	c := &Checks{
+// newCheckMetrics makes the metrics and registers them.
+func newCheckMetrics(registerer prometheus.Registerer) *checkMetrics {
+	c := &checkMetrics{
 		last: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
 		}, []string{"type", "name"}),
@@ -121,7 +100,7 @@ func NewChecks(registerer prometheus.Registerer) *Checks {
 
 // serve answers with etcd's lines for the checks that all gives: for the one that the path names, or for those that the query does not
 // exclude. They run at the same time, since each may wait for as long as a call.
-func (c *Checks) serve(kind string, all func() []check) http.HandlerFunc {
+func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query, named := r.URL.Query(), r.PathValue("check")
 		checks := slices.DeleteFunc(all(), func(one check) bool {
@@ -152,7 +131,7 @@ func (c *Checks) serve(kind string, all func() []check) http.HandlerFunc {
 }
 
 // run gives a line for each check, and whether all is well.
-func (c *Checks) run(ctx context.Context, kind string, checks []check) (lines string, well bool) {
+func (c *checkMetrics) run(ctx context.Context, kind string, checks []check) (lines string, well bool) {
 	errs := make([]error, len(checks))
 	var running sync.WaitGroup
 	for i, one := range checks {

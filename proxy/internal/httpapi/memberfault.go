@@ -1,4 +1,4 @@
-package edge
+package httpapi
 
 import (
 	"slices"
@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	servicehealth "github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/health"
 )
 
 // ownFault returns the storage fault in the Status of the member in this process, or "". A proxy
@@ -14,13 +14,13 @@ import (
 //
 // Probes exclude NOSPACE so that a lack of space does not restart the process, and that covers a low
 // disk too.
-func (e *Edge) ownFault(member *pb.StatusResponse, exclude []string) string {
-	if e.config.Topology.Table().Own == "" {
+func (a *API) ownFault(member *pb.StatusResponse, exclude []string) string {
+	if a.config.Topology.Table().Own == "" {
 		return ""
 	}
 	for _, text := range member.GetErrors() {
-		cause, ok := strings.CutPrefix(text, servicehealth.MemberFaultPrefix)
-		excluded := strings.HasPrefix(cause, servicehealth.LowDiskSpace) && slices.Contains(exclude, pb.AlarmType_NOSPACE.String())
+		cause, ok := strings.CutPrefix(text, health.MemberFaultPrefix)
+		excluded := strings.HasPrefix(cause, health.LowDiskSpace) && slices.Contains(exclude, pb.AlarmType_NOSPACE.String())
 		if ok && !excluded {
 			return cause
 		}

@@ -1,0 +1,113 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+)
+
+// failoverTimeout is how long /health waits for a new leader while the known one is unreachable. It is
+// below the timeout of the health command, which should print the cause.
+const failoverTimeout = 3 * time.Second
+
+// healthResponse is etcd's: Health is the string "true" or "false".
+type healthResponse struct {
+	Health string `json:"health"`
+	Reason string `json:"reason"`
+}
+
+func (a *API) health(w http.ResponseWriter, r *http.Request) {
+	if !get(w, r) {
+		return
+	}
+	query := r.URL.Query()
+	// Some balancers distinguish a server that wants no new calls from a dead one by 404 (HAProxy's disable-on-404).
+	refusal := http.StatusServiceUnavailable
+	if query.Get("unhealthy") == "404" {
+		refusal = http.StatusNotFound
+	}
+	reason := a.failure(r.Context(), query.Get("serializable") == "true", query["exclude"])
+	answer := healthResponse{Health: "false", Reason: reason}
+	if reason == "" {
+		// Reads and writes work without watch-hubs and lease-services. Failing here would make a load
+		// balancer drop every proxy at once.
+		answer = healthResponse{Health: "true", Reason: a.config.Prober.Problem()}
+	}
+	body, err := json.Marshal(answer)
+	switch {
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	case reason != "":
+		a.unhealthy.Inc()
+		http.Error(w, string(body), refusal)
+	default:
+		a.healthy.Inc()
+		_, _ = w.Write(body) // fails only if the client has gone
+	}
+}
+
+// failure returns why /health fails, in etcd's words where etcd has the same failure, or "".
+func (a *API) failure(ctx context.Context, serializable bool, exclude []string) string {
+	if a.Draining() {
+		return "DRAINING"
+	}
+	ctx, stop := a.whileConnected(ctx)
+	defer stop()
+	if reason := a.memberFailure(ctx, exclude); reason != "" {
+		return reason
+	}
+	if err := a.disconnected(); err != nil {
+		return err.Error()
+	}
+	state, _ := a.config.Topology.State()
+	if !serializable && state.Leader == 0 {
+		return "RAFT NO LEADER"
+	}
+	if !serializable && state.LeaderErr() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, failoverTimeout)
+		defer cancel()
+	}
+	err := a.read(ctx, serializable)
+	if err == nil {
+		return ""
+	}
+	state, _ = a.config.Topology.State()
+	if cause := cmp.Or(state.Err(), state.LeaderErr()); cause != nil {
+		return cause.Error()
+	}
+	return "RANGE ERROR:" + status.Convert(err).Message()
+}
+
+// memberFailure returns the first alarm that is not excluded, else the own member's storage fault, else "".
+// A member that does not answer counts as having neither: the checks that follow give the better reason.
+func (a *API) memberFailure(ctx context.Context, exclude []string) string {
+	if _, ok := a.config.Topology.Table().Route(routing.Serializable, 0, ""); !ok {
+		return ""
+	}
+	member, err := a.member(ctx)
+	if err != nil {
+		return ""
+	}
+	alarms, _ := a.alarms(ctx, member) // as above
+	for _, alarm := range alarms {
+		switch {
+		case slices.Contains(exclude, pb.AlarmType_name[int32(alarm)]):
+		case alarm == pb.AlarmType_NOSPACE:
+			return "ALARM NOSPACE"
+		case alarm == pb.AlarmType_CORRUPT:
+			return "ALARM CORRUPT"
+		default:
+			return "ALARM UNKNOWN"
+		}
+	}
+	return a.ownFault(member, exclude)
+}

@@ -1,0 +1,141 @@
+// Package overview serves the list of members and service instances that `holdfast status` prints.
+// The proxy asks every member, so the caller needs only the client port, and no quorum is required.
+package overview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/services/cluster"
+)
+
+// askTimeout is how long a member has to answer before it is listed as down.
+const askTimeout = 2 * time.Second
+
+// Server implements statusv1.ClusterServer.
+type Server struct {
+	statusv1.UnimplementedClusterServer
+	Cluster *cluster.Client
+	Calls   *calls.Client
+}
+
+// member is one member with its answers. Err is set if it did not answer.
+type member struct {
+	cluster.Member
+	status *pb.StatusResponse
+	// description is nil for a release that does not serve statusv1.Node.
+	description *statusv1.DescribeResponse
+}
+
+// Overview asks all members concurrently. It fails only if the proxy has never seen a member list.
+func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
+	state, _ := s.Cluster.State()
+	if len(state.Members) == 0 {
+		return nil, status.Errorf(codes.Unavailable, "holdfast: no member list is known: %v",
+			cmp.Or(state.Err(), errStarting))
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	members := make([]member, len(state.Members))
+	var asking sync.WaitGroup
+	for i, m := range state.Members {
+		members[i].Member = m
+		if m.Err != nil {
+			continue
+		}
+		asking.Go(func() {
+			switch err := s.ask(ctx, &members[i]); {
+			case status.Code(err) == codes.DeadlineExceeded:
+				members[i].Err = fmt.Errorf("no response for %v", askTimeout)
+			case err != nil:
+				members[i].Err = cluster.Cause(err)
+			}
+		})
+	}
+	asking.Wait()
+	return &statusv1.OverviewResponse{
+		ClusterId: state.ClusterID, Instances: append(memberRows(members), serviceRows(state, members)...),
+	}, nil
+}
+
+var errStarting = errors.New("the node is still joining the cluster")
+
+func (s *Server) ask(ctx context.Context, m *member) error {
+	conn, err := s.Cluster.Pool().Get(m.Address)
+	if err != nil {
+		return err
+	}
+	m.description, err = statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{})
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	answer, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS})
+	if err != nil {
+		return err
+	}
+	m.status = &pb.StatusResponse{}
+	return proto.Unmarshal(answer.GetResponse(), m.status)
+}
+
+// memberRows lists the members. Lag is the distance from the highest commit index that any reported.
+func memberRows(members []member) []*statusv1.Instance {
+	var commit, term uint64
+	for _, m := range members {
+		commit = max(commit, m.status.GetRaftIndex(), m.status.GetRaftAppliedIndex())
+		if m.status.GetLeader() != 0 {
+			term = max(term, m.status.GetRaftTerm())
+		}
+	}
+	rows := make([]*statusv1.Instance, len(members))
+	for i, m := range members {
+		row := &statusv1.Instance{
+			Name: m.Name, MemberId: m.ID, Address: m.Address, Version: m.description.GetVersion(), Role: m.role(term),
+		}
+		if m.Err != nil {
+			setHealth(row, statusv1.Health_HEALTH_DOWN, m.Err.Error())
+		} else {
+			row.Lag = new(commit - m.status.GetRaftAppliedIndex())
+			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, strings.Join(m.status.GetErrors(), "; "))
+		}
+		rows[i] = row
+	}
+	slices.SortFunc(rows, func(a, b *statusv1.Instance) int {
+		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetMemberId(), b.GetMemberId()))
+	})
+	return rows
+}
+
+// role returns the member's role. term is the highest in which any member knows a leader.
+func (m member) role(term uint64) statusv1.Role {
+	switch {
+	case m.Learner:
+		return statusv1.Role_ROLE_LEARNER
+	case m.Err != nil:
+		return statusv1.Role_ROLE_VOTER
+	case m.status.GetLeader() == m.ID && m.status.GetRaftTerm() == term:
+		return statusv1.Role_ROLE_LEADER
+	}
+	return statusv1.Role_ROLE_FOLLOWER
+}
+
+// setHealth gives the row the health if there is a reason, and otherwise marks it healthy.
+func setHealth(row *statusv1.Instance, health statusv1.Health, reason string) {
+	row.Health, row.Reason = health, strings.ToValidUTF8(reason, "?")
+	if reason == "" {
+		row.Health = statusv1.Health_HEALTH_HEALTHY
+	}
+}
