@@ -5,6 +5,7 @@ import (
 	"io"
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
+	"github.com/holdfastdb/holdfast/deploy/internal/status"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -25,6 +26,9 @@ func command(ctx context.Context, src config.Source, stdout, stderr io.Writer) e
 	}
 	if len(src.Args) > 0 && src.Args[0] == "snapshot" {
 		return consensus.Snapshot(ctx, program, src.Args[1:], stdout, stderr)
+	}
+	if len(src.Args) > 0 && src.Args[0] == "status" {
+		return status.Run(ctx, src.Args[1:], stdout)
 	}
 	s := newSettings()
 	return process.Program{

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/url"
 	"slices"
 	"time"
 
@@ -122,7 +121,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 	}
 	cfg := hub.NewConfig()
 	cfg.WatchBufferBytes = max(a.settings.node.FeedBufferBytes, hub.WatchBufferBytesMin) // the very changes that the node keeps
-	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.HostPorts()[0], a.endpoints()
+	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.HostPorts()[0], a.settings.proxy.ConsensusEndpoints
 	a.hub, err = hub.New(cfg, hub.Dependencies{
 		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address,
 		Dial: func(address string) (hub.Conn, error) { return a.dial(address) },
@@ -222,17 +221,6 @@ func (a *assembly) dial(address string) (connection, error) {
 
 // own are the addresses under which others know this process.
 func (a *assembly) own() []string { return a.node.PeerAddresses() }
-
-// endpoints are the addresses of the first members, this process's first.
-func (a *assembly) endpoints() []string {
-	var addresses []string
-	for _, text := range a.settings.proxy.ConsensusEndpoints {
-		if u, err := url.Parse(text); err == nil { // they were checked when the flags were read
-			addresses = append(addresses, u.Host)
-		}
-	}
-	return addresses
-}
 
 // announceReady prints the ready line, and tells systemd, once every part answers.
 func (a *assembly) announceReady(ctx context.Context) error {

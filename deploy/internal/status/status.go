@@ -1,0 +1,165 @@
+// Package status implements `holdfast status`, which prints every member and service instance of a
+// cluster. It talks only to client ports.
+package status
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
+
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/network"
+)
+
+const usage = `Usage: holdfast status [flags]
+
+Lists every member and service instance with its role, version, lag and health.
+Exits with 1 if any is down, if there is no leader, or if no endpoint answers.
+
+`
+
+const (
+	defaultTimeout = 5 * time.Second
+	// attemptsMax bounds the calls to one endpoint. During a rolling upgrade, a load balancer may pick
+	// a proxy that does not serve the call yet.
+	attemptsMax = 8
+)
+
+// Run runs the command with the arguments after "status". It prints the overview even if it returns
+// an error because something is down.
+func Run(ctx context.Context, args []string, stdout io.Writer) error {
+	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	endpoints := flags.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "client URLs or host:port, separated by commas; one must answer")
+	format := flags.StringP("write-out", "w", "table", "output format: table or json")
+	timeout := flags.Duration("command-timeout", defaultTimeout, "how long to wait for an answer")
+	err := flags.Parse(args)
+	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": writeTable, "json": writeJSON}[*format]
+	switch {
+	case errors.Is(err, pflag.ErrHelp):
+		_, err := io.WriteString(stdout, usage+flags.FlagUsages())
+		return err
+	case err != nil:
+		return badInput("%v", err)
+	case flags.NArg() > 0:
+		return badInput("status takes no arguments; name endpoints with --endpoints")
+	case write == nil:
+		return badInput("--write-out is %q: must be table or json", *format)
+	case len(*endpoints) == 0:
+		return badInput("--endpoints is empty")
+	case *timeout <= 0:
+		return badInput("--command-timeout is %v: must be positive", *timeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, *timeout)
+	defer cancel()
+	overview, err := fetchBest(ctx, *endpoints)
+	if err != nil {
+		return err
+	}
+	if err := write(stdout, overview); err != nil {
+		return err
+	}
+	return verdict(overview)
+}
+
+func badInput(format string, args ...any) error {
+	return failure.New(failure.Config, fmt.Sprintf(format, args...)+" (see --help)")
+}
+
+// fetchBest asks all endpoints concurrently and returns the first overview that shows a leader. An
+// endpoint may be cut off from the majority, so one without a leader is used only if none has one.
+func fetchBest(ctx context.Context, endpoints []string) (*statusv1.OverviewResponse, error) {
+	type result struct {
+		overview *statusv1.OverviewResponse
+		problem  string
+	}
+	results := make(chan result, len(endpoints))
+	for _, text := range endpoints {
+		go func() {
+			endpoint := cluster.ParseEndpoint(text)
+			overview, err := fetch(ctx, endpoint)
+			if err != nil {
+				results <- result{problem: fmt.Sprintf("%s: %v", endpoint.Address, err)}
+				return
+			}
+			results <- result{overview: overview}
+		}()
+	}
+	var best *statusv1.OverviewResponse
+	var problems []string
+	for range endpoints {
+		switch r := <-results; {
+		case r.overview == nil:
+			problems = append(problems, r.problem)
+		case hasLeader(r.overview):
+			return r.overview, nil
+		case best == nil || countDown(r.overview) < countDown(best):
+			best = r.overview
+		}
+	}
+	if best == nil {
+		slices.Sort(problems)
+		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape(strings.Join(problems, "; ")))
+	}
+	return best, nil
+}
+
+func fetch(ctx context.Context, endpoint cluster.Endpoint) (*statusv1.OverviewResponse, error) {
+	var defaults *network.Network
+	conn, err := defaults.Dial(grpcclient.Config{}, endpoint.Scheme+"://"+endpoint.Address)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }() // the result is already known
+	for range attemptsMax {
+		overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{})
+		switch code := grpcstatus.Code(err); {
+		case err == nil:
+			return overview, nil
+		case code == codes.DeadlineExceeded:
+			return nil, errors.New("no response within --command-timeout")
+		case code != codes.Unimplemented:
+			return nil, cluster.Cause(err)
+		}
+	}
+	return nil, errors.New("not the client port of a Holdfast release that has this command; try `etcdctl endpoint status`")
+}
+
+// verdict returns an error if an instance is down or there is no leader.
+func verdict(overview *statusv1.OverviewResponse) error {
+	var problems []string
+	if down := countDown(overview); down > 0 {
+		problems = append(problems, fmt.Sprintf("%d of %d instances down", down, len(overview.GetInstances())))
+	}
+	if !hasLeader(overview) {
+		problems = append(problems, "no leader")
+	}
+	if problems == nil {
+		return nil
+	}
+	return failure.New(failure.Unavailable, strings.Join(problems, ", "))
+}
+
+func hasLeader(overview *statusv1.OverviewResponse) bool {
+	return slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool { return i.GetRole() == statusv1.Role_ROLE_LEADER })
+}
+
+func countDown(overview *statusv1.OverviewResponse) (down int) {
+	for _, i := range overview.GetInstances() {
+		if i.GetHealth() == statusv1.Health_HEALTH_DOWN {
+			down++
+		}
+	}
+	return down
+}
