@@ -7,28 +7,28 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// Drop names an entry of the "key" bucket that compaction frees.
+// Drop identifies an entry of the "key" bucket that compaction has made obsolete.
 type Drop struct {
 	Rev       Revision
 	Tombstone bool
 }
 
-// sweep is how far physical compaction is. It goes through the keys in rounds,
-// and each round ends with the last key at the latest, however many compactions
-// come meanwhile: what they made obsolete of keys that were passed is left to the
-// next round, which ends where the last of them came.
+// sweep tracks the progress of physical compaction, which scans the keys in rounds. A round never
+// continues past the last key, however many compactions arrive in the meantime. Keys that it had
+// already passed are left to the next round, which ends where the cursor was at the latest
+// compaction.
 type sweep struct {
 	active bool
-	rev    int64   // the compact revision when the round began: once it ends no key has anything that was obsolete then
-	cursor string  // the key to go on from
-	passed bool    // the cursor itself is done with
-	end    *string // the last key of this round, nil for that of all
-	next   *string // the last key of the next round, nil if none is due
+	rev    int64   // compact revision at the round's start; the round removes everything obsolete at it
+	cursor string  // key at which the scan resumes
+	passed bool    // whether the cursor key itself is finished
+	end    *string // last key of this round; nil scans to the end of the key space
+	next   *string // last key of the next round; nil if no further round is needed
 }
 
-// compacted has a sweep go for what a compaction at rev made obsolete.
+// compacted starts or extends the sweep to cover a compaction at rev.
 func (p *sweep) compacted(rev int64) {
-	if !p.active || !p.passed && p.cursor == "" { // no key was passed
+	if !p.active || !p.passed && p.cursor == "" { // no key has been scanned yet
 		*p = sweep{active: true, rev: rev}
 		return
 	}
@@ -36,9 +36,9 @@ func (p *sweep) compacted(rev int64) {
 	p.end, p.next = nil, &cursor
 }
 
-// Compact makes revisions below rev unreadable, at once. What can be dropped
-// is left to CompactStep. Errors: ErrGRPCCompacted if rev is not above the
-// last compaction, ErrGRPCFutureRev if it is above the newest revision.
+// Compact immediately makes revisions below rev unreadable; CompactStep removes them later. It
+// returns ErrGRPCCompacted if rev is not above the last compaction and ErrGRPCFutureRev if rev is
+// above the latest revision.
 func (s *State) Compact(rev int64) error {
 	switch {
 	case rev <= s.compact:
@@ -52,27 +52,31 @@ func (s *State) Compact(rev int64) error {
 	return nil
 }
 
-// Compacting says whether CompactStep has anything left to do.
+// Compacting reports whether CompactStep has work left.
 func (s *State) Compacting() bool { return s.sweep.active || s.freed.draining }
 
-// Compacted returns the highest revision that physical compaction is known to be through with: CompactStep has returned all that a compaction
-// at it makes obsolete. It reaches each compact revision, or one above, after two rounds through the keys at most, also while further
-// compactions come. It is -1 for none, and after a restore that found something left to do.
+// Compacted returns the highest revision for which physical compaction is known to be complete:
+// CompactStep has returned everything that a compaction at that revision makes obsolete. It reaches
+// or passes each compact revision within two rounds, even if further compactions arrive. It is -1
+// if no compaction has completed, and after a restore that found an unfinished one.
 func (s *State) Compacted() int64 { return s.freed.gone }
 
-// indexShare is how many revisions a step may take out of the index for each that it may have dropped: that costs far less.
+// indexShare is the number of revisions that a step may remove from the index per unit of its
+// limit. Removal from the index is far cheaper than deletion from the bucket.
 const indexShare = 8
 
-// CompactStep carries compaction on. First it takes revisions out of the index, key by key, and remembers them; it looks at up to limit keys
-// in a step. When it is through the keys, or remembers freedMax revisions, it returns what is to be deleted from the bucket, up to limit in a step, in
-// the order of revisions: that of the bucket. (The revisions of a key lie all over it. Deleting key by key, each step would write as many pages as it
-// deletes revisions, and every page again and again.) done says that nothing is left. It may run between any two
-// writes; what it returns depends on the State alone. If the process ends in
-// between, the State that is restored from the bucket finds the rest again.
+// CompactStep advances physical compaction and reports in done whether it is finished. Steps first
+// remove obsolete revisions from the index and buffer them, visiting up to limit keys each. Once
+// the round ends or freedMax revisions are buffered, steps return the entries to delete from the
+// bucket, up to limit each, in revision order. That is the bucket's order: a key's revisions are
+// scattered across it, so deleting key by key would write one page per revision and rewrite each
+// page many times.
 //
-// Of each key stays the last change up to the compact revision, unless it is a
-// tombstone below it: one at the compact revision itself stays for watchers
-// that start there.
+// CompactStep may run between any two writes, and its result depends only on the State. If the
+// process exits between steps, the State restored from the bucket finds the remaining work again.
+//
+// Each key keeps its last change at or below the compact revision, unless that is a tombstone below
+// it. A tombstone at the compact revision is kept for watchers that start there.
 func (s *State) CompactStep(limit int) (drop []Drop, done bool) {
 	limit = max(limit, 1)
 	if s.sweep.active && !s.freed.draining {
@@ -84,7 +88,7 @@ func (s *State) CompactStep(limit int) (drop []Drop, done bool) {
 	return drop, !s.Compacting()
 }
 
-// sweepStep takes what is obsolete of up to limit keys out of the index.
+// sweepStep removes the obsolete revisions of up to limit keys from the index.
 func (s *State) sweepStep(limit int) {
 	var run []Drop
 	most, ended := limit*indexShare, false
@@ -109,7 +113,7 @@ func (s *State) sweepStep(limit int) {
 	}
 }
 
-// endRound has all that was found be dropped before another round begins.
+// endRound ends the current round. The buffered revisions are drained before the next one starts.
 func (s *State) endRound() {
 	s.freed.draining, s.freed.swept = true, s.sweep.rev
 	if last := s.sweep.next; last != nil {
@@ -119,18 +123,19 @@ func (s *State) endRound() {
 	}
 }
 
-// freedMax bounds the revisions that are remembered, at 24 bytes each.
+// freedMax limits the number of buffered revisions, which take 24 bytes each.
 const freedMax = 1 << 20
 
-// freed are the revisions that are out of the index and still in the bucket: runs in the order of revisions, which are a heap by their
-// first ones. Once there are enough, or a round has ended, it is drained before more come.
+// freed buffers the revisions that have been removed from the index but are still in the bucket. It
+// is a heap of sorted runs, ordered by their first revision. When it is full or a round ends, it is
+// drained completely before more are added.
 type freed struct {
 	runs     [][]Drop
 	count    int
 	max      int
 	draining bool
-	swept    int64 // the revision of the last round that has ended
-	gone     int64 // the same, of the last one that was drained
+	swept    int64 // revision of the last finished round
+	gone     int64 // revision of the last round that was also drained
 }
 
 func (f *freed) add(run []Drop) {
@@ -143,7 +148,7 @@ func (f *freed) add(run []Drop) {
 	f.draining = f.count >= f.max
 }
 
-// next takes the lowest out.
+// next removes and returns the lowest revisions, up to limit.
 func (f *freed) next(limit int) (drop []Drop) {
 	for len(drop) < limit && len(f.runs) > 0 {
 		run := f.runs[0]
@@ -161,10 +166,10 @@ func (f *freed) next(limit int) (drop []Drop) {
 	return drop
 }
 
-// Len, Less, Swap, Push and Pop implement heap.Interface.
+// Len is part of heap.Interface.
 func (f *freed) Len() int { return len(f.runs) }
 
-// Less puts runs that are used up first.
+// Less orders runs by their first revision, with empty runs first.
 func (f *freed) Less(i, j int) bool {
 	return len(f.runs[i]) == 0 || len(f.runs[j]) > 0 && f.runs[i][0].Rev.Less(f.runs[j][0].Rev)
 }
@@ -173,7 +178,7 @@ func (f *freed) Less(i, j int) bool {
 func (f *freed) Swap(i, j int) { f.runs[i], f.runs[j] = f.runs[j], f.runs[i] }
 
 // Push is part of heap.Interface.
-func (f *freed) Push(run any) { f.runs = append(f.runs, run.([]Drop)) } //nolint:forcetypeassert // add alone calls it
+func (f *freed) Push(run any) { f.runs = append(f.runs, run.([]Drop)) } //nolint:forcetypeassert // only add pushes, always a []Drop
 
 // Pop is part of heap.Interface.
 func (f *freed) Pop() any {
@@ -184,8 +189,7 @@ func (f *freed) Pop() any {
 	return run
 }
 
-// nextKeys returns up to n entries from the cursor on, none at the end of the
-// round.
+// nextKeys returns up to n entries starting at the cursor, or none at the end of the round.
 func (s *State) nextKeys(n int) []entry {
 	var batch []entry
 	p := &s.sweep
@@ -202,8 +206,7 @@ func (s *State) nextKeys(n int) []entry {
 	return batch
 }
 
-// obsolete returns how many of the oldest records of h the compact revision
-// makes superfluous.
+// obsolete returns how many of h's oldest records are obsolete at the compact revision.
 func (s *State) obsolete(h *history) int {
 	n, last := len(h.older), h.last
 	if h.last.rev.Main > s.compact {
@@ -219,8 +222,8 @@ func (s *State) obsolete(h *history) int {
 	return n
 }
 
-// drop takes the n oldest records of h out of the index and adds them to list.
-// What is left gets a slot of its own: Views share the old one and need it all.
+// drop removes the n oldest records of h from the index and appends them to list. The remaining
+// history gets a new slot, because existing Views share the old slot and need all its records.
 func (s *State) drop(list []Drop, key string, h *history, n int) []Drop {
 	if n == 0 {
 		return list
