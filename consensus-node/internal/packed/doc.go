@@ -1,11 +1,13 @@
-// Package packed holds revisions of the feed in their encoded form, many in one piece of memory.
+// Package packed stores feed revisions in encoded form, many per allocation.
 //
-// A node keeps the last hundred thousand changes and seldom reads one again. As messages they are two objects and some dozen pointers each,
-// which every collection of garbage follows, and more than twice their bytes. A Run is one object without pointers for all that an entry of the
-// log has changed, and the database stores its key-values from the same bytes.
+// A node keeps the last hundred thousand changes and rarely reads one again. As protobuf messages,
+// each would take two objects, more than twice its encoded size, and dozens of pointers for the
+// garbage collector to trace. A Run holds all changes of a log entry in one pointer-free object,
+// and the database stores its key-values from the same bytes.
 //
-// The format is protobuf's: a run is encoded feedv1.Revisions, each behind its length. It never leaves the process, and only what a Writer
-// made is decoded here.
+// A run is a sequence of length-prefixed, protobuf-encoded feedv1.Revisions. It never leaves the
+// process, and this package decodes only the output of a Writer.
 //
-// It is a pure core. A Run never changes and serves any goroutine; what is decoded of it shares its memory and keeps all of it alive.
+// The package is a pure core. A Run is immutable and safe for concurrent use. Decoded messages
+// alias its memory and keep all of it alive.
 package packed

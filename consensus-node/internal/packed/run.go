@@ -6,28 +6,28 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Run is consecutive revisions, one at least.
+// Run holds one or more consecutive encoded revisions.
 type Run struct {
 	first, last int64
 	data        []byte
 }
 
-// First is its first revision.
+// First returns the run's first revision.
 func (r Run) First() int64 { return r.first }
 
-// Last is its last revision.
+// Last returns the run's last revision.
 func (r Run) Last() int64 { return r.last }
 
-// Memory is what a run of a Writer keeps alive, in bytes.
+// Memory returns the number of bytes retained by a run that came directly from a Writer.
 func (r Run) Memory() int {
-	const itself = 64 // with its place in a list that grows
+	const itself = 64 // the struct, plus spare capacity in a growing slice
 	return itself + cap(r.data)
 }
 
-// Size is the length of its revisions as they are encoded, in bytes.
+// Size returns the encoded size of the run's revisions in bytes.
 func (r Run) Size() int { return len(r.data) }
 
-// After gives the part above a revision, which is below Last.
+// After returns the part of the run above revision, which must be less than Last.
 func (r Run) After(revision int64) Run {
 	for ; r.first <= revision; r.first++ {
 		_, n := protowire.ConsumeBytes(r.data)
@@ -36,7 +36,7 @@ func (r Run) After(revision int64) Run {
 	return r
 }
 
-// UpTo gives the part up to a revision, which is not below First.
+// UpTo returns the part of the run up to and including revision, which must be at least First.
 func (r Run) UpTo(revision int64) Run {
 	if revision < r.last {
 		r.data, r.last = r.data[:len(r.data)-r.After(revision).Size()], revision
@@ -44,7 +44,7 @@ func (r Run) UpTo(revision int64) Run {
 	return r
 }
 
-// Within gives the longest beginning of at most bytesMax bytes, or else the first revision.
+// Within returns the longest prefix of at most bytesMax bytes, but at least the first revision.
 func (r Run) Within(bytesMax int) Run {
 	if len(r.data) <= bytesMax {
 		return r
@@ -61,10 +61,11 @@ func (r Run) Within(bytesMax int) Run {
 	return r
 }
 
-// Decode gives the revisions of runs as messages, in four allocations for all.
+// Decode returns the revisions of runs as messages, using four allocations in total.
 func Decode(runs ...Run) []*feedv1.Revision { return Select(nil, runs...) }
 
-// Select is Decode for the events whose keys are wanted, and the revisions that have any; nil wants all. Others take no memory.
+// Select is like Decode but returns only the events whose keys satisfy wants, and omits revisions
+// without such events. Skipped events cost no memory. A nil wants selects all events.
 func Select(wants func(key []byte) bool, runs ...Run) []*feedv1.Revision {
 	d := decoder{wants: wants}
 	var revisions, events int
@@ -94,7 +95,7 @@ func (r Run) each(fn func(body []byte)) {
 	}
 }
 
-// next takes the first field off a message: a number, or bytes.
+// next splits off the first field of a message, which is either a varint or length-delimited.
 func next(message []byte) (tag byte, number int64, bytes, rest []byte) {
 	tag = message[0]
 	v, n := protowire.ConsumeVarint(message[1:])
@@ -105,7 +106,7 @@ func next(message []byte) (tag byte, number int64, bytes, rest []byte) {
 	return tag, 0, rest[:v:v], rest[v:]
 }
 
-// decoder has the memory for all revisions, and for the events that are still to come.
+// decoder holds the preallocated memory for all revisions and for the events not yet decoded.
 type decoder struct {
 	wants     func(key []byte) bool
 	revisions []feedv1.Revision
@@ -114,7 +115,8 @@ type decoder struct {
 	pointers  []*feedv1.Event
 }
 
-// wanted tells whether a field of a revision is an event to decode. Its key comes first.
+// wanted reports whether a field of a revision is an event to decode. An event's first field is its
+// key.
 func (d *decoder) wanted(tag byte, event []byte) bool {
 	if tag != tagEvent || d.wants == nil {
 		return tag == tagEvent
@@ -123,7 +125,7 @@ func (d *decoder) wanted(tag byte, event []byte) bool {
 	return d.wants(key)
 }
 
-// count is how many events of a revision are wanted.
+// count returns the number of wanted events in a revision.
 func (d *decoder) count(body []byte) (events int) {
 	for len(body) > 0 {
 		tag, _, bytes, rest := next(body)

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The tags of fields, of feedv1.Revision and feedv1.Event. Each is one byte.
+// Field tags of feedv1.Revision and feedv1.Event. Each is one byte.
 const (
 	tagRevision = byte(1<<3 | protowire.VarintType)
 	tagEvent    = byte(2<<3 | protowire.BytesType)
@@ -19,14 +19,15 @@ const (
 	tagPreviousKV  = byte(5<<3 | protowire.BytesType)
 )
 
-// Event is what a Writer must know of a feedv1.Event to make room for it. Lengths are in bytes; 0 leaves a field out.
+// Event describes a feedv1.Event so that a Writer can reserve space for it. Lengths are in bytes;
+// 0 omits the field.
 type Event struct {
 	KeyLen, KVLen, PreviousKVLen int
 	PreviousModRevision          int64
 	Deleted                      bool
 }
 
-// Size is what the event takes in a revision, in bytes.
+// Size returns the encoded size of the event within a revision, in bytes.
 func (e Event) Size() int { return bytesSize(e.body()) }
 
 func (e Event) body() int {
@@ -37,17 +38,19 @@ func (e Event) body() int {
 	return n
 }
 
-// Room is where the bytes of an event go: empty slices of exactly the capacities that were asked for, which the caller fills by append.
+// Room is the space reserved for an event: empty slices with exactly the requested capacities,
+// which the caller fills with append.
 type Room struct{ Key, KV, PreviousKV []byte }
 
-// Writer packs consecutive revisions. The zero value is ready.
+// Writer packs consecutive revisions. The zero value is ready to use.
 type Writer struct{ runs []Run }
 
-// spareShare is the part of a run's length that may lie unused behind it.
+// spareShare limits a run's unused capacity to 1/spareShare of its length.
 const spareShare = 8
 
-// Runs gives all that was written. Runs for which much more was expected move to memory of their size: who keeps one, or what is decoded
-// of it, may count its bytes alone. Neither the Writer nor its Rooms are written to afterwards.
+// Runs returns everything written. Runs with too much unused capacity are copied, so that the size
+// of a run is a good estimate of the memory that it or its decoded messages retain. The Writer and
+// its reserved slices must not be written to afterwards.
 func (w *Writer) Runs() []Run {
 	for i := range w.runs {
 		if r := &w.runs[i]; cap(r.data)-len(r.data) > len(r.data)/spareShare {
@@ -57,16 +60,17 @@ func (w *Writer) Runs() []Run {
 	return w.runs
 }
 
-// Ahead is what a caller expects to write after a revision: at most so many more, with about so many bytes in all. It decides how much
-// memory is taken at a time, and nothing else.
+// Ahead estimates what the caller will write after a revision: the maximum number of revisions and
+// their approximate total size. It affects only the size of allocations.
 type Ahead struct{ Revisions, Bytes int }
 
-// Revision begins the revision after the last, which is above 0. Its events follow, one at least, whose Sizes add up to eventBytes. span may be empty.
+// Revision starts the next consecutive revision, which must be positive. The caller must then add
+// one or more events whose Sizes sum to eventBytes. span may be empty.
 func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahead) {
 	body := intSize(revision) + bytesSize(len(span)) + eventBytes
 	size := protowire.SizeBytes(body)
 	if n := len(w.runs); n == 0 || cap(w.runs[n-1].data)-len(w.runs[n-1].data) < size {
-		// Those that follow are mostly like this one, but for the lengths of their numbers.
+		// Later revisions are usually the same size, apart from the lengths of their varints.
 		const numbers = 4
 		more := min(ahead.Revisions*(size+numbers), ahead.Bytes)
 		w.runs = append(w.runs, Run{first: revision, data: make([]byte, 0, size+more)})
@@ -78,7 +82,7 @@ func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahe
 	_ = append(r.field(tagSpan, len(span)), span...) // in place
 }
 
-// Event adds an event to the revision that was begun last. Its key is not empty.
+// Event reserves space for an event in the current revision. Its key must not be empty.
 func (w *Writer) Event(e Event) (room Room) {
 	r := &w.runs[len(w.runs)-1]
 	r.data = appendInt(r.data, tagEvent, int64(e.body()))
@@ -92,7 +96,7 @@ func (w *Writer) Event(e Event) (room Room) {
 	return room
 }
 
-// field adds a field of n bytes, and gives the room for them.
+// field appends a field of n bytes and returns an empty slice backed by those bytes.
 func (r *Run) field(tag byte, n int) []byte {
 	if n == 0 {
 		return nil
