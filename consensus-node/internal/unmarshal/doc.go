@@ -1,6 +1,8 @@
-// Package unmarshal decodes the frequent requests of etcd's API without reflection and without a copy of keys and values.
+// Package unmarshal decodes the most frequent etcd requests without reflection and without copying
+// keys or values.
 //
-// It promises that each result, and each error, is that of proto.Unmarshal: what clients do not usually send is left to that.
+// Every result and error equals that of proto.Unmarshal, which is the fallback for unusual input.
 //
-// It asks its caller not to change the encoded request any more, in which keys and values lie. Who keeps one of them keeps all of it.
+// Decoded keys and values alias the encoded request, so the caller must not modify it afterwards.
+// Retaining one of them keeps the whole request in memory.
 package unmarshal

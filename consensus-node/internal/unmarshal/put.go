@@ -16,7 +16,7 @@ const (
 	putIgnoreLease protowire.Number = 6
 )
 
-// Put decodes a put. What req held before is gone. The error is protobuf's.
+// Put resets req and decodes data into it. Errors are those of proto.Unmarshal.
 func Put(data []byte, req *pb.PutRequest) error {
 	req.Reset()
 	if decodePut(data, req) {
@@ -25,7 +25,7 @@ func Put(data []byte, req *pb.PutRequest) error {
 	return proto.Unmarshal(data, req)
 }
 
-// decodePut is Put for what clients send; ok is false for anything else, which protobuf decides about.
+// decodePut is the fast path of Put. It returns false for input that needs proto.Unmarshal.
 func decodePut(data []byte, req *pb.PutRequest) (ok bool) {
 	return scan(data, func(field protowire.Number, value []byte) bool {
 		switch field {

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Fields of etcdserverpb.RangeRequest; reads with others are rare.
+// Fields of etcdserverpb.RangeRequest. The others are rarely used.
 const (
 	rangeKey          protowire.Number = 1
 	rangeEnd          protowire.Number = 2
@@ -19,7 +19,7 @@ const (
 	rangeCountOnly    protowire.Number = 9
 )
 
-// Range decodes a range. The error is protobuf's.
+// Range decodes a range request. Errors are those of proto.Unmarshal.
 func Range(data []byte) (*pb.RangeRequest, error) {
 	req := &pb.RangeRequest{}
 	if decodeRange(data, req) {

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// scan gives the fields of a message that has bytes and numbers alone, in their order; each says whether there is such a field. ok is
-// false if one says no, and for what is malformed.
+// scan passes each field of a message, in order, to bytes or number, which report whether they
+// accept it. It returns false if a field is rejected, is malformed or has another wire type.
 func scan(data []byte, bytes func(protowire.Number, []byte) bool, number func(protowire.Number, uint64) bool) (ok bool) {
 	for len(data) > 0 {
 		field, kind, n := protowire.ConsumeTag(data)

@@ -31,10 +31,12 @@ const (
 	compareEnd     protowire.Number = 64
 )
 
-// partsMax bounds the comparisons and operations that Txns keeps memory for: as many as etcd allows by default.
+// partsMax limits the comparisons and operations for which Txns retains memory. It matches etcd's
+// default limit.
 const partsMax = 3 * 128
 
-// Txns decodes one transaction after the other, each into the memory of the one before. It serves one caller at a time; the zero value is ready.
+// Txns decodes transactions, reusing the memory of the previous one. It is not safe for concurrent
+// use. The zero value is ready to use.
 type Txns struct {
 	request  pb.TxnRequest
 	compares parts[pb.Compare]
@@ -43,31 +45,32 @@ type Txns struct {
 	deletes  parts[op[pb.RequestOp_RequestDeleteRange, pb.DeleteRangeRequest]]
 }
 
-// op is all that one operation is made of.
+// op holds the structs that make up one operation.
 type op[Kind, Request any] struct {
 	op      pb.RequestOp
 	kind    Kind
 	request Request
 }
 
-// parts gives out zero values, several from one allocation.
+// parts allocates zero values in blocks.
 type parts[T any] []T
 
 func (p *parts[T]) next() *T {
-	if len(*p) == cap(*p) { // those that were given out stay where they are
+	if len(*p) == cap(*p) { // start a new block, since values in use must not move
 		*p = make([]T, 0, max(1, 2*cap(*p)))
 	}
 	*p = (*p)[:len(*p)+1]
 	return &(*p)[len(*p)-1]
 }
 
-// emptied gives a list without elements that holds on to nothing.
+// emptied truncates list to length 0 and clears it so that it retains no references.
 func emptied[List ~[]T, T any](list List) List {
 	clear(list)
 	return list[:0]
 }
 
-// Next decodes a transaction, which is valid until the next call; its keys and values stay so. The error is protobuf's.
+// Next decodes a transaction. The result is valid until the next call, but its keys and values stay
+// valid. Errors are those of proto.Unmarshal.
 func (t *Txns) Next(data []byte) (*pb.TxnRequest, error) {
 	if t.decode(data) {
 		return &t.request, nil
@@ -76,7 +79,7 @@ func (t *Txns) Next(data []byte) (*pb.TxnRequest, error) {
 	return req, proto.Unmarshal(data, req)
 }
 
-// decode is Next for transactions with no other nested in them.
+// decode is the fast path of Next. It does not handle nested transactions.
 func (t *Txns) decode(data []byte) (ok bool) {
 	req := &t.request
 	req.Compare, req.Success, req.Failure = emptied(req.Compare), emptied(req.Success), emptied(req.Failure)
@@ -100,7 +103,8 @@ func (t *Txns) decode(data []byte) (ok bool) {
 	}, func(protowire.Number, uint64) bool { return false })
 }
 
-// decodeOp adds an operation to a branch. It must have exactly one field: protobuf merges several.
+// decodeOp appends an operation to a branch. It returns false unless the operation has exactly one
+// field, because protobuf would merge several.
 func (t *Txns) decodeOp(data []byte, branch *[]*pb.RequestOp) (ok bool) {
 	field, kind, tag := protowire.ConsumeTag(data)
 	if tag < 0 || kind != protowire.BytesType {
