@@ -14,27 +14,25 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// LearnersMax is how many learners a cluster may have at a time: etcd's
-// default. It is no setting, since apply must come to the same answer on every
-// node.
+// LearnersMax is the maximum number of learners in a cluster, etcd's default. It is not
+// configurable because apply must produce the same result on every node.
 const LearnersMax = 1
 
 // ContextVersion is the version of the context that ConfChange writes.
 const ContextVersion = 1
 
-// ErrConfChange is wrapped by the errors for configuration changes that no
-// version of this program proposes: the log is damaged, or newer.
+// ErrConfChange is returned, wrapped, for a configuration change that this build would never
+// propose. The log is corrupt or was written by a newer version.
 var ErrConfChange = errors.New("member: configuration change that is not understood")
 
-// ErrNotEnoughStarted refuses a change that would leave fewer started members
-// than a quorum. etcd's text; the code is that of its server, which passes on
-// an error without one.
+// ErrNotEnoughStarted rejects a change that would leave fewer started members than a quorum. It
+// has etcd's text, and code Unknown because etcd's server returns this error without a status.
 var ErrNotEnoughStarted = status.Error(codes.Unknown, rpctypes.ErrMemberNotEnoughStarted.Error())
 
-// Kind is what a configuration change does.
+// Kind is the type of a configuration change.
 type Kind int
 
-// The kinds. Add takes a voter or, if the context says so, a learner.
+// The kinds of change. Add adds a voter, or a learner if the context's Learner flag is set.
 const (
 	Add Kind = iota + 1
 	Promote
@@ -57,9 +55,8 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", int(k))
 }
 
-// ConfChange returns the raft entry data for a change. The context's version
-// and promote flag are set here; the rest is the caller's: proposal id, member
-// id and, for Add and Update, the URLs.
+// ConfChange returns the Raft configuration change for kind. It sets the context's version and
+// promote flag. The caller sets the proposal ID, the member ID and, for Add and Update, the URLs.
 func ConfChange(kind Kind, mc *journalv1.MemberContext) (*raftpb.ConfChangeV2, error) {
 	mc = proto.CloneOf(mc)
 	mc.Version, mc.Promote = ContextVersion, kind == Promote
@@ -86,11 +83,11 @@ func ConfChange(kind Kind, mc *journalv1.MemberContext) (*raftpb.ConfChangeV2, e
 	}, nil
 }
 
-// Parse returns the kind of a configuration change and its context. A kind of
-// 0 and no context mean that the change is raft's own (the empty one that
-// leaves a joint configuration) and touches no member.
+// Parse returns the kind and context of a configuration change. It returns kind 0 and a nil context
+// for Raft's own empty change, which leaves a joint configuration and affects no member.
 //
-// Errors: ErrConfChange, wrapped; the process must end rather than guess.
+// It returns ErrConfChange, wrapped, for a change that it does not recognize. The process must
+// then exit rather than guess.
 func Parse(cc *raftpb.ConfChangeV2) (Kind, *journalv1.MemberContext, error) {
 	if len(cc.GetChanges()) == 0 {
 		return 0, nil, nil
@@ -127,9 +124,9 @@ func Parse(cc *raftpb.ConfChangeV2) (Kind, *journalv1.MemberContext, error) {
 	return kind, mc, nil
 }
 
-// Neutral returns what raft gets in place of a change that was refused: the
-// same change of node 0, which raft takes note of and does not carry out. An
-// empty change would not do, it means leaving a joint configuration.
+// Neutral returns the no-op to pass to Raft in place of a rejected change: the same change for node
+// 0, which Raft records but does not execute. An empty change would not work, because it means
+// leaving a joint configuration.
 func Neutral(cc *raftpb.ConfChangeV2) *raftpb.ConfChangeV2 {
 	out := &raftpb.ConfChangeV2{Transition: cc.Transition}
 	for _, change := range cc.GetChanges() {
@@ -138,13 +135,12 @@ func Neutral(cc *raftpb.ConfChangeV2) *raftpb.ConfChangeV2 {
 	return out
 }
 
-// Apply returns the list after a change, and the member that was added,
-// changed or removed. It is also the check at the proposal.
+// Apply returns the list after a change, and the member that was added, changed or removed. It is
+// also used to validate a change before it is proposed.
 //
-// Errors, as etcd's: ErrGRPCMemberNotFound, for a removed id too;
-// ErrGRPCMemberExist; ErrGRPCPeerURLExist; ErrGRPCMemberNotLearner;
-// ErrGRPCTooManyLearners; and ErrNotEnoughStarted for the last voter,
-// without which raft cannot be.
+// It returns etcd's errors: ErrGRPCMemberNotFound (also for a removed ID), ErrGRPCMemberExist,
+// ErrGRPCPeerURLExist, ErrGRPCMemberNotLearner and ErrGRPCTooManyLearners. Removing the last voter
+// returns ErrNotEnoughStarted, because Raft needs at least one.
 func (l *List) Apply(kind Kind, mc *journalv1.MemberContext) (*List, Member, error) {
 	id := mc.GetMemberId()
 	m, exists := l.Get(id)
@@ -195,7 +191,7 @@ func (l *List) add(mc *journalv1.MemberContext, exists bool) (*List, Member, err
 	return l.with(m), m, nil
 }
 
-// urlTaken says whether a member other than except has one of the URLs.
+// urlTaken reports whether a member other than except has one of the peer URLs.
 func (l *List) urlTaken(urls []string, except uint64) bool {
 	for _, m := range l.members {
 		if m.ID == except {
@@ -208,10 +204,8 @@ func (l *List) urlTaken(urls []string, except uint64) bool {
 	return false
 }
 
-// CheckQuorum is etcd's check at the proposal that a change leaves enough
-// members which have started for a quorum (strict reconfiguration).
-//
-// Errors: ErrNotEnoughStarted.
+// CheckQuorum returns ErrNotEnoughStarted if a change would leave too few started members for a
+// quorum. It is etcd's strict reconfiguration check, made before the change is proposed.
 func (l *List) CheckQuorum(kind Kind, mc *journalv1.MemberContext) error {
 	voters, started := l.Voters()
 	switch kind {
@@ -221,7 +215,7 @@ func (l *List) CheckQuorum(kind Kind, mc *journalv1.MemberContext) error {
 		}
 		voters++
 		if started == 1 && voters == 2 {
-			return nil // one member grows to two: how a cluster is rebuilt
+			return nil // growing from one member to two is how a cluster is rebuilt
 		}
 	case Promote:
 		voters, started = voters+1, started+1

@@ -1,25 +1,21 @@
-// Package member knows who belongs to the cluster: voters and learners, their
-// names and URLs, which ids were removed for ever, and the cluster version that
-// all of them speak. It also says how ids come about and turns the changes that
-// users ask for into raft's configuration changes and back.
+// Package member tracks cluster membership: voters and learners, their names and URLs, permanently
+// removed IDs, and the cluster version that all members support. It also computes IDs and converts
+// between membership requests and Raft configuration changes.
 //
-// It is a pure core, part of the replicated state. A List never changes: every
-// change returns a new one, so that readers need no lock. Members are few.
+// It is a pure core and part of the replicated state. A List is immutable and every change returns
+// a new one, so readers need no lock. Copying is cheap because clusters are small.
 //
-// # What it promises
+// # Guarantees
 //
-//   - A change is checked against the List it applies to, also at apply: what
-//     was checked at the proposal may have been overtaken. The one refused has
-//     changed nothing, and the caller gets a configuration change without
-//     effect to hand to raft in its place.
-//   - Ids and rows are those of etcd: the same initial cluster gets the same
-//     ids, and the rows restore into etcd.
-//   - A removed id never comes back.
-//   - An update of the URLs of a learner leaves it a learner.
+//   - A change is validated again at apply, because the List may have changed since the proposal. A
+//     rejected change has no effect, and Neutral provides a no-op to pass to Raft in its place.
+//   - IDs and rows match etcd's: the same initial cluster gets the same IDs, and the rows can be
+//     restored into etcd.
+//   - A removed ID is never accepted again.
+//   - Updating a learner's URLs does not promote it.
 //
-// # What it asks of its caller
+// # Caller's duties
 //
-// One configuration change is under way at a time, which raft sees to. The
-// rows that a change touches are stored with its entry. Slices in a Member are
-// shared and must not be changed.
+// Only one configuration change may be in progress, which Raft enforces. The rows that a change
+// touches must be stored with its entry. The slices in a Member are shared and must not be modified.
 package member

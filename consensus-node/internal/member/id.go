@@ -2,7 +2,7 @@ package member
 
 import (
 	"cmp"
-	"crypto/sha1" //nolint:gosec // etcd's ids; nothing rests on its strength
+	"crypto/sha1" //nolint:gosec // needed to match etcd's IDs; not used for security
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// InitialID returns the id of a member of an initial cluster, as etcd computes
-// it from the sorted peer URLs and the cluster token.
+// InitialID returns the ID of a member of an initial cluster, computed as in etcd from the sorted
+// peer URLs and the cluster token.
 func InitialID(peerURLs []string, token string) uint64 { return hashURLs(peerURLs, token) }
 
-// NewID returns the id of a member that joins a running cluster, as etcd
-// computes it: the time makes that a member which was removed can join again
-// with the same URLs. It is chosen at the proposal and travels in the entry.
+// NewID returns the ID of a member that joins a running cluster, computed as in etcd. Including the
+// time lets a removed member rejoin with the same URLs. The proposer chooses the ID and stores it
+// in the entry.
 func NewID(peerURLs []string, nowUnixS int64) uint64 {
 	return hashURLs(peerURLs, strconv.FormatInt(nowUnixS, 10))
 }
@@ -27,8 +27,8 @@ func hashURLs(peerURLs []string, suffix string) uint64 {
 	return first8(append([]byte(strings.Join(sorted, "")), suffix...))
 }
 
-// ClusterID returns the id of a cluster that starts with these members, as
-// etcd computes it from their sorted ids. It stays when members change.
+// ClusterID returns the ID of a cluster with these initial members, computed as in etcd from their
+// sorted IDs. Later membership changes do not affect it.
 func ClusterID(initial []Member) uint64 {
 	ids := make([]uint64, len(initial))
 	for i, m := range initial {
@@ -43,13 +43,13 @@ func ClusterID(initial []Member) uint64 {
 }
 
 func first8(b []byte) uint64 {
-	sum := sha1.Sum(b) //nolint:gosec // as above
+	sum := sha1.Sum(b) //nolint:gosec // needed to match etcd's IDs; not used for security
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// Initial returns the members of an initial cluster, by id, from the peer URLs
-// of each name. It fails if two members get the same id, which means the same
-// URLs, or if one gets 0, which raft cannot use.
+// Initial returns the members of an initial cluster, sorted by ID, given each name's peer URLs. It
+// fails if two members have the same URLs and thus the same ID, or if an ID is 0, which Raft
+// reserves.
 func Initial(token string, peers map[string][]string) ([]Member, error) {
 	var members []Member
 	byID := make(map[uint64]string, len(peers))

@@ -12,57 +12,54 @@ import (
 // Member is one node of the cluster.
 type Member struct {
 	ID uint64
-	// Name and ClientURLs are what the member says of itself once it runs; both
-	// are empty until then.
+	// Name and ClientURLs are published by the member when it starts and are empty until then.
 	Name       string
 	ClientURLs []string
-	// PeerURLs are where the other members reach it.
+	// PeerURLs are the addresses at which other members reach this one.
 	PeerURLs []string
-	// Learner says that it has no vote.
+	// Learner is set for a non-voting member.
 	Learner bool
 }
 
-// Started says whether the member has run at least once.
+// Started reports whether the member has run at least once.
 func (m Member) Started() bool { return m.Name != "" }
 
-// Proto returns the member as etcd's API shows it.
+// Proto returns the member in etcd's API form.
 func (m Member) Proto() *pb.Member {
 	return &pb.Member{
 		ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner,
 	}
 }
 
-// List is the members as of one entry of the log; immutable.
+// List is the immutable membership as of one log entry.
 type List struct {
-	members []Member // by id
+	members []Member // sorted by ID
 	removed []uint64 // ascending
 	version Version
 }
 
-// NewList returns a list as it was stored; members and removed come in any
-// order and become the list's.
+// NewList builds a list from stored state. It takes ownership of members and removed, which may be
+// in any order.
 func NewList(members []Member, removed []uint64, version Version) *List {
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	slices.Sort(removed)
 	return &List{members: members, removed: removed, version: version}
 }
 
-// Members returns the members in the order of their ids. The slice is shared.
+// Members returns the members sorted by ID. The slice is shared.
 func (l *List) Members() []Member { return l.members }
 
-// Removed returns the ids that were removed, ascending. The slice is shared.
+// Removed returns the removed IDs in ascending order. The slice is shared.
 func (l *List) Removed() []uint64 { return l.removed }
 
-// ClusterVersion returns the version that every member speaks; zero until it
-// was agreed on.
+// ClusterVersion returns the version that all members support, or zero until one is agreed on.
 func (l *List) ClusterVersion() Version { return l.version }
 
-// Changes counts how often a member came or went since the cluster began: each
-// added one is listed or removed by now. It tells which of two lists is newer,
-// unless they differ in names and URLs alone.
+// Changes returns the number of additions and removals since the cluster was created; a removed
+// member counts as one of each. It orders two lists unless they differ only in member attributes.
 func (l *List) Changes() uint64 { return uint64(len(l.members) + 2*len(l.removed)) }
 
-// Get returns the member of an id.
+// Get returns the member with the given ID and whether it exists.
 func (l *List) Get(id uint64) (Member, bool) {
 	if i, ok := l.find(id); ok {
 		return l.members[i], true
@@ -70,13 +67,13 @@ func (l *List) Get(id uint64) (Member, bool) {
 	return Member{}, false
 }
 
-// IsRemoved says whether the id once was a member's and was removed.
+// IsRemoved reports whether id belonged to a member that was removed.
 func (l *List) IsRemoved(id uint64) bool {
 	_, ok := slices.BinarySearch(l.removed, id)
 	return ok
 }
 
-// Proto returns the members as etcd's API lists them.
+// Proto returns the members in etcd's API form.
 func (l *List) Proto() []*pb.Member {
 	out := make([]*pb.Member, len(l.members))
 	for i, m := range l.members {
@@ -103,7 +100,7 @@ func (l *List) find(id uint64) (int, bool) {
 	return slices.BinarySearchFunc(l.members, id, func(m Member, id uint64) int { return cmp.Compare(m.ID, id) })
 }
 
-// with returns a list in which m is new or takes the place of its id.
+// with returns a copy of the list in which m is added or replaces the member with its ID.
 func (l *List) with(m Member) *List {
 	members := slices.Clone(l.members)
 	if i, ok := l.find(m.ID); ok {
@@ -114,7 +111,7 @@ func (l *List) with(m Member) *List {
 	return &List{members: members, removed: l.removed, version: l.version}
 }
 
-// without returns a list in which id counts as removed.
+// without returns a copy of the list in which id is marked as removed.
 func (l *List) without(id uint64) *List {
 	i, _ := l.find(id)
 	j, _ := slices.BinarySearch(l.removed, id)
@@ -125,20 +122,19 @@ func (l *List) without(id uint64) *List {
 	}
 }
 
-// WithAttributes returns a list in which a member has the given name and
-// client URLs, and that member. Errors: ErrGRPCMemberNotFound, also for a
-// member that was removed meanwhile.
+// WithAttributes returns a list in which a member has the given name and client URLs, and the
+// updated member. It returns ErrGRPCMemberNotFound if the member is unknown or has been removed.
 func (l *List) WithAttributes(id uint64, name string, clientURLs []string) (*List, Member, error) {
 	m, ok := l.Get(id)
 	if !ok {
 		return nil, Member{}, rpctypes.ErrGRPCMemberNotFound
 	}
-	m.Name, m.ClientURLs = strings.ToValidUTF8(name, "\uFFFD"), clientURLs // as a start reads it from its row
+	m.Name, m.ClientURLs = strings.ToValidUTF8(name, "\uFFFD"), clientURLs // match the name that a restart reads from the row
 	return l.with(m), m, nil
 }
 
-// WithClusterVersion returns a list at a cluster version. Errors: ErrDowngrade
-// if it is below the present one.
+// WithClusterVersion returns a list with cluster version v. It returns ErrDowngrade if v is below
+// the current version.
 func (l *List) WithClusterVersion(v Version) (*List, error) {
 	if v.less(l.version) {
 		return nil, ErrDowngrade

@@ -7,17 +7,16 @@ import (
 	"strconv"
 )
 
-// Where the members lie in the database file: etcd's buckets.
+// The buckets and keys that store the membership, as in etcd.
 const (
 	Bucket        = "members"         // see Row
-	RemovedBucket = "members_removed" // under RowKey: RemovedMark
-	ClusterBucket = "cluster"         // VersionKey: Version as text
+	RemovedBucket = "members_removed" // maps RowKey to RemovedMark
+	ClusterBucket = "cluster"         // maps VersionKey to Version.String
 	VersionKey    = "clusterVersion"
 	RemovedMark   = "removed"
 )
 
-// ErrRow is wrapped by the errors for rows that cannot be read: the database
-// is damaged.
+// ErrRow is returned, wrapped, for a row that cannot be parsed. The database is corrupt.
 var ErrRow = errors.New("member: malformed row")
 
 // row has the fields, names and order of etcd's membership.Member.
@@ -29,10 +28,10 @@ type row struct {
 	ClientURLs []string `json:"clientURLs,omitempty"`
 }
 
-// RowKey is the key of a member in Bucket and RemovedBucket: its id in hex.
+// RowKey returns a member's key in Bucket and RemovedBucket: its ID in hex.
 func RowKey(id uint64) []byte { return strconv.AppendUint(nil, id, 16) }
 
-// ParseRowKey is the reverse of RowKey.
+// ParseRowKey is the inverse of RowKey. It returns ErrRow, wrapped, for a malformed key.
 func ParseRowKey(key []byte) (uint64, error) {
 	id, err := strconv.ParseUint(string(key), 16, 64)
 	if err != nil || id == 0 {
@@ -41,7 +40,7 @@ func ParseRowKey(key []byte) (uint64, error) {
 	return id, nil
 }
 
-// Row is the row of a member in Bucket, in etcd's JSON.
+// Row returns a member's key and value in Bucket. The value is in etcd's JSON format.
 func Row(m Member) (key, value []byte, err error) {
 	value, err = json.Marshal(row{
 		ID: m.ID, PeerURLs: m.PeerURLs, IsLearner: m.Learner, Name: m.Name, ClientURLs: m.ClientURLs,
@@ -52,7 +51,7 @@ func Row(m Member) (key, value []byte, err error) {
 	return RowKey(m.ID), value, nil
 }
 
-// ParseRow is the reverse of Row.
+// ParseRow is the inverse of Row. It returns ErrRow, wrapped, for a malformed row.
 func ParseRow(key, value []byte) (Member, error) {
 	id, err := ParseRowKey(key)
 	if err != nil {

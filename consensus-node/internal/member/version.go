@@ -10,9 +10,9 @@ import (
 )
 
 var (
-	// ErrVersion is wrapped by the errors for texts that are no version.
+	// ErrVersion is returned, wrapped, for a malformed version string.
 	ErrVersion = status.Error(codes.InvalidArgument, "holdfast: a cluster version looks like 3.7.0")
-	// ErrDowngrade refuses to lower the cluster version.
+	// ErrDowngrade is returned for an attempt to lower the cluster version.
 	ErrDowngrade = status.Error(codes.FailedPrecondition, "holdfast: the cluster version cannot go down")
 )
 
@@ -20,7 +20,8 @@ var (
 // means that none was agreed on yet.
 type Version struct{ Major, Minor uint }
 
-// ParseVersion reads "3.7" or "3.7.0". A patch level is dropped.
+// ParseVersion parses "3.7" or "3.7.0", ignoring the patch level. It returns ErrVersion, wrapped,
+// for malformed text.
 func ParseVersion(text string) (Version, error) {
 	parts := strings.Split(text, ".")
 	if len(parts) != 2 && len(parts) != 3 {
@@ -37,7 +38,7 @@ func ParseVersion(text string) (Version, error) {
 	return Version{Major: numbers[0], Minor: numbers[1]}, nil
 }
 
-// String returns the version as etcd stores it, "3.7.0"; empty for zero.
+// String returns the version as etcd stores it, such as "3.7.0", or "" for the zero value.
 func (v Version) String() string {
 	if v == (Version{}) {
 		return ""
