@@ -13,32 +13,29 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// What lease-services get to hear; clients of etcd's API never do.
+// These errors are returned to lease-services, never to clients of etcd's API.
 var (
-	// ErrEpoch says that the view has moved on: read it and decide anew.
+	// ErrEpoch means that the membership has changed. The caller should reload it and decide again.
 	ErrEpoch = status.Error(codes.FailedPrecondition, "holdfast: the lease view has another epoch")
-	// ErrNotOwner says that the speaker does not own the lease under the
-	// present view.
+	// ErrNotOwner means that the sender does not own the lease under the current membership.
 	ErrNotOwner = status.Error(codes.FailedPrecondition, "holdfast: not the owner of the lease under the present view")
-	// ErrInstances refuses a view with a nameless instance, one without an
-	// incarnation, or two of one name.
+	// ErrInstances rejects a membership with an invalid instance (see Named) or a duplicate name.
 	ErrInstances = status.Error(codes.InvalidArgument, "holdfast: the instances of a lease view need a name each, of text, and an incarnation")
-	// ErrGranted refuses to revoke another lease than the one that was meant.
+	// ErrGranted rejects a revoke that was meant for an earlier lease with the same ID.
 	ErrGranted = status.Error(codes.Aborted, "holdfast: the lease was granted anew under its id")
-	// ErrRemaining refuses a checkpoint outside of the lease's TTL.
+	// ErrRemaining rejects a checkpoint whose remaining TTL is negative or above the granted TTL.
 	ErrRemaining = status.Error(codes.InvalidArgument, "holdfast: the rest of a lease must lie between 0 and its TTL")
-	// ErrLate refuses a checkpoint that was reckoned before the lease was
-	// granted, or before its rest was last recorded or cleared.
+	// ErrLate rejects a checkpoint that was computed before the lease was granted, or before its
+	// remaining TTL was last recorded or cleared.
 	ErrLate = status.Error(codes.FailedPrecondition, "holdfast: the lease was granted or renewed after its rest was reckoned")
 )
 
-// ChangeView moves to the next epoch. The instances of the new view come from
-// the request; who departed follows from the two views, and the request only
-// says which of those released their leases: a departure can neither be
-// forgotten nor invented. An instance that starts again departs with its old
-// incarnation.
+// ChangeView advances the lease-service membership to the next epoch, with the instances in the
+// request. Departures are derived from the old and new membership, so none can be omitted or
+// invented; the request only marks which of them released their leases. When an instance restarts,
+// its old incarnation departs.
 //
-// Errors: ErrEpoch if the request starts from another epoch, ErrInstances.
+// It returns ErrEpoch if the request is based on another epoch, or ErrInstances.
 func (t *Table) ChangeView(vc *journalv1.ViewChange) (*feedv1.LeaseChange, error) {
 	if vc.GetFromEpoch() != t.cluster.Epoch {
 		return nil, ErrEpoch
@@ -58,7 +55,7 @@ func (t *Table) ChangeView(vc *journalv1.ViewChange) (*feedv1.LeaseChange, error
 	return change, nil
 }
 
-// setCluster puts a view in place that nobody changes any more.
+// setCluster installs a membership, which must not be modified afterwards.
 func (t *Table) setCluster(view *feedv1.View) {
 	t.cluster = view
 	names := make([]string, len(view.GetInstances()))
@@ -68,12 +65,13 @@ func (t *Table) setCluster(view *feedv1.View) {
 	t.owners = rendezvous.New(names)
 }
 
-// Named tells whether an instance may be in a view: it has a name and an incarnation, and what is text can be stored as such.
+// Named reports whether an instance may join the membership: it has a name and an incarnation, and
+// its name and address are valid UTF-8, as protobuf strings must be.
 func Named(i *feedv1.Instance) bool {
 	return i.GetName() != "" && i.GetIncarnation() != 0 && utf8.ValidString(i.GetName()) && utf8.ValidString(i.GetAddress())
 }
 
-// sortedInstances returns copies in the order of names.
+// sortedInstances returns copies of the instances sorted by name, or ErrInstances.
 func sortedInstances(in []*feedv1.Instance) ([]*feedv1.Instance, error) {
 	out := make([]*feedv1.Instance, len(in))
 	for i, instance := range in {
@@ -93,8 +91,7 @@ func sortedInstances(in []*feedv1.Instance) ([]*feedv1.Instance, error) {
 	return out, nil
 }
 
-// departed lists, in the order of names, the incarnations of before that are
-// not in after.
+// departed returns the incarnations that are in before but not in after, in name order.
 func departed(before, after []*feedv1.Instance, said []*feedv1.Departed) []*feedv1.Departed {
 	var out []*feedv1.Departed
 	for _, old := range before {

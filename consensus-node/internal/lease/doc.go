@@ -1,26 +1,22 @@
-// Package lease knows which leases exist, what keys hang on them, and which
-// lease-service instances are alive by agreement and so own them. It keeps no
-// clock: how long a lease still has is its owner's to know.
+// Package lease tracks the existing leases, the keys attached to them, and the agreed membership of
+// the lease-service instances that own them. It has no clock: only a lease's owner knows the
+// remaining TTL.
 //
-// It is a pure core, part of the replicated state: a Table changes by applied
-// entries alone, and two nodes that applied the same entries hold the same
-// table.
+// It is a pure core and part of the replicated state. A Table changes only through applied entries,
+// so two nodes that applied the same entries hold the same table.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Every change of the lease table takes the next number of the lease
-//     sequence, without gaps: a grant, a revoke, a view change, a checkpoint.
-//     Attaching keys takes none. A follower that has seen the changes up to a
-//     number holds the table of that number.
-//   - A change that returns an error has changed nothing and took no number.
-//   - A View never changes, costs O(1) to take, and serves any goroutine.
-//   - Nothing that comes out depends on the order of a Go map.
+//   - Every grant, revoke, membership change and checkpoint takes the next number of the gap-free
+//     lease sequence. Attaching keys does not. A subscriber that has seen all changes up to a
+//     sequence number has the table as of that number.
+//   - A change that returns an error has no effect and takes no sequence number.
+//   - A View is immutable, O(1) to take, and safe for concurrent use.
+//   - No result depends on map iteration order.
 //
-// # What it asks of its caller
+// # Caller's duties
 //
-// One goroutine at a time calls the methods of a Table. The keys of a revoked
-// lease are deleted from the key space in the same step, and what the key
-// space says about keys that move between leases is passed on through Detach
-// and Attach, in that order. The rows that a change touches (Row, and the
-// bucket of this package's own) are stored with the entry that changed them.
+// Call the methods of a Table from one goroutine at a time. Delete the keys of a revoked lease from
+// the key space in the same step. Pass on the key space's lease changes with Detach, then Attach.
+// Store the rows that a change touches, in Bucket and ClusterBucket, with the entry that made it.
 package lease

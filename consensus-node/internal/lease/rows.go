@@ -11,20 +11,19 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Where the table lies in the database file.
+// The buckets and keys that store the lease table.
 const (
-	// Bucket is etcd's: one row per lease, see Row.
+	// Bucket is etcd's lease bucket, with one row per lease; see Row.
 	Bucket = "lease"
-	// ClusterBucket is this project's own: the lease sequence and the view of
-	// the lease-service instances.
+	// ClusterBucket is specific to Holdfast. It holds the lease sequence and the lease-service
+	// membership.
 	ClusterBucket = "holdfast_lease"
 	// SequenceKey and ViewKey are the rows of ClusterBucket.
 	SequenceKey = "sequence"
 	ViewKey     = "view"
 )
 
-// ErrRow is wrapped by the errors for rows that cannot be read: the database
-// is damaged.
+// ErrRow is returned, wrapped, for a row that cannot be parsed. The database is corrupt.
 var ErrRow = errors.New("lease: malformed row")
 
 // Field numbers of etcd's leasepb.Lease.
@@ -32,19 +31,19 @@ const (
 	fieldID        protowire.Number = 1
 	fieldTTL       protowire.Number = 2
 	fieldRemaining protowire.Number = 3
-	// These are this project's own, far from what etcd may add: etcd skips fields
-	// that it does not know.
+	// These are Holdfast extensions, numbered well above any field that etcd may add. etcd skips
+	// unknown fields.
 	fieldGranted    protowire.Number = 100
 	fieldCheckpoint protowire.Number = 101
 )
 
-// RowKey is the key of a lease in Bucket: its id, big-endian.
+// RowKey returns a lease's key in Bucket: its ID, big-endian.
 func RowKey(id int64) []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(id))
 }
 
-// Row is the row of a lease in Bucket, in the format of etcd's leasepb.Lease
-// and with two fields more.
+// Row returns a lease's key and value in Bucket. The value is etcd's leasepb.Lease with two extra
+// fields.
 func Row(l Lease) (key, value []byte) {
 	value = appendField(nil, fieldID, l.ID)
 	value = appendField(value, fieldTTL, l.TTLS)
@@ -62,8 +61,8 @@ func appendField(dst []byte, field protowire.Number, v int64) []byte {
 	return protowire.AppendVarint(dst, uint64(v))
 }
 
-// ParseRow is the reverse of Row. Fields it does not know are skipped, and a row
-// that etcd wrote has no GrantedSequence.
+// ParseRow is the inverse of Row. It skips unknown fields and returns ErrRow, wrapped, for a
+// malformed row. A row written by etcd has no GrantedSequence.
 func ParseRow(key, value []byte) (Lease, error) {
 	var l Lease
 	for rest := value; len(rest) > 0; {
@@ -104,10 +103,10 @@ func ParseRow(key, value []byte) (Lease, error) {
 	return l, nil
 }
 
-// SequenceRow is the value of SequenceKey.
+// SequenceRow returns the value to store under SequenceKey.
 func SequenceRow(sequence uint64) []byte { return binary.BigEndian.AppendUint64(nil, sequence) }
 
-// ParseSequence is the reverse of SequenceRow.
+// ParseSequence is the inverse of SequenceRow. It returns ErrRow, wrapped, for a malformed value.
 func ParseSequence(value []byte) (uint64, error) {
 	if len(value) != 8 {
 		return 0, fmt.Errorf("%w: lease sequence of %d bytes", ErrRow, len(value))
@@ -115,7 +114,7 @@ func ParseSequence(value []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// ViewRow is the value of ViewKey.
+// ViewRow returns the value to store under ViewKey.
 func ViewRow(view *feedv1.View) ([]byte, error) {
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(view)
 	if err != nil {
@@ -124,7 +123,7 @@ func ViewRow(view *feedv1.View) ([]byte, error) {
 	return value, nil
 }
 
-// ParseView is the reverse of ViewRow.
+// ParseView is the inverse of ViewRow. It returns ErrRow, wrapped, for a malformed value.
 func ParseView(value []byte) (*feedv1.View, error) {
 	view := &feedv1.View{}
 	if err := proto.Unmarshal(value, view); err != nil {

@@ -12,24 +12,22 @@ const TTLMaxS = 9_000_000_000
 
 // Lease is one granted lease.
 type Lease struct {
-	// ID is any number but 0.
+	// ID is never 0.
 	ID int64
 	// TTLS is the granted time to live in seconds.
 	TTLS int64
-	// RemainingTTLS is what an owner recorded of the rest, in seconds; 0 if
-	// nothing was recorded since the lease was last renewed.
+	// RemainingTTLS is the remaining TTL in seconds at the last checkpoint, or 0 if there has been
+	// no checkpoint since the last renewal.
 	RemainingTTLS int64
-	// GrantedSequence is the number of the grant in the lease sequence: it tells
-	// the lease from a later one of the same id. 0 if the lease comes from a
-	// database that does not record it.
+	// GrantedSequence is the sequence number of the grant. It distinguishes the lease from a later
+	// one with the same ID, and is 0 if the lease comes from a database that does not record it.
 	GrantedSequence uint64
-	// CheckpointSequence is the number of the last change of RemainingTTLS, 0 if
-	// there was none.
+	// CheckpointSequence is the sequence number of the last change to RemainingTTLS, or 0.
 	CheckpointSequence uint64
 }
 
-// attachment is one key on one lease. The trees order ids by their bits, as
-// the bucket does, so that everything comes after id 0, which no lease has.
+// attachment links one key to one lease. The trees order IDs as unsigned integers, like the
+// bucket, so every lease sorts after the invalid ID 0.
 type attachment struct {
 	lease uint64
 	key   string
@@ -42,13 +40,13 @@ func attachmentLess(a, b attachment) bool {
 	return a.key < b.key
 }
 
-// Table is the lease table that apply changes.
+// Table is the mutable lease table used by apply.
 type Table struct {
 	state
-	// byKey says on which lease a key hangs. Readers find that in the
-	// key-value itself, so it is in no View.
+	// byKey maps each attached key to its lease. Views omit it because readers find the lease in
+	// the key-value.
 	byKey map[string]int64
-	view  *View // of the present state, nil if none was asked for since
+	view  *View // cached View of the current state; nil until requested
 }
 
 // New returns a table without leases, at sequence 0 and epoch 0.
@@ -63,8 +61,8 @@ func New() *Table {
 	}
 }
 
-// View returns the table as it is now. As long as nothing changes it returns
-// the same View.
+// View returns an immutable snapshot of the table. It returns the same View until the table
+// changes.
 func (t *Table) View() *View {
 	if t.view == nil {
 		t.view = &View{t.state}
@@ -74,17 +72,15 @@ func (t *Table) View() *View {
 	return t.view
 }
 
-// next takes the next number of the lease sequence.
+// next advances the lease sequence and returns the new number.
 func (t *Table) next() uint64 {
 	t.view = nil
 	t.sequence++
 	return t.sequence
 }
 
-// Grant adds a lease.
-//
-// Errors: ErrGRPCLeaseNotFound for id 0, ErrGRPCLeaseTTLTooLarge,
-// ErrGRPCLeaseExist, in etcd's order.
+// Grant adds a lease. It returns, in etcd's order, ErrGRPCLeaseNotFound for ID 0,
+// ErrGRPCLeaseTTLTooLarge or ErrGRPCLeaseExist.
 func (t *Table) Grant(id, ttlS int64) (*feedv1.LeaseChange, error) {
 	switch {
 	case id == 0:
@@ -102,12 +98,9 @@ func (t *Table) Grant(id, ttlS int64) (*feedv1.LeaseChange, error) {
 	return change, nil
 }
 
-// Revoke removes leases and detaches what is left on them, all in one change.
-// revision is the one that deleted their keys, 0 if there were none; expired
-// says that their owner found their time run out.
-//
-// Errors: ErrGRPCLeaseNotFound if there is none of that id; then nothing is
-// done.
+// Revoke removes leases and detaches their remaining keys in a single change. revision is the
+// revision that deleted their keys, or 0 if they had none. expired is set if their owner found that
+// they had expired. If any ID is unknown, Revoke changes nothing and returns ErrGRPCLeaseNotFound.
 func (t *Table) Revoke(ids []int64, expired bool, revision int64) (*feedv1.LeaseChange, error) {
 	for _, id := range ids {
 		if !t.Exists(id) {
@@ -129,13 +122,12 @@ func (t *Table) Revoke(ids []int64, expired bool, revision int64) (*feedv1.Lease
 	return change, nil
 }
 
-// Checkpoint records how much of a lease is left, in seconds; 0 clears what
-// was recorded. Whether the speaker may say so is for Owner to decide. decided
-// is the number as of which a rest was reckoned: one that comes after a later
-// grant of the id, or after a later clearing, would shorten what a client was
-// told since.
+// Checkpoint records a lease's remaining TTL in seconds; 0 clears it. The caller must check that
+// the sender owns the lease. decided is the sequence number as of which the remaining TTL was
+// computed. A checkpoint that predates the latest grant or clearing is rejected, because it could
+// shorten a TTL that a client has been promised since.
 //
-// Errors: ErrGRPCLeaseNotFound; ErrRemaining outside 0..TTL; ErrLate.
+// It returns ErrGRPCLeaseNotFound, ErrRemaining if remainingS is outside [0, TTL], or ErrLate.
 func (t *Table) Checkpoint(id, remainingS int64, decided uint64) (*feedv1.LeaseChange, error) {
 	l, ok := t.Get(id)
 	switch {
@@ -157,11 +149,10 @@ func (t *Table) Checkpoint(id, remainingS int64, decided uint64) (*feedv1.LeaseC
 	return change, nil
 }
 
-// Attach hangs a key on a lease, and takes it from the one it hung on. That
-// the lease exists was checked by whoever stored the key; a key from an old
-// database that names a lease which is gone stays attached to that id, so that
-// a node which runs on and one which restarts agree on what a later lease of
-// the same id deletes.
+// Attach attaches a key to a lease and detaches it from its previous one. The writer of the key has
+// already checked that the lease exists. A key from an old database whose lease is gone stays
+// attached to that ID, so that a running node and a restarted one agree on which keys a later lease
+// with the same ID deletes.
 func (t *Table) Attach(id int64, key []byte) {
 	if old, ok := t.byKey[string(key)]; ok {
 		t.Detach(old, key)
@@ -172,7 +163,7 @@ func (t *Table) Attach(id int64, key []byte) {
 	t.keys.Set(attachment{uint64(id), k})
 }
 
-// Detach takes a key from a lease, if it hangs on that one.
+// Detach detaches a key from lease id, if it is attached to that lease.
 func (t *Table) Detach(id int64, key []byte) {
 	if on, ok := t.byKey[string(key)]; !ok || on != id {
 		return
@@ -182,20 +173,20 @@ func (t *Table) Detach(id int64, key []byte) {
 	t.keys.Delete(attachment{uint64(id), string(key)})
 }
 
-// Load is everything that New and the changes since then made of a table.
+// Load is the stored state from which Restore rebuilds a table.
 type Load struct {
 	Sequence uint64
 	// View is nil if none was stored.
 	View *feedv1.View
-	// Leases come in any order.
+	// Leases may be in any order.
 	Leases []Lease
-	// Keys calls fn for every key that hangs on a lease.
+	// Keys calls fn for every key that is attached to a lease.
 	Keys func(fn func(key string, lease int64))
 }
 
-// Restore makes a table from what was stored. The sequence goes on beyond every
-// grant and checkpoint, also where it was not stored with them: a lease that seems to be
-// granted after all decisions could not expire.
+// Restore rebuilds a table from stored state. It advances the sequence to cover every grant and
+// checkpoint, even if the stored sequence is lower: a lease that appeared to be granted after every
+// expiry decision could never expire.
 func Restore(l Load) *Table {
 	t := New()
 	t.sequence = l.Sequence

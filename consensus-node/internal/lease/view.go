@@ -7,8 +7,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// View is the lease table as of one number of the lease sequence (and one
-// state of the key space), immutable and safe for use from any goroutine.
+// View is a snapshot of the lease table as of one sequence number and one state of the key space.
+// It is immutable and safe for concurrent use.
 type View struct{ state }
 
 // state is the part that a View and the Table have in common.
@@ -16,36 +16,35 @@ type state struct {
 	leases   *btree.Map[uint64, Lease]
 	keys     *btree.BTreeG[attachment]
 	sequence uint64
-	cluster  *feedv1.View   // never changed, replaced as a whole
-	owners   rendezvous.Set // of cluster's instances, in their order
+	cluster  *feedv1.View   // immutable; replaced as a whole
+	owners   rendezvous.Set // indexed like cluster.Instances
 }
 
-// Sequence is the number of the last change.
+// Sequence returns the sequence number of the last change.
 func (s *state) Sequence() uint64 { return s.sequence }
 
-// Cluster returns the view of the lease-service instances. It is shared and
-// must not be changed.
+// Cluster returns the lease-service membership. It is shared and must not be modified.
 func (s *state) Cluster() *feedv1.View { return s.cluster }
 
-// Len returns how many leases there are.
+// Len returns the number of leases.
 func (s *state) Len() int { return s.leases.Len() }
 
-// Get returns a lease.
+// Get returns the lease with the given ID and whether it exists.
 func (s *state) Get(id int64) (Lease, bool) {
 	return s.leases.Get(uint64(id))
 }
 
-// Exists says whether there is a lease of this id.
+// Exists reports whether a lease with the given ID exists.
 func (s *state) Exists(id int64) bool {
 	_, ok := s.Get(id)
 	return ok
 }
 
-// Page returns up to limit leases that come after id in the table's order, and
-// whether there are more behind them. Id 0 is the start. The order is that of
-// the ids' bits: positive ids ascending, then negative ones ascending.
+// Page returns up to limit leases that follow the ID after, and reports whether more remain. Pass 0
+// for the first page. IDs are ordered as unsigned integers: positive IDs ascending, then negative
+// IDs ascending.
 func (s *state) Page(after int64, limit int) (leases []Lease, more bool) {
-	if uint64(after) == ^uint64(0) { // nothing comes after it, and 0 would
+	if uint64(after) == ^uint64(0) { // the last possible ID; after+1 would wrap to 0
 		return nil, false
 	}
 	s.leases.Ascend(uint64(after)+1, func(_ uint64, l Lease) bool {
@@ -59,7 +58,7 @@ func (s *state) Page(after int64, limit int) (leases []Lease, more bool) {
 	return leases, more
 }
 
-// Keys returns the keys that hang on a lease, sorted. They are the caller's.
+// Keys returns the sorted keys that are attached to a lease. The caller owns the result.
 func (s *state) Keys(id int64) [][]byte {
 	var keys [][]byte
 	s.keys.Ascend(attachment{lease: uint64(id)}, func(a attachment) bool {
@@ -72,7 +71,7 @@ func (s *state) Keys(id int64) [][]byte {
 	return keys
 }
 
-// KeysUpTo counts the keys that hang on a lease, up to most.
+// KeysUpTo returns the number of keys attached to a lease, counting no further than most.
 func (s *state) KeysUpTo(id int64, most int) (n int) {
 	s.keys.Ascend(attachment{lease: uint64(id)}, func(a attachment) bool {
 		if a.lease != uint64(id) || n == most {
@@ -84,9 +83,8 @@ func (s *state) KeysUpTo(id int64, most int) (n int) {
 	return n
 }
 
-// Owner returns the instance that owns a lease id under the present view,
-// whether the lease exists or not; nil if no instance is alive. The result is
-// shared and must not be changed.
+// Owner returns the instance that owns a lease ID under the current membership, whether or not the
+// lease exists, or nil if there are no instances. The result is shared and must not be modified.
 func (s *state) Owner(id int64) *feedv1.Instance {
 	if i := s.owners.Owner(id); i >= 0 {
 		return s.cluster.Instances[i]
@@ -94,18 +92,17 @@ func (s *state) Owner(id int64) *feedv1.Instance {
 	return nil
 }
 
-// Claim is how an instance signs what it decides about leases: who it is, and
-// the epoch of the view by which it took them for its own.
+// Claim identifies the instance that made a decision about leases, and the membership epoch under
+// which it considered itself their owner.
 type Claim struct {
 	Name        string
 	Incarnation uint64
 	Epoch       uint64
 }
 
-// Owns says whether the claim holds for a lease id. The epoch must be the
-// present one, not only the owner the same: between two epochs the lease may
-// have belonged to another, who may have acknowledged a keepalive that the
-// speaker knows nothing of.
+// Owns reports whether the claim is valid for a lease ID. A matching owner is not enough; the epoch
+// must be current too. In an intervening epoch, another owner may have acknowledged a keepalive
+// that the claimant does not know about.
 func (s *state) Owns(c Claim, id int64) bool {
 	owner := s.Owner(id)
 	return owner != nil && c.Epoch == s.cluster.Epoch &&
