@@ -1,11 +1,14 @@
-// Package liveness decides, on the leader, which lease-service instances form the view.
+// Package liveness decides, on the leader, which instances form the lease-service membership.
 //
-// It is a pure core: time comes in as an argument, the wish for another view goes out as data and becomes true only when
-// apply has it. Its one promise carries the leases' safety: an instance is removed as timed out only when its right to
-// acknowledge keepalives has surely run out. That right lasts for the removal time after the *sending* of its last
-// confirmed heartbeat. This leader counts from the receipt of a heartbeat, which is later. An earlier leader may have confirmed
-// heartbeats that this one never saw, so it counts from the start of its leadership too, or from an earlier moment where it has learned
-// that no heartbeat that came later can have been confirmed by an earlier leader.
+// It is a pure core: time is an argument, and a membership change is returned as data and takes
+// effect only when it is applied.
+//
+// Lease safety depends on one guarantee: an instance is removed for a timeout only after its
+// ownership lease, which permits it to acknowledge keepalives, has certainly expired. The ownership
+// lease lasts for Removal from when the instance sent its last confirmed heartbeat. The leader
+// measures from when it received the heartbeat, which is later. A previous leader may have
+// confirmed heartbeats that this one never saw, so the timeout starts no earlier than this
+// leadership, unless Inherit provides an earlier bound on those heartbeats.
 package liveness
 
 import (
@@ -17,57 +20,59 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// Removal is how long an instance may acknowledge keepalives after the sending of its last confirmed heartbeat, at most.
+// Removal is the longest that an instance may acknowledge keepalives after sending its last
+// confirmed heartbeat.
 const Removal = 2 * time.Second
 
-// Margin is what the leader waits beyond Removal, for clocks whose rates differ: a tenth allows for far more than
-// real clocks do.
+// Margin is how long the leader waits beyond Removal to allow for clock drift. A tenth is far more
+// than real clocks need.
 const Margin = Removal / 10
 
-// Grace is how long a new leader listens before it removes anybody for silence, however long that has lasted: those who live have to
-// find it first. It is no matter of safety.
+// Grace is how long a new leader waits before it times out any instance, so that live instances can
+// find it first. Safety does not depend on it.
 const Grace = Removal / 4
 
-// heard is what this leader knows of one incarnation.
+// heard is the last heartbeat that this leader received from one incarnation.
 type heard struct {
 	instance *feedv1.Instance
 	at       time.Duration
 	leaving  bool
 }
 
-// Keeper is the state of one node. It is used by one goroutine at a time.
+// Keeper tracks lease-service heartbeats on one node. It is not safe for concurrent use.
 type Keeper struct {
 	leading bool
-	led     time.Duration    // since when
-	since   time.Duration    // no heartbeat that came later was confirmed by an earlier leader
+	led     time.Duration    // when this node became leader
+	since   time.Duration    // no previous leader confirmed a heartbeat received after this
 	heard   map[uint64]heard // by incarnation
 }
 
-// New makes a keeper of a node that does not lead.
+// New returns a Keeper for a node that is not the leader.
 func New() *Keeper {
 	return &Keeper{heard: map[uint64]heard{}}
 }
 
-// Lead tells that this node became leader at now. What an earlier leadership heard counts for nothing.
+// Lead records that this node became leader at now, and discards all earlier heartbeats.
 func (k *Keeper) Lead(now time.Duration) {
 	k.leading, k.led, k.since = true, now, now
 	clear(k.heard)
 }
 
-// Inherit tells that no earlier leader can have confirmed a heartbeat that came after at.
+// Inherit records that no previous leader can have confirmed a heartbeat received after at.
 func (k *Keeper) Inherit(at time.Duration) {
 	if k.leading {
 		k.since = min(k.since, at)
 	}
 }
 
-// Follow tells that this node no longer leads.
+// Follow records that this node is no longer the leader.
 func (k *Keeper) Follow() {
 	k.leading = false
 	clear(k.heard)
 }
 
-// Heartbeat records what an instance said at now. After it said that it leaves, nothing it says counts.
+// Heartbeat records a heartbeat received at now. Once an incarnation has announced that it is
+// leaving, its later heartbeats are ignored.
 func (k *Keeper) Heartbeat(now time.Duration, instance *feedv1.Instance, leaving bool) {
 	if !k.leading {
 		return
@@ -78,7 +83,7 @@ func (k *Keeper) Heartbeat(now time.Duration, instance *feedv1.Instance, leaving
 	k.heard[instance.GetIncarnation()] = heard{instance: instance, at: now, leaving: leaving}
 }
 
-// Decide gives the change of view that is due at now, or nil.
+// Decide returns the membership change that is due at now, or nil if there is none.
 func (k *Keeper) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewChange {
 	if !k.leading {
 		return nil
@@ -108,7 +113,8 @@ func (k *Keeper) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewCha
 	return change
 }
 
-// prune forgets incarnations that are not in the view and have been silent for so long that no message of theirs is under way.
+// prune forgets incarnations that are not members and have been silent for so long that none of
+// their messages can still be in flight.
 func (k *Keeper) prune(now time.Duration, view *feedv1.View) {
 	const silence = 30 * Removal
 	for incarnation, h := range k.heard {
@@ -119,7 +125,8 @@ func (k *Keeper) prune(now time.Duration, view *feedv1.View) {
 	}
 }
 
-// judge tells whether an instance of the view stays, and if not whether its right to acknowledge is surely over.
+// judge reports whether a member stays and, if not, whether its ownership lease has certainly
+// ended.
 func (k *Keeper) judge(now time.Duration, instance *feedv1.Instance) (stays, released bool) {
 	h, ok := k.heard[instance.GetIncarnation()]
 	last := k.since
@@ -137,8 +144,9 @@ func (k *Keeper) judge(now time.Duration, instance *feedv1.Instance) (stays, rel
 	return true, false
 }
 
-// succeeded tells whether a newer start of the same instance is heard. One that has fallen silent is none, however high its number: the
-// clock that numbers come from may have been set back since.
+// succeeded reports whether a newer incarnation of the instance is sending heartbeats. A silent
+// incarnation does not count, however high its number, because the numbers come from a clock that
+// may have been set back since.
 func (k *Keeper) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 	for incarnation, h := range k.heard {
 		if h.instance.GetName() == instance.GetName() && incarnation > instance.GetIncarnation() && !h.leaving && now-h.at <= Removal {
@@ -148,7 +156,8 @@ func (k *Keeper) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 	return false
 }
 
-// joining lists the live instances that are not in the view, one per name: the latest start.
+// joining returns the live instances that are not members, with only the newest incarnation of
+// each name.
 func (k *Keeper) joining(now time.Duration, view *feedv1.View, present map[string]bool) []*feedv1.Instance {
 	known := map[uint64]bool{}
 	for _, instance := range view.GetInstances() {
