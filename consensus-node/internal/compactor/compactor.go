@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Mode is how the retention is meant.
+// Mode selects how the retention is interpreted.
 type Mode string
 
-// The modes, by their names in --auto-compaction-mode.
+// The values of --auto-compaction-mode.
 const (
 	Periodic Mode = "periodic"
 	Revision Mode = "revision"
@@ -21,9 +21,9 @@ const (
 	samplesPerPeriod = 10
 )
 
-// ParseRetention reads --auto-compaction-retention as etcd does. A plain number is hours, or revisions in that mode;
-// anything else is a duration (in nanoseconds where revisions are counted). 0 turns automatic compaction off. A negative
-// one is an error.
+// ParseRetention parses --auto-compaction-retention as etcd does. A plain number is a count of
+// hours, or of revisions in Revision mode. Anything else is a duration, whose nanoseconds count as
+// revisions in Revision mode. 0 disables automatic compaction, and a negative value is an error.
 func ParseRetention(mode Mode, text string) (int64, error) {
 	if text == "" {
 		return 0, nil
@@ -52,16 +52,18 @@ type Compactor struct {
 	mode      Mode
 	retention int64
 
-	// samples are the newest revisions, the oldest first, taken an Interval apart.
+	// samples holds the head revision sampled once per Interval, oldest first.
 	samples []int64
-	// due is how long after the last compaction, or the start, the next one comes; since is when that was.
+	// The next compaction is due once due has elapsed after since, the time of the last compaction
+	// or of New.
 	due   time.Duration
 	since time.Duration
-	// done is the revision of the last compaction, asked the one that is under way.
+	// done is the revision of the last finished compaction, asked that of the one in progress.
 	done, asked int64
 }
 
-// New begins at a time, when the newest revision is the one given. retention is what ParseRetention gave, and not 0.
+// New returns a Compactor that starts at now with the given head revision. retention must be a
+// nonzero result of ParseRetention.
 func New(mode Mode, retention int64, now time.Duration, revision int64) *Compactor {
 	c := &Compactor{mode: mode, retention: retention, since: now}
 	if mode == Periodic {
@@ -71,17 +73,18 @@ func New(mode Mode, retention int64, now time.Duration, revision int64) *Compact
 	return c
 }
 
-// Interval is the time between two calls of Tick.
+// Interval returns how often to call Tick.
 func (c *Compactor) Interval() time.Duration {
 	if c.mode == Revision {
 		return revisionInterval
 	}
-	// A period of a few nanoseconds is of no use to anybody, and must not make the caller spin.
+	// The lower limit keeps a tiny retention from making the caller spin.
 	return max(min(time.Duration(c.retention), periodMax)/samplesPerPeriod, time.Millisecond)
 }
 
-// Tick tells the time and the newest revision, and gives the revision to compact at, if now is the time for it and this node
-// leads. Done comes before the next Tick then.
+// Tick takes the current time and head revision, and returns the revision to compact at if a
+// compaction is due and this node is the leader. If the compaction succeeds, the caller must call
+// Done before the next Tick.
 func (c *Compactor) Tick(now time.Duration, leader bool, revision int64) (at int64, compact bool) {
 	at, compact = c.decide(now, revision)
 	if c.mode == Periodic {
@@ -103,13 +106,13 @@ func (c *Compactor) decide(now time.Duration, revision int64) (at int64, compact
 	return at, now-c.since >= c.due && at != c.done
 }
 
-// Done tells that the compaction that Tick asked for is done, by this node or another.
+// Done records that the compaction requested by Tick was completed, by this node or another.
 func (c *Compactor) Done(now time.Duration) {
 	c.done, c.since = c.asked, now
 	c.due = min(time.Duration(c.retention), periodMax)
 }
 
-// sample keeps the revisions of the last period, with both its ends.
+// sample appends a revision and keeps the samples of one retention period, including both ends.
 func (c *Compactor) sample(revision int64) {
 	c.samples = append(c.samples, revision)
 	if keep := int(c.retention/int64(c.Interval())) + 1; len(c.samples) > keep {

@@ -1,14 +1,15 @@
-// Package compactor decides when the leader compacts the history of its own accord, with etcd's cadence
-// (server/etcdserver/api/v3compactor of etcd 3.7).
+// Package compactor schedules automatic compaction on the leader, with the same timing as etcd 3.7
+// (server/etcdserver/api/v3compactor).
 //
-// It is a pure core: time is an argument, and what comes out is the revision to compact at. A Compactor is asked by Tick
-// every Interval, by one goroutine.
+// It is a pure core: time is an argument, and the result is the revision to compact at. One
+// goroutine calls Tick every Interval.
 //
-//   - Periodic, retention R: the revision is sampled every tenth of R, or every six minutes if R is over an hour. Once R has
-//     passed, the history is compacted at the revision of R ago, then every R again, or every hour if R is over an hour.
-//   - Revision, retention N: every five minutes the history is compacted at N revisions below the newest.
+//   - Periodic mode with retention R samples the revision every R/10, or every six minutes if R
+//     exceeds an hour. Once R has elapsed, it compacts at the revision of R ago, and repeats every
+//     R, or every hour if R exceeds an hour.
+//   - Revision mode with retention N compacts every five minutes at N revisions below the head.
 //
-// It samples on every node and decides on the leader alone, so that a new leader knows the revision of R ago if it has run
-// for that long. A compaction that failed is tried again at the next tick; one that another leader was faster with counts
-// as done.
+// Only the leader compacts, but every node samples, so a new leader that has been running for R
+// knows the revision of R ago. A failed compaction is retried at the next tick. One that another
+// leader has already performed counts as done.
 package compactor
