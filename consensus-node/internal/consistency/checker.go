@@ -12,42 +12,44 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Cluster is what a Checker sees of its member and of the others.
+// Cluster gives a Checker access to the local member and its peers.
 type Cluster interface {
-	// Self is this member's id.
+	// Self returns this member's ID.
 	Self() uint64
-	// Own hashes this member's key space at a revision; 0 means the newest.
+	// Own hashes this member's key space at a revision; 0 means the latest.
 	Own(revision int64) (Hash, error)
-	// Now gives this member's newest revision and its compact revision.
+	// Now returns this member's head revision and compact revision.
 	Now() (head, compact int64)
-	// Others asks every other member for its hash at a revision, all at once; with wait each first waits to have that revision.
+	// Others concurrently asks every other member for its hash at a revision. If wait is set, each
+	// member first waits until it has applied that revision.
 	Others(ctx context.Context, revision int64, wait bool) []Sample
-	// Confirm returns nil once this member has proved that it leads and has applied everything committed before.
+	// Confirm returns nil once this member has confirmed its leadership and applied everything
+	// committed before the call.
 	Confirm(ctx context.Context) error
-	// Raised tells whether the CORRUPT alarm of a member is raised.
+	// Raised reports whether a member's CORRUPT alarm is active.
 	Raised(member uint64) bool
-	// Raise raises it.
+	// Raise activates a member's CORRUPT alarm.
 	Raise(ctx context.Context, member uint64) error
 }
 
-// Checker makes the comparisons.
+// Checker compares the members' key space hashes.
 type Checker struct {
 	cluster Cluster
 	log     *slog.Logger
-	agreed  int64 // the last compact revision at which all members were seen to agree
+	agreed  int64 // last compact revision at which all members agreed
 }
 
-// New makes a Checker.
+// New returns a Checker for cluster.
 func New(cluster Cluster, log *slog.Logger) *Checker { return &Checker{cluster: cluster, log: log} }
 
-// DifferenceError says that this member's key space is not that of others.
+// DifferenceError reports that this member's key space differs from that of other members.
 type DifferenceError struct {
 	Self              uint64
 	Others            []uint64
 	Revision, Compact int64
 }
 
-// Error implements error, on one line with the way out.
+// Error returns a one-line description that includes the remedy.
 func (e *DifferenceError) Error() string {
 	ids := make([]string, len(e.Others))
 	for i, id := range e.Others {
@@ -58,8 +60,8 @@ func (e *DifferenceError) Error() string {
 		e.Self, strings.Join(ids, ", "), e.Revision, e.Compact)
 }
 
-// Initial compares this member with the others as far as they can be compared now. A difference is a *DifferenceError; any other error
-// means that this member's own data cannot be read.
+// Initial compares this member with the members that are currently comparable. It returns a
+// *DifferenceError on a mismatch. Any other error means that this member's data cannot be read.
 func (c *Checker) Initial(ctx context.Context) error {
 	own, err := c.cluster.Own(0)
 	if err != nil {
@@ -81,7 +83,7 @@ func (c *Checker) Initial(ctx context.Context) error {
 	return nil
 }
 
-// Compare compares all members at the leader's present revision.
+// Compare compares all members at the leader's current revision.
 func (c *Checker) Compare(ctx context.Context) error {
 	if err := c.cluster.Confirm(ctx); err != nil {
 		return err
@@ -94,7 +96,7 @@ func (c *Checker) Compare(ctx context.Context) error {
 	return err
 }
 
-// Compacted compares all members at the last compaction, unless they were seen to agree there already.
+// Compacted compares all members at the last compact revision, unless they already agreed on it.
 func (c *Checker) Compacted(ctx context.Context) error {
 	if err := c.cluster.Confirm(ctx); err != nil {
 		return err
@@ -114,19 +116,20 @@ func (c *Checker) Compacted(ctx context.Context) error {
 	return err
 }
 
-// compare asks the others at the revision of the leader's own hash, and accuses who differs. It tells whether all members were compared and
-// agree.
+// compare fetches the other members' hashes at own.Revision and raises an alarm for each member
+// that differs. It reports whether all members were compared and agree.
 func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error) {
 	self := Sample{Member: c.cluster.Self(), Hash: own}
 	others := c.cluster.Others(ctx, own.Revision, true)
-	// What the others know must be known here by now: only then this round is judged, and by one who still leads.
+	// Judge the results only if this member is still the leader and has applied everything that the
+	// others can have seen.
 	if err := c.cluster.Confirm(ctx); err != nil {
 		return false, err
 	}
 	head, compact := c.cluster.Now()
 	if compact != own.Compact { // the others may have answered on either side of the compaction
 		if self.Hash, err = c.cluster.Own(own.Revision); errors.Is(err, rpctypes.ErrGRPCCompacted) {
-			return false, nil // the next round will do
+			return false, nil // retry in the next round
 		} else if err != nil {
 			return false, err
 		}
@@ -151,7 +154,7 @@ func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error
 	return len(accused) == 0 && compared == len(others), nil
 }
 
-// note logs what one member said, if it differs or could not be compared.
+// note logs a member's sample if it differs or could not be compared.
 func (c *Checker) note(self, other Sample) {
 	log := c.log.With("member", fmt.Sprintf("%x", other.Member), "revision", self.Hash.Revision, "compact_revision", self.Hash.Compact)
 	switch {

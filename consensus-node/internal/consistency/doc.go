@@ -1,19 +1,25 @@
-// Package consistency compares what the members of a cluster hold. Nodes that applied the same entries have the same key space; a bug, a
-// disk that lies or a hand in the file can break that, and this is what finds it.
+// Package consistency detects diverging members by comparing hashes of their key spaces. Nodes that
+// applied the same entries have the same key space, unless a bug, a faulty disk or a manual edit of
+// the database has changed it.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Hashes are compared only where they must agree: at one revision and one compact revision. A member that cannot be reached, or is at
-//     another compact revision, is passed over, never accused.
-//   - Initial compares this member's key space, as it lies on the disk, with the others' before the member takes part in anything. Any
-//     difference is an error, as in etcd: which of the two is right nobody can tell yet.
-//   - Compare is the leader's round. Where a majority of all members has one hash, each member with another is accused. Without such a
-//     majority member 0 is: the whole cluster, as in etcd's compact hash check. A member that claims revisions or compactions that the
-//     leader, confirmed afterwards, does not know is accused too.
-//   - Who is accused gets the CORRUPT alarm, once: not again while it is raised.
-//   - Compacted is Compare at the last compaction alone, once for each that all members were seen to agree on.
+//   - Hashes are compared only at the same revision and compact revision. A member that is
+//     unreachable or at another compact revision is skipped, not marked as corrupt.
+//   - Initial compares this member's on-disk key space with the others' before the member starts
+//     participating. As in etcd, any difference is an error, since it is not yet known which side is
+//     right.
+//   - Compare is the leader's periodic check. If a majority of all members has the same hash, every
+//     member with another hash is marked as corrupt. Without a majority, member 0 is marked, which
+//     means the whole cluster, as in etcd's compact hash check. A member is also marked if its
+//     revision or compact revision is ahead of the leader's after the leader has confirmed its
+//     leadership.
+//   - A marked member gets the CORRUPT alarm, which is not raised again while it is active.
+//   - Compacted is like Compare at the last compact revision, and skips a revision once all members
+//     have agreed on it.
 //
-// # What it asks of its caller
+// # Caller's duties
 //
-// The Cluster's calls end with their context. Compare and Compacted are called by the leader, one at a time.
+// Cluster's methods must return when their context ends. Only the leader calls Compare and
+// Compacted, one call at a time.
 package consistency

@@ -5,27 +5,30 @@ import "slices"
 // Hash is the HashKV of one member.
 type Hash struct {
 	Sum uint32
-	// Revision is the one that was asked for, Compact the member's compact revision, Head its newest revision at the time.
+	// Revision is the requested revision. Compact and Head are the member's compact and head
+	// revisions when it computed the hash.
 	Revision, Compact, Head int64
 }
 
-// Sample is what one member said.
+// Sample is one member's response to a hash request.
 type Sample struct {
 	Member uint64
 	Hash   Hash
-	// Err is why there is no hash: not reached in time, or the member could not make one.
+	// Err is set if the member did not respond in time or could not compute the hash.
 	Err error
 }
 
-// comparable tells whether two members' hashes must be the same.
+// comparable reports whether the two samples' hashes are required to match.
 func (s Sample) comparable(other Sample) bool {
 	return s.Err == nil && other.Err == nil && s.Hash.Revision == other.Hash.Revision && s.Hash.Compact == other.Hash.Compact
 }
 
-// everybody is who is accused when nobody can tell who is wrong.
+// everybody is the member ID that stands for the whole cluster. It is used if no hash has a
+// majority.
 const everybody = 0
 
-// judge compares the others with this member's own sample, and gives whom to accuse. members is the size of the cluster.
+// judge returns the members to mark as corrupt and the number of other samples that were
+// comparable with own. members is the size of the cluster.
 func judge(own Sample, others []Sample, members int) (accused []uint64, compared int) {
 	byHash := map[uint32][]uint64{own.Hash.Sum: {own.Member}}
 	for _, other := range others {
@@ -52,7 +55,8 @@ func judge(own Sample, others []Sample, members int) (accused []uint64, compared
 	return accused, compared
 }
 
-// ahead gives the members that claim more than the leader knows, whose revisions head and compact were read after they spoke.
+// ahead returns the members whose revisions exceed the leader's head or compact, which must have
+// been read after the members responded.
 func ahead(others []Sample, head, compact int64) (accused []uint64) {
 	for _, other := range others {
 		if other.Err == nil && (other.Hash.Head > head || other.Hash.Compact > compact) {
