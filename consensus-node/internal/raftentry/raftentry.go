@@ -1,4 +1,4 @@
-// Package raftentry decodes entries of the raft log, as they come from other members and from the disk.
+// Package raftentry decodes Raft log entries received from other members or read from disk.
 package raftentry
 
 import (
@@ -17,7 +17,7 @@ const (
 	entryData  protowire.Number = 4
 )
 
-// Decode decodes an encoded raftpb.Entry, whose data stays where it is: in raw.
+// Decode decodes a raftpb.Entry without copying its data, which aliases raw.
 func Decode(raw []byte) (*raftpb.Entry, error) {
 	e := &struct { // in one allocation
 		entry       raftpb.Entry
@@ -38,7 +38,7 @@ func Decode(raw []byte) (*raftpb.Entry, error) {
 			e.entry.Data = slices.Clip(data)
 		case field <= entryIndex && kind == protowire.VarintType:
 			number, n = protowire.ConsumeVarint(rest)
-		default: // of a later version
+		default: // an unknown field, such as one from a later version
 			other := &raftpb.Entry{}
 			return other, proto.Unmarshal(raw, other)
 		}
@@ -56,7 +56,7 @@ func Decode(raw []byte) (*raftpb.Entry, error) {
 		case entryIndex:
 			e.index = number
 			e.entry.Index = &e.index
-		default: // the data is there
+		default: // entryData was set above
 		}
 	}
 	return &e.entry, nil
