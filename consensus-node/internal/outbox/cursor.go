@@ -7,43 +7,43 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// HeartbeatInterval is the longest that a follower hears nothing while the speaker lives: a lost last message shows after
-// this long.
+// HeartbeatInterval is the longest gap between messages from a live publisher. A subscriber detects
+// the loss of the latest message within this time.
 const HeartbeatInterval = 100 * time.Millisecond
 
 // Version is the format version of the messages.
 const Version = 1
 
-// Leadership is what a message says about the speaker's view of raft.
+// Leadership is the publisher's Raft state, included in every message.
 type Leadership struct {
 	Term   uint64
-	Leader uint64 // 0: none known
+	Leader uint64 // 0 if no leader is known
 }
 
-// Speaker is who publishes.
+// Speaker identifies the publisher.
 type Speaker struct {
 	ClusterID uint64
 	MemberID  uint64
 	// Run changes at each start of the process.
 	Run uint64
-	// Leadership is asked at each message.
+	// Leadership is called for every message.
 	Leadership func() Leadership
 }
 
-// Cursor walks a ring for one follower. It is used by one goroutine at a time.
+// Cursor reads a Ring for one subscriber. It is not safe for concurrent use.
 type Cursor struct {
 	ring     *Ring
 	speaker  Speaker
 	bytesMax int
-	carries  func() int // nil: bytesMax stays as it is
+	carries  func() int // returns the bus's payload limit; nil if bytesMax is fixed
 
 	revision      int64
 	leaseSequence uint64
 	resets        uint64
 }
 
-// Cursor makes a cursor that stands at the ring's present state. Messages carry at most bytesMax bytes of revisions; a single
-// larger revision is announced without its body, and the follower fetches it.
+// Cursor returns a cursor at the ring's current state. Messages carry at most bytesMax bytes of
+// revisions. A single larger revision is announced without a body, and the subscriber fetches it.
 func (r *Ring) Cursor(speaker Speaker, bytesMax int) *Cursor {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -53,29 +53,30 @@ func (r *Ring) Cursor(speaker Speaker, bytesMax int) *Cursor {
 	}
 }
 
-// BusCursor makes a cursor for a bus, which is asked before each message how long a payload it carries. A quarter of that is left for what
-// goes with the revisions.
+// BusCursor returns a cursor that calls carries before each message to get the bus's payload limit.
+// A quarter of the limit is reserved for fields other than the revisions.
 func (r *Ring) BusCursor(speaker Speaker, carries func() int) *Cursor {
 	c := r.Cursor(speaker, 0)
 	c.carries = carries
 	return c
 }
 
-// Skip moves the cursor to the ring's present state without telling what lies between.
+// Skip advances the cursor to the ring's current state without producing messages.
 func (c *Cursor) Skip() {
 	c.ring.mu.Lock()
 	defer c.ring.mu.Unlock()
 	c.revision, c.leaseSequence, c.resets = c.ring.state.Head, c.ring.state.LeaseSequence, c.ring.resets
 }
 
-// LeasesAfter moves the cursor back to a step of the lease sequence. What the ring no longer holds is left out.
+// LeasesAfter rewinds the cursor to a lease sequence number. Changes that the ring no longer holds
+// are skipped.
 func (c *Cursor) LeasesAfter(sequence uint64) {
 	c.ring.mu.Lock()
 	defer c.ring.mu.Unlock()
 	c.leaseSequence = min(sequence, c.ring.state.LeaseSequence)
 }
 
-// idle gives a channel that is closed when there may be something to tell, or nil if there is.
+// idle returns nil if a message is pending, or else a channel that is closed when one may be.
 func (c *Cursor) idle() <-chan struct{} {
 	c.ring.mu.Lock()
 	defer c.ring.mu.Unlock()
@@ -85,7 +86,8 @@ func (c *Cursor) idle() <-chan struct{} {
 	return nil
 }
 
-// urgent gives a channel that is closed when there is something to tell that must not wait, or nil if there is.
+// urgent returns nil if a lease change or reset is pending, or else a channel that is closed when
+// one is.
 func (c *Cursor) urgent() <-chan struct{} {
 	c.ring.mu.Lock()
 	defer c.ring.mu.Unlock()
@@ -95,12 +97,13 @@ func (c *Cursor) urgent() <-chan struct{} {
 	return nil
 }
 
-// level tells whether the cursor lies behind in revisions at most; the caller holds the ring's lock.
+// level reports whether the cursor has consumed all lease changes and resets. The caller must hold
+// the ring's lock.
 func (c *Cursor) level() bool {
 	return c.resets == c.ring.resets && c.leaseSequence == c.ring.state.LeaseSequence
 }
 
-// Next gives the next message, or nil and a channel that is closed when there may be one.
+// Next returns the next message, or nil and a channel that is closed when one may be available.
 func (c *Cursor) Next() (*feedv1.Message, <-chan struct{}) {
 	if changed := c.idle(); changed != nil {
 		return nil, changed
@@ -118,8 +121,8 @@ func (c *Cursor) Next() (*feedv1.Message, <-chan struct{}) {
 	return m, nil
 }
 
-// Heartbeat gives a message without changes at the cursor's position, with the ring's state. A heartbeat's head may lie beyond what
-// the follower was told: then it knows that something is missing or under way.
+// Heartbeat returns a message with no changes at the cursor's position, carrying the ring's state.
+// If its head is beyond the subscriber's position, changes are missing or still in flight.
 func (c *Cursor) Heartbeat() *feedv1.Message {
 	m := &feedv1.Message{}
 	c.ring.mu.Lock()
@@ -131,7 +134,8 @@ func (c *Cursor) Heartbeat() *feedv1.Message {
 	return m
 }
 
-// fill writes the next interval into m, but for the revisions that it gives, and moves the cursor; the caller holds the ring's lock.
+// fill writes the next interval into m and advances the cursor. It returns the revisions instead of
+// decoding them into m. The caller must hold the ring's lock.
 func (c *Cursor) fill(m *feedv1.Message) []packed.Run {
 	r := c.ring
 	c.head(m)
@@ -157,14 +161,15 @@ func (c *Cursor) fill(m *feedv1.Message) []packed.Run {
 	return runs
 }
 
-// leaseChangeBytes is the room for the change of one lease in a message, so that it stays below what a bus carries.
+// leaseChangeBytes is the size budgeted per lease change to keep a message within the bus's limit.
 const leaseChangeBytes = 192
 
-// fillLeases writes the next interval of the lease sequence into m; the caller holds the ring's lock.
+// fillLeases writes the next interval of the lease sequence into m. The caller must hold the ring's
+// lock.
 func (c *Cursor) fillLeases(m *feedv1.Message) {
 	r := c.ring
 	if c.leaseSequence < r.leaseBase {
-		// Too far behind: the follower sees the hole in the sequence and reads the table.
+		// The subscriber is too far behind. It will see the gap and reload the lease table.
 		c.leaseSequence = r.leaseBase
 		m.PreviousLeaseSequence = r.leaseBase
 	}
@@ -175,13 +180,13 @@ func (c *Cursor) fillLeases(m *feedv1.Message) {
 	m.LeaseSequence = c.leaseSequence
 }
 
-// head writes the speaker's state; the caller holds the ring's lock.
+// head writes the ring's state into m. The caller must hold the ring's lock.
 func (c *Cursor) head(m *feedv1.Message) {
 	m.HeadRevision, m.CompactRevision = c.ring.state.Head, c.ring.state.Compact
 	m.LeaseSequence = c.ring.state.LeaseSequence
 }
 
-// sign writes who speaks.
+// sign writes the format version and the publisher's identity and Raft state into m.
 func (c *Cursor) sign(m *feedv1.Message) {
 	m.Version = Version
 	m.ClusterId, m.Publisher, m.PublisherRun = c.speaker.ClusterID, c.speaker.MemberID, c.speaker.Run

@@ -1,18 +1,21 @@
-// Package outbox keeps the last applied changes in memory and tells them to whoever follows.
+// Package outbox buffers recently applied changes in memory and publishes them to subscribers.
 //
-// Apply appends to a Ring and goes on: it never waits for a follower. The ring holds the newest changes up to a bound in
-// bytes, across compaction and changes of leader, so that a follower that lost a message finds it here even if the
-// revision has been compacted meanwhile. A Cursor walks the ring for one follower: the bus publisher, a direct feed
-// stream, or one history request. A cursor that falls off the ring's end is told so by a message without body for
-// the interval it missed, and the follower fetches that from history.
+// Apply appends to a Ring and never waits for a subscriber. The ring keeps the newest changes up to
+// a byte limit, across compactions and leader changes, so a subscriber can recover a lost message
+// even if its revision has since been compacted. A Cursor reads the ring for one consumer: the bus
+// publisher, a direct feed stream, or a history request. A cursor that falls behind the ring
+// produces a message without a body for the missed interval, which the subscriber then fetches from
+// history.
 //
-// While no hub says that somebody watches (Interest), the publisher gathers changes for some milliseconds: fewer messages, each hub as
-// complete. Changes of leases never wait.
+// While no hub reports active watches (Interest), the publisher batches changes for a few
+// milliseconds. Hubs still receive every change, in fewer messages. Lease changes are never
+// delayed.
 //
-// Promises to a follower: messages of one cursor have contiguous intervals, whole revisions, and a heartbeat comes at
-// least every HeartbeatInterval. Nothing is promised about delivery: the bus may lose, repeat or delay, and the
-// follower's rule (accept (prev, last] exactly if prev <= position < last) repairs it.
+// The messages of one cursor cover contiguous intervals and contain whole revisions, and at least
+// one is sent every HeartbeatInterval. Delivery is not guaranteed: the bus may lose, duplicate or
+// delay messages. Subscribers handle that by accepting the interval (prev, last] exactly when
+// prev <= position < last.
 //
-// Asked of the caller: Append is called from the apply goroutine alone, with contiguous revisions. Messages share the
-// revisions' memory; nobody changes them.
+// Only the apply goroutine may call Append, and revisions must be contiguous. Messages alias the
+// revisions' memory and must not be modified.
 package outbox

@@ -7,26 +7,29 @@ import (
 )
 
 const (
-	// InterestEvery is how often a hub that holds registrations says that somebody watches; the first it says at once.
+	// InterestEvery is how often a hub with registered watches announces them. The first
+	// announcement is immediate.
 	InterestEvery = time.Second
-	// InterestFor is how long its word counts.
+	// InterestFor is how long an announcement stays valid.
 	InterestFor = 3 * InterestEvery
-	// GatherFor is the longest that changes wait to be told together while nobody watches.
+	// GatherFor is the longest that changes are delayed for batching while there are no watches.
 	GatherFor = 20 * time.Millisecond
 )
 
-// Interest is whether anybody watches. While nobody does, a publisher gathers changes for up to GatherFor: hubs learn them all the same, in
-// fewer messages. A word that is lost makes events late by that time and nothing else. Its methods may be called from any goroutine.
+// Interest tracks whether any hub has watches. While none does, the publisher batches changes for
+// up to GatherFor. A lost announcement only delays events by that time. Interest is safe for
+// concurrent use.
 type Interest struct {
 	mu    sync.Mutex
 	until time.Time
-	began chan struct{} // closed when somebody begins to watch; nil while somebody does
+	began chan struct{} // closed by the next announcement; nil while there are watches
 }
 
-// NewInterest begins as if somebody watched: whoever does has InterestFor to say it.
+// NewInterest returns an Interest that assumes watches exist for the first InterestFor, which gives
+// hubs time to announce them.
 func NewInterest() *Interest { return &Interest{until: time.Now().Add(InterestFor)} }
 
-// Heard takes in that somebody watches.
+// Heard records a hub's announcement that it has watches.
 func (i *Interest) Heard() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -37,14 +40,14 @@ func (i *Interest) Heard() {
 	}
 }
 
-// Watched tells whether somebody watches.
+// Watched reports whether any hub has recently announced watches.
 func (i *Interest) Watched() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return time.Now().Before(i.until)
 }
 
-// none gives a channel that is closed when somebody begins to watch, or nil if somebody does.
+// none returns nil if there are watches, or else a channel that is closed when one is announced.
 func (i *Interest) none() <-chan struct{} {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -57,7 +60,8 @@ func (i *Interest) none() <-chan struct{} {
 	return i.began
 }
 
-// gather waits while more may come that can be told together with what the cursor has to tell.
+// gather waits up to GatherFor for more changes to batch. It returns early if there are watches, a
+// lease change or reset is pending, or ctx ends.
 func (i *Interest) gather(ctx context.Context, cursor *Cursor) {
 	began, urgent := i.none(), cursor.urgent()
 	if began == nil || urgent == nil {

@@ -6,14 +6,15 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Leases picks out of what one cursor says what concerns leases: changes and jumps of the lease sequence as they come, and at least every
-// HeartbeatInterval, while anything at all is said, where the sequence and the revision stand. Who follows leases alone is then not woken
-// by every put. It is used by one goroutine.
+// Leases filters one cursor's messages for a subscriber that needs only leases, so that it is not
+// woken by every put. It forwards lease changes and sequence jumps immediately, and the current
+// sequence and revision at least every HeartbeatInterval while messages arrive. It is not safe for
+// concurrent use.
 type Leases struct{ said time.Time }
 
-// Of gives what to tell of m, which is not changed, or nil for nothing.
+// Of returns the message to send for m, or nil if there is none. It does not modify m.
 func (l *Leases) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
-	// A heartbeat that comes a little early must not be the reason that the next one is late.
+	// Use half the interval, so that a slightly early heartbeat is not dropped and the gap doubled.
 	due := now.Sub(l.said) >= HeartbeatInterval/2
 	if !due && !m.GetReset_() && m.GetLeaseSequence() == m.GetPreviousLeaseSequence() {
 		return nil
@@ -28,12 +29,12 @@ func (l *Leases) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
 	}
 }
 
-// Keys picks out of what one cursor says what concerns keys: all but the changes of leases. Who follows keys alone is then not woken by those.
-// It is used by one goroutine.
+// Keys filters lease changes out of one cursor's messages, so that they do not wake a subscriber
+// that needs only keys. It is not safe for concurrent use.
 type Keys struct{ said time.Time }
 
-// Of gives what to tell of m, which is not changed, or nil for nothing. At least every HeartbeatInterval, while anything at all is said,
-// it tells where the revision and the sequence stand.
+// Of returns the message to send for m, or nil if there is none. It does not modify m. While
+// messages arrive, it forwards the current revision and sequence at least every HeartbeatInterval.
 func (k *Keys) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
 	due := now.Sub(k.said) >= HeartbeatInterval/2
 	leases := m.GetLeaseSequence() != m.GetPreviousLeaseSequence()

@@ -8,18 +8,20 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Publish walks the ring and hands each message to send until the context ends: changes as they come (gathered, while nobody watches),
-// and a heartbeat after each HeartbeatInterval without one. While speaks says no (a follower in a cluster where the leader speaks) it is
-// silent and moves along; at the moment it becomes yes, signalled through turned, a heartbeat goes out at once.
+// Publish passes the cursor's messages to send until ctx ends. It sends changes as they arrive,
+// batched while there are no watches, and a heartbeat after each idle HeartbeatInterval. While
+// speaks returns false, as on a follower when only the leader publishes, it sends nothing and skips
+// ahead. turned signals that speaks may have changed; once it returns true, a heartbeat is sent
+// immediately.
 //
-// A send that fails drops the message: followers see the hole and fetch it.
+// A failed send drops the message. Subscribers detect the gap and fetch the missing changes.
 func Publish(
 	ctx context.Context, cursor *Cursor, interest *Interest, speaks func() bool, turned <-chan struct{}, send func(*feedv1.Message),
 ) {
 	timer := time.NewTimer(clock.Next(HeartbeatInterval))
 	defer timer.Stop()
 	spoke := false
-	gathered := cursor.revision // what was gathered goes out without another wait
+	gathered := cursor.revision // changes up to this revision are sent without further delay
 	for {
 		if !speaks() {
 			cursor.Skip()
@@ -56,8 +58,8 @@ func Publish(
 	}
 }
 
-// Stream walks the ring for one direct follower: a heartbeat at once, then changes as they come and heartbeats in
-// between, until the context ends or send fails.
+// Stream serves one direct subscriber until ctx ends or send fails. It sends a heartbeat first, then
+// changes as they arrive, with heartbeats while idle.
 func Stream(ctx context.Context, cursor *Cursor, send func(*feedv1.Message) error) error {
 	if err := send(cursor.Heartbeat()); err != nil {
 		return err

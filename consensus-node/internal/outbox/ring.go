@@ -8,19 +8,20 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// State is what every message says about the speaker besides its changes.
+// State is the publisher's position, which every message carries in addition to its changes.
 type State struct {
 	// Head is the last applied revision, Compact the compact revision.
 	Head, Compact int64
-	// LeaseSequence is the last applied step of the lease sequence.
+	// LeaseSequence is the last applied lease sequence number.
 	LeaseSequence uint64
 }
 
-// leaseStepsMax bounds the lease changes kept; a follower that is further behind reads the lease table instead.
+// leaseStepsMax limits the buffered lease changes. A subscriber that is further behind reloads the
+// lease table.
 const leaseStepsMax = 1 << 16
 
-// Ring holds the newest changes in memory. All methods may be called from any goroutine; Append and Reset from one at
-// a time.
+// Ring holds the newest changes in memory. It is safe for concurrent use, but calls to Append and
+// Reset must be serialized.
 type Ring struct {
 	bytesMax int
 
@@ -28,16 +29,16 @@ type Ring struct {
 	state     State
 	base      int64 // the ring covers (base, state.Head]
 	runs      []packed.Run
-	bytes     int    // of memory
+	bytes     int    // memory retained by runs
 	leaseBase uint64 // lease changes cover (leaseBase, state.LeaseSequence]
 	leases    []*feedv1.LeaseChange
-	resets    uint64        // how often Reset was called
+	resets    uint64        // number of Reset calls
 	changed   chan struct{} // closed and replaced at each change
-	urgent    chan struct{} // the same at those of leases, and at a reset
+	urgent    chan struct{} // like changed, but only for lease changes and resets
 }
 
-// NewRing makes a ring that begins at the given state with nothing in it. It keeps changes that take at most
-// bytesMax bytes of memory, and always the last run.
+// NewRing returns an empty ring at the given state. It retains up to bytesMax bytes of changes, but
+// always keeps the last run.
 func NewRing(state State, bytesMax int) *Ring {
 	return &Ring{
 		bytesMax:  bytesMax,
@@ -49,8 +50,8 @@ func NewRing(state State, bytesMax int) *Ring {
 	}
 }
 
-// Append adds what one or more entries changed. Revisions continue at state.Head+1 without a gap, lease changes at the next
-// sequence; next is the state after them.
+// Append adds the changes of one or more entries. Revisions and lease changes must continue from
+// the current state without gaps. next is the state after them.
 func (r *Ring) Append(next State, runs []packed.Run, leases []*feedv1.LeaseChange) {
 	r.mu.Lock()
 	for _, run := range runs {
@@ -64,7 +65,7 @@ func (r *Ring) Append(next State, runs []packed.Run, leases []*feedv1.LeaseChang
 	r.mu.Unlock()
 }
 
-// wake tells cursors that there is something to tell; the caller holds the lock.
+// wake notifies waiting cursors. The caller must hold r.mu.
 func (r *Ring) wake(urgent bool) {
 	close(r.changed)
 	r.changed = make(chan struct{})
@@ -74,7 +75,7 @@ func (r *Ring) wake(urgent bool) {
 	}
 }
 
-// trim drops the oldest changes past the bounds; the caller holds the lock.
+// trim drops the oldest changes that exceed the limits. The caller must hold r.mu.
 func (r *Ring) trim() {
 	for r.bytes > r.bytesMax && len(r.runs) > 1 {
 		r.bytes -= r.runs[0].Memory()
@@ -88,8 +89,8 @@ func (r *Ring) trim() {
 	}
 }
 
-// Reset says that the state jumped, as after the install of a snapshot: the ring is empty at the new state and every
-// cursor tells a reset before anything else.
+// Reset empties the ring and jumps to a new state, such as after a snapshot is installed. Each
+// cursor's next message announces the reset.
 func (r *Ring) Reset(state State) {
 	r.mu.Lock()
 	r.state = state
@@ -100,22 +101,22 @@ func (r *Ring) Reset(state State) {
 	r.mu.Unlock()
 }
 
-// State gives what the ring stands at now.
+// State returns the ring's current state.
 func (r *Ring) State() State {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state
 }
 
-// Span gives the interval of revisions that the ring holds: (from, to].
+// Span returns the interval of revisions that the ring holds, (from, to].
 func (r *Ring) Span() (from, to int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.base, r.state.Head
 }
 
-// Between gives the revisions of (after, upTo], up to a bound in bytes and at least one if there is any. It is false if the
-// ring no longer holds them all.
+// Between returns the revisions in (after, upTo], limited to bytesMax bytes but including at least
+// one if any exist. ok is false if the ring no longer holds the start of the interval.
 func (r *Ring) Between(after, upTo int64, bytesMax int) (runs []packed.Run, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,7 +124,8 @@ func (r *Ring) Between(after, upTo int64, bytesMax int) (runs []packed.Run, ok b
 	return runs, ok
 }
 
-// between is Between for a caller that holds the lock. It decodes without that: apply would wait.
+// between is Between for a caller that holds r.mu. The caller should decode the runs after
+// unlocking, so as not to block apply.
 func (r *Ring) between(after, upTo int64, bytesMax int) (runs []packed.Run, bytes int, ok bool) {
 	if after < r.base {
 		return nil, 0, false
