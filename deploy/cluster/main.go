@@ -1,10 +1,10 @@
-// Command cluster runs Holdfast on one machine, for trying it and for tests.
+// Command cluster runs Holdfast on one machine, for evaluation and tests.
 //
 //	cluster                runs the split system as local processes until SIGINT or SIGTERM
-//	cluster start NAME     has a running cluster start a process again that has ended
-//	cluster standalone     runs bin/holdfast and prints what to try
+//	cluster start NAME     restarts an exited process of a running cluster
+//	cluster standalone     runs bin/holdfast and prints example commands
 //
-// It is what `make cluster`, `make cluster-start P=NAME` and `make run` call.
+// It implements `make cluster`, `make cluster-start P=NAME` and `make run`.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends us at once, and the kernel our processes
+	context.AfterFunc(ctx, stop) // a second Ctrl-C kills this process; Linux then kills its children
 	restore := takeTerminal()
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	restore()
@@ -28,7 +28,7 @@ func main() {
 	os.Exit(exitCode(err, os.Stderr))
 }
 
-// run picks the command.
+// run dispatches to a subcommand.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	command := ""
 	if len(args) > 0 && args[0] != "" && args[0][0] != '-' {
@@ -46,13 +46,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	}
 }
 
-// childError is the exit code of a program that said itself what was wrong.
+// childError is the exit code of a child process that has already printed its own error.
 type childError int
 
 func (e childError) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
-// exitCode prints the error, unless someone did, and turns it into the code that the
-// program exits with: 0 after a signal.
+// exitCode prints err, unless a child already has, and returns the exit code. A clean shutdown
+// after a signal returns 0.
 func exitCode(err error, stderr io.Writer) int {
 	var child childError
 	switch {

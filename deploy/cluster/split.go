@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// splitFlags are what the split system can be told.
+// splitFlags holds the flags for running the split system.
 type splitFlags struct {
 	bin, data, host, otlp string
 	shift                 int
@@ -77,7 +77,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	}, f.startup, socket)
 }
 
-// serve starts the layout, answers cluster-start and stops everything when ctx is
+// serve starts the layout, handles cluster-start requests, and stops all processes when ctx is
 // done.
 func serve(ctx context.Context, layout runner.Layout, options runner.Options, startup time.Duration, socket net.Listener) error {
 	defer func() { _ = socket.Close() }()
@@ -86,7 +86,7 @@ func serve(ctx context.Context, layout runner.Layout, options runner.Options, st
 	err := cluster.Start(starting)
 	cancel()
 	if err != nil && ctx.Err() != nil {
-		return nil // stopped while it was starting
+		return nil // interrupted during startup
 	}
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func serve(ctx context.Context, layout runner.Layout, options runner.Options, st
 	return cluster.Stop(context.WithoutCancel(ctx))
 }
 
-// runStart asks a running cluster to start a process again.
+// runStart asks a running cluster to restart a process.
 func runStart(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	set := flag.NewFlagSet("cluster start", flag.ContinueOnError)
 	set.SetOutput(stderr)

@@ -17,12 +17,12 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// readyPrefix begins the line that says where clients connect.
+// readyPrefix is the start of the ready line, which lists the client URLs.
 const readyPrefix = "holdfast: ready, clients at "
 
-// runStandalone runs bin/holdfast until it ends or ctx is done, passes its output on
-// unchanged and, once it says that it is ready, prints three lines to try. It ends
-// with the program's own exit code.
+// runStandalone runs bin/holdfast until it exits or ctx is done. It forwards the output unchanged
+// and prints three example commands after the ready line. A non-zero exit code is returned as a
+// childError.
 func runStandalone(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	set := flag.NewFlagSet("cluster standalone", flag.ContinueOnError)
 	set.SetOutput(stderr)
@@ -34,7 +34,7 @@ func runStandalone(ctx context.Context, args []string, stdout, stderr io.Writer)
 	cmd := exec.CommandContext(ctx, filepath.Join(*bin, "holdfast"), set.Args()...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = *grace
-	cmd.SysProcAttr = runner.ChildAttributes() // Ctrl-C reaches it once, through ctx
+	cmd.SysProcAttr = runner.ChildAttributes() // Ctrl-C reaches the child only once, through ctx
 	cmd.Stderr = stderr
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -49,7 +49,8 @@ func runStandalone(ctx context.Context, args []string, stdout, stderr io.Writer)
 	return childExit(ctx, cmd.Wait())
 }
 
-// passOn copies the program's lines until it closes its output.
+// passOn copies the child's output until it is closed, adding the example commands after the ready
+// line.
 func passOn(from io.Reader, to io.Writer, bin string) {
 	lines := bufio.NewReader(from)
 	for {
@@ -64,8 +65,8 @@ func passOn(from io.Reader, to io.Writer, bin string) {
 	}
 }
 
-// whatToTry is three lines for a second terminal. etcdctl looks at 127.0.0.1:2379 by
-// itself.
+// whatToTry returns three example commands for a second terminal. It omits --endpoints for
+// etcdctl's default, 127.0.0.1:2379.
 func whatToTry(bin, urls string) string {
 	etcdctl := filepath.Join(bin, "etcdctl")
 	if urls != "http://127.0.0.1:2379" {
@@ -74,8 +75,8 @@ func whatToTry(bin, urls string) string {
 	return fmt.Sprintf("Try, in another terminal:\n  %[1]s put greeting hello\n  %[1]s get greeting\n  %[1]s watch greeting\n", etcdctl)
 }
 
-// childExit turns the program's end into ours. Its own code stands, after a signal
-// too; only one that had to be killed is our error.
+// childExit converts the result of waiting for the child to this command's error. The child's exit
+// code is preserved, even after a shutdown signal. A child that was killed is reported as an error.
 func childExit(ctx context.Context, err error) error {
 	var exit *exec.ExitError
 	switch {
@@ -84,7 +85,7 @@ func childExit(ctx context.Context, err error) error {
 	case errors.As(err, &exit) && exit.ExitCode() > 0:
 		return childError(exit.ExitCode())
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		return nil // it ended with 0 after our SIGTERM
+		return nil // the child exited with 0 after SIGTERM
 	default:
 		return fmt.Errorf("holdfast: %w", err)
 	}

@@ -8,17 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// takeTerminal makes this program the terminal's only foreground process, and
-// returns what gives the terminal back. Under make, Ctrl-C would else reach make
-// too, which then calls a clean stop a failure.
+// takeTerminal makes this process the terminal's only foreground process and returns a function
+// that restores the previous foreground group. Otherwise Ctrl-C would also reach a parent make,
+// which would report a clean shutdown as a failure.
 func takeTerminal() (restore func()) {
 	tty := int(os.Stdin.Fd())
 	before, err := unix.IoctlGetInt(tty, unix.TIOCGPGRP)
 	own := os.Getpid()
 	if err != nil || before != syscall.Getpgrp() || before == own {
-		return func() {} // no terminal, not in its foreground, or alone there already
+		return func() {} // no terminal, in the background, or already the group leader
 	}
-	// Handing it on stops a process that is not in the foreground, unless it says no.
+	// A background process that changes the foreground group is stopped unless it ignores SIGTTOU.
 	signal.Ignore(syscall.SIGTTOU)
 	if syscall.Setpgid(0, 0) != nil {
 		return func() {}

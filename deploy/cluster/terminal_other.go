@@ -2,5 +2,5 @@
 
 package main
 
-// takeTerminal does nothing here: Ctrl-C also reaches the make that called.
+// takeTerminal does nothing on this platform, so Ctrl-C also reaches a parent make.
 func takeTerminal() (restore func()) { return func() {} }

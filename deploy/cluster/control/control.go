@@ -1,10 +1,9 @@
-// Package control lets a second command ask a running cluster to start one of its
-// processes again, over a unix socket in the cluster's data folder.
+// Package control lets another command ask a running cluster to restart one of its processes, over
+// a Unix socket in the cluster's data directory.
 //
-// It knows one request, `start NAME`, and its answer: a line that begins with "ok "
-// or "error ". It promises that only one cluster serves a socket, and that the
-// socket of one that was killed does not stand in the way. It asks its caller for a
-// path short enough for a socket (about 100 bytes).
+// The only request is `start NAME`. The response is one line that begins with "ok " or "error ".
+// Only one cluster can serve a socket, and a stale socket left by a killed cluster is replaced. The
+// path must be short enough for a Unix socket (about 100 bytes).
 package control
 
 import (
@@ -20,13 +19,13 @@ import (
 	"time"
 )
 
-// requestWait bounds how long a connection may take to say what it wants.
+// requestWait is the timeout for reading a request.
 const requestWait = 5 * time.Second
 
-// Start starts the named process again and returns its pid once it is ready.
+// Start restarts the named process and returns its pid once it is ready.
 type Start func(ctx context.Context, name string) (pid int, err error)
 
-// Listen takes the socket. It fails if another cluster serves it.
+// Listen binds the socket at path. It returns an error if another cluster is serving it.
 func Listen(ctx context.Context, path string) (net.Listener, error) {
 	var dialer net.Dialer
 	if conn, err := dialer.DialContext(ctx, "unix", path); err == nil {
@@ -44,8 +43,8 @@ func Listen(ctx context.Context, path string) (net.Listener, error) {
 	return l, nil
 }
 
-// Serve answers requests until ctx is done; then it closes the listener, ends the
-// calls to start under way and returns.
+// Serve handles requests until ctx is done. It then closes the listener and waits for the pending
+// calls to start, which are canceled with ctx.
 func Serve(ctx context.Context, l net.Listener, start Start) {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
@@ -80,8 +79,8 @@ func answer(ctx context.Context, conn net.Conn, start Start) {
 	_, _ = fmt.Fprintf(conn, "ok %s pid %d\n", name, pid)
 }
 
-// Ask asks the cluster behind the socket to start a process again, and returns what
-// it said once the process is ready.
+// Ask asks the cluster at the socket path to restart the named process. It returns the cluster's
+// response once the process is ready.
 func Ask(ctx context.Context, path, name string) (string, error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", path)

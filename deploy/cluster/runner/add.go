@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// Add adds a process to one of the tiers, starts it, and returns when it is ready. From then on it is like those of the layout; one that
-// could not be started or is not ready before ctx is done is added all the same, and the error says so.
+// Add adds a process to a tier, starts it and waits until it is ready. It is then managed like the
+// processes of the layout. If it fails to start or is not ready before ctx is done, Add returns an
+// error but the process remains added.
 func (r *Runner) Add(ctx context.Context, tier int, p Process) error {
 	r.mu.Lock()
 	if r.procs[p.Name] != nil || tier < 0 || tier >= len(r.tiers) {
@@ -21,7 +22,8 @@ func (r *Runner) Add(ctx context.Context, tier int, p Process) error {
 	return err
 }
 
-// ExitCode tells how the latest life of a process ended; false while it runs, before its first life, and after its end by a signal.
+// ExitCode returns the exit code of the process's latest run. It returns false if the process is
+// unknown, is running, has never run or was ended by a signal.
 func (r *Runner) ExitCode(name string) (int, bool) {
 	p := r.find(name)
 	if p == nil {
@@ -35,14 +37,14 @@ func (r *Runner) ExitCode(name string) (int, bool) {
 	return code, code >= 0
 }
 
-// find gives a process by its name, or nil.
+// find returns the named process, or nil.
 func (r *Runner) find(name string) *proc {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.procs[name]
 }
 
-// all are the tiers as they are now.
+// all returns a copy of the current tiers.
 func (r *Runner) all() [][]Process {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -53,7 +55,7 @@ func (r *Runner) all() [][]Process {
 	return tiers
 }
 
-// Replace changes what a process is started with from its next life on.
+// Replace applies change to the definition of the named process. It takes effect at the next start.
 func (r *Runner) Replace(name string, change func(*Process)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -4,8 +4,8 @@ package runner
 
 import "syscall"
 
-// ChildAttributes put a process in a group of its own, so that Ctrl-C reaches it only
-// through the Runner and in the Runner's order.
+// ChildAttributes returns attributes that put a child in its own process group, so that Ctrl-C
+// reaches it only through the Runner, in the Runner's stop order.
 func ChildAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

@@ -1,19 +1,15 @@
-// Package runner runs a split Holdfast cluster as local processes: one
-// nats-server, three consensus nodes, two watch-hubs, two lease-services and
-// two proxies.
+// Package runner runs a split Holdfast cluster as local processes: one nats-server, three consensus
+// nodes, two watch-hubs, two lease-services and two proxies.
 //
-// It knows which program plays which part, which ports and folders each gets,
-// in which order they start and stop, and how to ask one whether it is ready.
-// It knows nothing of what they say to each other.
+// It defines each process's program, ports and directory, the start and stop order, and the
+// readiness checks. It does not depend on the protocols between the processes.
 //
-// It promises that every process it started has ended when Stop or a failed
-// Start returns, that a process which ends by itself is reported and leaves the
-// others alone, and that each line of output reaches the writer whole, with the
-// name of its process in front. If the program that holds the Runner dies, the
-// kernel ends the processes too (Linux).
+// Every started process has exited by the time Stop or a failed Start returns. A process that exits
+// unexpectedly is reported and does not affect the others. Output is written in whole lines, each
+// prefixed with the name of its process. On Linux, the kernel kills the processes if the program
+// that owns the Runner dies.
 //
-// It asks its caller for programs that end on SIGTERM, answer their readiness
-// URL with 200 once they serve, and do not move to another session; for a data
-// folder that no other Runner uses; and for a call to Stop after a Start that
-// succeeded.
+// The programs must exit on SIGTERM, return 200 from their readiness URL once they are serving, and
+// stay in their session. The data directory must not be shared with another Runner. The caller must
+// call Stop after a successful Start.
 package runner

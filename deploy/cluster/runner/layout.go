@@ -8,42 +8,42 @@ import (
 	"strings"
 )
 
-// Layout is what a Runner runs. Processes start tier by tier in this order, each
-// tier together and only when the one before is ready, and stop in the opposite
-// order.
+// Layout describes the processes that a Runner runs. The processes of a tier start together, once
+// the previous tier is ready. Tiers stop in reverse order.
 type Layout struct {
 	Tiers [][]Process
 	// Clients are the URLs for etcd clients, for the ready line.
 	Clients []string
 }
 
-// Process is one program with all it needs to start again the same way.
+// Process describes how to start, and restart, one program.
 type Process struct {
 	Name string
-	Path string   // the program
-	Args []string // without the program's name
+	Path string   // path of the executable
+	Args []string // without the program name
 	Env  []string // added to the Runner's own environment
-	// Dir is made before each start and is where its data lies.
+	// Dir is the data directory. It is created, if missing, before each start.
 	Dir string
-	// Files are written before each start, by path.
+	// Files maps paths to contents that are written before each start.
 	Files map[string]string
-	// Metrics is the URL that is printed beside the pid.
+	// Metrics is the metrics URL, which is printed next to the pid.
 	Metrics string
-	// Ready is asked with GET until it answers 200; empty: ready once started.
+	// Ready is a URL that is polled with GET until it returns 200. If empty, the process is ready
+	// as soon as it has started.
 	Ready string
 }
 
-// Config says where a cluster's programs, data and ports are.
+// Config specifies a cluster's programs, data directory and ports.
 type Config struct {
-	Bin          string // folder of the programs
-	Data         string // folder with one folder per process
-	Host         string // IP address that everything listens on; empty: 127.0.0.1
+	Bin          string // directory of the executables
+	Data         string // parent of the per-process data directories
+	Host         string // IP address to listen on; defaults to 127.0.0.1
 	Ports        PortPlan
-	OTLPEndpoint string // host:port, --otlp-endpoint of every service; empty: no traces
-	// Extra are flags added to the processes of that name.
+	OTLPEndpoint string // host:port for every service's --otlp-endpoint; empty disables tracing
+	// Extra maps process names to additional flags.
 	Extra map[string][]string
-	// Via are ports of relays, by name: where the others reach the process of that name (its peer port; the bus's client
-	// port) in place of the port that it listens on.
+	// Via maps process names to relay ports. Other processes connect to the relay instead of the
+	// process's peer port, or its client port in the case of NATS.
 	Via map[string]int
 }
 
@@ -54,8 +54,8 @@ func hubNames() []string   { return []string{"hub1", "hub2"} }
 func leaseNames() []string { return []string{"lease1", "lease2"} }
 func proxyNames() []string { return []string{"proxy1", "proxy2"} }
 
-// Split is the layout of `make cluster`: the bus, then the nodes, then the
-// watch-hubs and lease-services, then the proxies.
+// Split returns the layout of `make cluster`: NATS, then the nodes, then the watch-hubs and
+// lease-services, then the proxies.
 func Split(cfg Config) Layout {
 	if cfg.Host == "" {
 		cfg.Host = "127.0.0.1"
@@ -83,7 +83,7 @@ func adminPort(p Ports) int  { return p.Admin }
 
 func (c Config) addr(port int) string { return net.JoinHostPort(c.Host, strconv.Itoa(port)) }
 
-// urls are the http URLs of one kind of port of the named processes.
+// urls returns the HTTP URL of the selected port of each named process.
 func (c Config) urls(of func(Ports) int, names ...string) []string {
 	out := make([]string, len(names))
 	for i, name := range names {
@@ -100,7 +100,7 @@ func (c Config) natsURL() string {
 	return "nats://" + c.addr(c.reached("nats", c.Ports["nats"].Client))
 }
 
-// reached is the port at which the others reach a process that listens on port.
+// reached returns the port that other processes use to reach name: its relay's, if any, or port.
 func (c Config) reached(name string, port int) int {
 	if via, ok := c.Via[name]; ok {
 		return via
@@ -108,7 +108,7 @@ func (c Config) reached(name string, port int) int {
 	return port
 }
 
-// reachedList are the peer URLs of the named processes as the others know them.
+// reachedList returns the comma-separated advertised peer URLs of the named processes.
 func (c Config) reachedList(names ...string) string {
 	out := make([]string, len(names))
 	for i, name := range names {
@@ -117,8 +117,8 @@ func (c Config) reachedList(names ...string) string {
 	return strings.Join(out, ",")
 }
 
-// nats is the bus. A slow subscriber misses messages instead of holding up the
-// publisher: whoever reads the feed fills its gaps from a consensus node.
+// nats returns the NATS process. It is configured so that a slow subscriber loses messages instead
+// of blocking the publisher; subscribers fetch missed changes from a consensus node.
 func (c Config) nats() Process {
 	dir := filepath.Join(c.Data, "nats")
 	conf := filepath.Join(dir, "nats.conf")
@@ -151,7 +151,7 @@ func (c Config) node(name string) Process {
 		"--nats-url", c.natsURL())
 }
 
-// inner is a watch-hub or a lease-service: both stand between proxies and nodes.
+// inner returns a watch-hub or lease-service, the services between the proxies and the nodes.
 func (c Config) inner(name, program string) Process {
 	return c.service(name, program, filepath.Join(c.Data, name),
 		"--nats-url", c.natsURL(),
@@ -166,7 +166,7 @@ func (c Config) proxy(name string) Process {
 		"--consensus-endpoints", c.reachedList(nodeNames()...))
 }
 
-// service adds what every service of ours takes.
+// service returns a Holdfast service with the flags common to all services added to args.
 func (c Config) service(name, program, dir string, args ...string) Process {
 	metrics := "http://" + c.addr(c.Ports[name].Metrics)
 	args = append([]string{"--name", name}, args...)
@@ -177,6 +177,6 @@ func (c Config) service(name, program, dir string, args ...string) Process {
 	return Process{
 		Name: name, Path: filepath.Join(c.Bin, program), Args: append(args, c.Extra[name]...),
 		Dir: dir, Metrics: metrics + "/metrics",
-		Ready: metrics + "/health?exclude=NOSPACE&exclude=CORRUPT", // an alarm is ended by clients
+		Ready: metrics + "/health?exclude=NOSPACE&exclude=CORRUPT", // clients must be able to connect to clear an alarm
 	}
 }

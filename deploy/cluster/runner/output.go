@@ -7,11 +7,10 @@ import (
 	"sync"
 )
 
-// lineBytesMax bounds what is kept of a line that has not ended yet; a longer one
-// goes out in pieces.
+// lineBytesMax limits the buffer for an incomplete line. Longer lines are written in pieces.
 const lineBytesMax = 64 << 10
 
-// output is the one writer that all processes share: whole lines, one at a time.
+// output is the writer shared by all processes. It writes whole lines, one at a time.
 type output struct {
 	mu sync.Mutex
 	w  io.Writer
@@ -23,16 +22,16 @@ func (o *output) printf(format string, args ...any) {
 	_, _ = fmt.Fprintf(o.w, format+"\n", args...)
 }
 
-// prefixed is one process's way to the output. exec calls Write from one goroutine
-// for both of the process's streams, and flush after it is done, so it needs no
-// lock of its own.
+// prefixed writes one process's output line by line, prefixed with its name. It needs no lock: exec
+// calls Write from one goroutine for both stdout and stderr, and flush is called only after that
+// goroutine has finished.
 type prefixed struct {
 	out    *output
 	prefix string
-	rest   []byte // a line that has not ended yet
+	rest   []byte // incomplete last line
 }
 
-// Write never fails: a lost terminal must not end a database.
+// Write never fails, because losing the terminal must not stop the database.
 func (p *prefixed) Write(b []byte) (int, error) {
 	n := len(b)
 	for len(b) > 0 {
@@ -51,7 +50,7 @@ func (p *prefixed) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// flush sends what stands without an end of line.
+// flush writes the buffered incomplete line, if any.
 func (p *prefixed) flush() {
 	if len(p.rest) > 0 {
 		p.emit()

@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Ports are the TCP ports of one process; one it does not use is 0.
+// Ports are the TCP ports of one process. Unused ports are 0.
 type Ports struct {
 	Client  int // etcd clients (proxies), bus clients (nats)
 	Peer    int // calls from other services
@@ -18,13 +18,13 @@ type Ports struct {
 	Metrics int // /metrics and /health
 }
 
-// portsPerBlock are the 23 ports that DefaultPorts names, and one that says whose they are.
+// portsPerBlock covers the 23 ports of DefaultPorts and one more that reserves the block.
 const portsPerBlock = 24
 
-// PortPlan gives each process its ports, by the name of the process.
+// PortPlan maps process names to their ports.
 type PortPlan map[string]Ports
 
-// DefaultPorts are the fixed ports of `make cluster`:
+// DefaultPorts returns the fixed ports of `make cluster`:
 //
 //	clients  proxy1 2379, proxy2 22379; nats 4222
 //	peer     n1 2380, n2 2382, n3 2384; hub1 2386, hub2 2387; lease1 2388, lease2 2389
@@ -45,8 +45,8 @@ func DefaultPorts() PortPlan {
 	}
 }
 
-// Shifted returns the plan with by added to every port, so that several clusters
-// run beside each other.
+// Shifted returns the plan with by added to every port, so that several clusters can run side by
+// side. It returns an error if a port falls outside the valid range.
 func (p PortPlan) Shifted(by int) (PortPlan, error) {
 	out := make(PortPlan, len(p))
 	var errs []error
@@ -64,10 +64,9 @@ func (p PortPlan) Shifted(by int) (PortPlan, error) {
 	return out, errors.Join(errs...)
 }
 
-// FreePorts returns a plan of ports that were free on host a moment ago, and that no
-// other call gets, in any process, for as long as this one lives: processes open them
-// later, and may be stopped and started again. They lie below the range from which the
-// kernel picks ports for outgoing connections.
+// FreePorts returns a plan of ports that are currently free on host. No other call to FreePorts, in
+// any process, returns them until this process exits, because the cluster's processes bind them
+// later and may restart. The ports lie below the kernel's ephemeral range.
 func FreePorts(ctx context.Context, host string) (PortPlan, error) {
 	const lowest, highest, attempts = 10000, 32000, 200
 	for range attempts {
@@ -91,16 +90,16 @@ func FreePorts(ctx context.Context, host string) (PortPlan, error) {
 	return nil, fmt.Errorf("no block of %d free ports on %s between %d and %d", portsPerBlock, host, lowest, highest)
 }
 
-// taken listens on the last port of each block that this process was given. Nobody
-// closes it: the kernel does when the process ends, however that comes.
+// taken holds a listener on the last port of each block reserved by this process. The listeners are
+// never closed; the kernel releases them when the process exits.
 var taken struct {
 	sync.Mutex
 	blocks []net.Listener
 }
 
-// takeBlock says whether all ports of the block that begins with first can be listened
-// on at once, and if so keeps others from it. The last port comes first, so that of two
-// that ask at the same time at most one goes on.
+// takeBlock reports whether all ports of the block that starts at first can be bound at once, and
+// if so reserves the block. It binds the last port first, so that at most one of two concurrent
+// callers proceeds.
 func takeBlock(ctx context.Context, host string, first int) bool {
 	var lc net.ListenConfig
 	listen := func(port int) (net.Listener, error) {

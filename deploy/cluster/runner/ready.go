@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// pollEvery is how often a process that is not ready is asked again.
+// pollEvery is the interval between readiness checks.
 const pollEvery = 50 * time.Millisecond
 
-// waitReady returns when the process has answered its readiness URL with 200, with
-// an error when it has ended or ctx is done before.
+// waitReady polls the process's readiness URL until it returns 200. It returns an error if the
+// process exits or ctx is done first.
 func (r *Runner) waitReady(ctx context.Context, p *proc) error {
 	life := r.latest(p)
 	if p.Ready == "" {
@@ -25,7 +25,7 @@ func (r *Runner) waitReady(ctx context.Context, p *proc) error {
 	for {
 		err := r.askReady(ctx, p.Ready)
 		if err == nil {
-			err = errors.New("ready, but from another process") // what has ended below cannot have answered
+			err = errors.New("ready, but from another process") // applies only if the process has exited
 			if life.running() {
 				return nil
 			}
@@ -40,7 +40,7 @@ func (r *Runner) waitReady(ctx context.Context, p *proc) error {
 	}
 }
 
-// askReady asks once.
+// askReady performs one readiness check.
 func (r *Runner) askReady(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
@@ -57,7 +57,7 @@ func (r *Runner) askReady(ctx context.Context, url string) error {
 	return nil
 }
 
-// killed says whether a process ended by SIGKILL.
+// killed reports whether err describes a process that was ended by SIGKILL.
 func killed(err error) bool {
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) {

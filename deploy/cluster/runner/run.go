@@ -12,27 +12,27 @@ import (
 	"time"
 )
 
-// run is one life of a process, from its start to its end.
+// run is one execution of a process, from start to exit.
 type run struct {
 	cmd  *exec.Cmd
 	pid  int
-	over atomic.Bool   // it has ended
-	done chan struct{} // closed when it has ended, its output is written, and its end is reported
-	err  error         // how it ended; read after either
+	over atomic.Bool   // set when the process has exited
+	done chan struct{} // closed once the output is flushed and the exit is reported
+	err  error         // result of cmd.Wait; valid once over is set or done is closed
 }
 
-// pipeWait is how long the output of a process is waited for after its end, should
-// something it left behind hold the pipe open.
+// pipeWait is how long to wait for output after a process exits, in case one of its children keeps
+// the pipe open.
 const pipeWait = 2 * time.Second
 
-// begin starts the process; life ends it the hard way.
+// begin starts the process and calls ended when it exits. Canceling life kills it.
 func begin(life context.Context, p Process, out *output, ended func(*run)) (*run, error) {
 	if err := prepare(p); err != nil {
 		return nil, err
 	}
 	w := &prefixed{out: out, prefix: p.Name}
 	cmd := exec.CommandContext(life, p.Path, p.Args...)
-	cmd.Stdout, cmd.Stderr = w, w // equal: exec makes one pipe and one copier
+	cmd.Stdout, cmd.Stderr = w, w // the same writer, so exec uses one pipe and one goroutine
 	cmd.Env = append(os.Environ(), p.Env...)
 	cmd.SysProcAttr = ChildAttributes()
 	cmd.WaitDelay = pipeWait
@@ -43,14 +43,14 @@ func begin(life context.Context, p Process, out *output, ended func(*run)) (*run
 	go func() {
 		r.err = cmd.Wait()
 		w.flush()
-		r.over.Store(true) // before anybody reads that it may be started again
+		r.over.Store(true) // before ended reports that the process can be restarted
 		ended(r)
 		close(r.done)
 	}()
 	return r, nil
 }
 
-// prepare makes the process's folder and writes its files.
+// prepare creates the process's directory and writes its files.
 func prepare(p Process) error {
 	if p.Dir != "" {
 		if err := os.MkdirAll(p.Dir, 0o700); err != nil {
@@ -68,10 +68,10 @@ func prepare(p Process) error {
 	return nil
 }
 
-// running says whether the process has not ended yet.
+// running reports whether the process has started and not yet exited.
 func (r *run) running() bool { return r != nil && !r.over.Load() }
 
-// signal sends s; a process that has ended already is no error.
+// signal sends s to the process. It is not an error if the process has already exited.
 func (r *run) signal(s os.Signal) error {
 	if err := r.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -79,10 +79,11 @@ func (r *run) signal(s os.Signal) error {
 	return nil
 }
 
-// end asks the process to end, and when patience is over makes it.
+// end sends SIGTERM and waits for the process to exit. It sends SIGKILL if patience is closed
+// first.
 func (r *run) end(patience <-chan struct{}) {
 	_ = r.signal(syscall.SIGTERM)
-	_ = r.signal(syscall.SIGCONT) // one that was paused must wake up to hear it
+	_ = r.signal(syscall.SIGCONT) // a stopped process must resume to handle SIGTERM
 	select {
 	case <-r.done:
 	case <-patience:
@@ -91,7 +92,7 @@ func (r *run) end(patience <-chan struct{}) {
 	}
 }
 
-// how says in words how the process ended.
+// how describes how the process exited.
 func (r *run) how() string {
 	if r.err == nil {
 		return "exit status 0"

@@ -14,60 +14,59 @@ import (
 	"time"
 )
 
-// ErrUnknown is returned for a name that no process of the layout has.
+// ErrUnknown is returned for an unknown process name.
 var ErrUnknown = errors.New("no such process")
 
-// ErrStopped is returned by calls that come after Stop began.
+// ErrStopped is returned by attempts to start a process after Stop has been called.
 var ErrStopped = errors.New("the cluster is stopping")
 
-// Options are how a Runner behaves; the zero value writes nothing.
+// Options configures a Runner. The zero value discards all output.
 type Options struct {
-	// Output gets the processes' lines and the Runner's own; one Write per line, never
-	// two at once. Nil: thrown away.
+	// Output receives the lines of the processes and of the Runner, with one Write per line and no
+	// concurrent calls. If nil, output is discarded.
 	Output io.Writer
-	// Grace is how long each tier has to end after SIGTERM before SIGKILL; 0: 5 s.
+	// Grace is how long each tier has to exit after SIGTERM before it gets SIGKILL. 0 means 5s.
 	Grace time.Duration
-	// Hint ends the report of a process that ended by itself; it may have one %s for
-	// its name.
+	// Hint, if set, is appended to the report of an unexpected exit. It is a format string with one
+	// %s for the process name.
 	Hint string
 }
 
-// Runner runs the processes of one Layout. Its methods may be called at the same
-// time from several goroutines.
+// Runner runs the processes of one Layout. It is safe for concurrent use.
 type Runner struct {
 	layout  Layout
 	options Options
 	out     *output
 	http    *http.Client
 
-	life   context.Context // ends the processes the hard way
+	life   context.Context // canceling it kills the processes
 	cancel context.CancelFunc
-	spawn  chan func() // to the thread that starts processes
+	spawn  chan func() // work for the spawner thread
 	wg     sync.WaitGroup
 
 	mu       sync.Mutex
-	tiers    [][]Process // of the layout, and those added since
+	tiers    [][]Process // the layout's processes and those added by Add
 	procs    map[string]*proc
 	stopping bool
 	stopped  chan struct{}
 }
 
-// proc is a process of the layout through all its lives.
+// proc is the state of a process across restarts.
 type proc struct {
 	Process
-	starting sync.Mutex // one StartAgain at a time
-	run      *run       // the latest life; nil before the first
+	starting sync.Mutex // serializes StartAgain
+	run      *run       // latest run; nil before the first start
 }
 
-// Status is what a process does at the moment.
+// Status is the current state of a process.
 type Status struct {
 	Name    string
-	PID     int // of the latest life; 0 before the first
+	PID     int // of the latest run; 0 before the first start
 	Running bool
 	Metrics string
 }
 
-// New makes a Runner; nothing runs before Start.
+// New returns a Runner for layout. It starts nothing until Start is called.
 func New(layout Layout, options Options) *Runner {
 	if options.Output == nil {
 		options.Output = io.Discard
@@ -91,9 +90,9 @@ func New(layout Layout, options Options) *Runner {
 	return r
 }
 
-// Start starts all tiers and returns when every process has answered its readiness
-// URL. If one cannot be started, ends, or is not ready before ctx is done, all are
-// stopped and the error names it. Start must be called once.
+// Start starts all tiers and waits until every process is ready. If a process fails to start,
+// exits, or is not ready before ctx is done, Start stops all processes and returns an error that
+// names it. Start must be called exactly once.
 func (r *Runner) Start(ctx context.Context) error {
 	r.wg.Go(r.spawner)
 	for _, tier := range r.layout.Tiers {
@@ -104,8 +103,8 @@ func (r *Runner) Start(ctx context.Context) error {
 	return nil
 }
 
-// spawner starts all processes from one thread that lives as long as they do: the
-// kernel ends a child when the thread that made it is gone, not the program.
+// spawner starts all processes from one OS thread that outlives them, because Linux sends the
+// parent-death signal when the parent thread exits, not the parent process.
 func (r *Runner) spawner() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -133,7 +132,7 @@ func (r *Runner) startTier(ctx context.Context, tier []Process) error {
 	return nil
 }
 
-// startOne begins a new life of the process.
+// startOne starts a new run of the named process.
 func (r *Runner) startOne(name string) (*run, error) {
 	type result struct {
 		run *run
@@ -167,7 +166,7 @@ func (r *Runner) startOne(name string) (*run, error) {
 	return a.run, nil
 }
 
-// ended reports a process that nobody asked to end.
+// ended reports the exit of a process, unless the Runner is stopping.
 func (r *Runner) ended(p *proc, l *run) {
 	r.mu.Lock()
 	expected := r.stopping
@@ -182,9 +181,9 @@ func (r *Runner) ended(p *proc, l *run) {
 	r.out.printf("%s pid %d ended: %s%s", p.Name, l.pid, l.how(), hint)
 }
 
-// StartAgain starts a process that has ended, with the arguments and data it had,
-// and returns its new pid once it is ready. A process that was started but is not
-// ready before ctx is done goes on running; the error says so.
+// StartAgain restarts an exited process with the same arguments and data, and returns its new pid
+// once it is ready. If it is not ready before ctx is done, StartAgain returns an error and leaves
+// it running.
 func (r *Runner) StartAgain(ctx context.Context, name string) (int, error) {
 	p := r.find(name)
 	if p == nil {
@@ -202,9 +201,9 @@ func (r *Runner) StartAgain(ctx context.Context, name string) (int, error) {
 	return life.pid, r.waitReady(ctx, p)
 }
 
-// Kill sends the signal to the process. After SIGKILL it returns when the process
-// has ended, so that StartAgain may follow; after any other at once. The end of a
-// process by a signal from here is reported like any other.
+// Kill sends signal to the named process. For SIGKILL it waits for the process to exit, so that
+// StartAgain can follow; for other signals it returns immediately. The resulting exit is reported
+// like any unexpected exit.
 func (r *Runner) Kill(ctx context.Context, name string, signal os.Signal) error {
 	p := r.find(name)
 	if p == nil {
@@ -223,8 +222,8 @@ func (r *Runner) Kill(ctx context.Context, name string, signal os.Signal) error 
 	return r.Wait(ctx, name)
 }
 
-// Wait returns when the latest life of the process has ended; at once if it has
-// none.
+// Wait blocks until the latest run of the named process has exited. It returns immediately if the
+// process has never run, and returns an error if ctx is done first.
 func (r *Runner) Wait(ctx context.Context, name string) error {
 	p := r.find(name)
 	if p == nil {
@@ -242,7 +241,7 @@ func (r *Runner) Wait(ctx context.Context, name string) error {
 	}
 }
 
-// Processes says what each process does, in the order of the layout.
+// Processes returns the status of each process, in layout order.
 func (r *Runner) Processes() []Status {
 	var out []Status
 	for _, tier := range r.all() {
@@ -257,10 +256,9 @@ func (r *Runner) Processes() []Status {
 	return out
 }
 
-// Stop ends all processes, the last tier first: SIGTERM, then SIGKILL after the
-// grace time, or at once when ctx is done. It returns when all have ended, and an
-// error that names those that had to be killed. Called again, it waits for the
-// first call.
+// Stop stops all processes, last tier first. It sends SIGTERM, and then SIGKILL once Options.Grace
+// elapses or ctx is done. It waits for all processes to exit and returns an error that names those
+// it had to kill. Later calls wait for the first to finish and return nil.
 func (r *Runner) Stop(ctx context.Context) error {
 	r.mu.Lock()
 	first := !r.stopping
@@ -293,7 +291,7 @@ func (r *Runner) stopTier(ctx context.Context, tier []Process) error {
 		if life.running() {
 			lives[i] = life
 		}
-		wg.Go(func() { life.end(ctx.Done()) }) // the end of one that has ended may not be reported yet
+		wg.Go(func() { life.end(ctx.Done()) }) // also waits for a pending exit report
 	}
 	wg.Wait()
 	var errs []error
@@ -305,7 +303,7 @@ func (r *Runner) stopTier(ctx context.Context, tier []Process) error {
 	return errors.Join(errs...)
 }
 
-// Say writes a line between the lines of the processes.
+// Say writes a line to the shared output.
 func (r *Runner) Say(line string) { r.out.printf("%s", line) }
 
 func (r *Runner) latest(p *proc) *run {
