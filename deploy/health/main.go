@@ -1,5 +1,6 @@
-// Command health asks a URL and exits with 0 if the answer is 200, with 1 if not: health checks for images that have neither a shell
-// nor curl. docker-compose.yml mounts it into containers of other people's images, whatever those hold.
+// Command health fetches a URL and exits with 0 if the status is 200, and with 1 otherwise. It is
+// the health check for images without a shell or curl. docker-compose.yml mounts it into
+// third-party containers, so that their checks do not depend on the contents of the image.
 package main
 
 import (
