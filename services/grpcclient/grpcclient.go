@@ -1,8 +1,9 @@
-// Package grpcclient makes the connections between services.
+// Package grpcclient creates the gRPC client connections between services.
 //
-// A connection finds a restarted peer within about a second, notices a dead one within about 13 s even while idle
-// (the peer's server must be Internal, see package grpcserver), and resolves host names anew for each attempt. It is
-// not encrypted yet. Call Close on it when done.
+// A connection reconnects to a restarted peer within about a second and resolves host names on
+// every attempt. It detects a dead peer within about 13 seconds, even while idle; this requires a
+// server with grpcserver.Config.Internal set. Connections are not encrypted. The caller must close
+// them.
 package grpcclient
 
 import (
@@ -22,19 +23,20 @@ import (
 	"github.com/holdfastdb/holdfast/services/codec"
 )
 
-// Config says what differs between connections. The zero value is usable.
+// Config configures a connection. The zero value is valid.
 type Config struct {
-	// RecvBytesMax bounds one received message; 0 is no bound but the format's 2 GiB.
+	// RecvBytesMax is the maximum size of a received message. 0 means protobuf's limit of 2 GiB.
 	RecvBytesMax int
-	// RoundRobin spreads calls over all endpoints; otherwise they go to the first that answers.
+	// RoundRobin spreads calls over all endpoints. Otherwise calls go to the first reachable one.
 	RoundRobin bool
-	// Payloads lends the memory of what a codec.Carrier brings; nil makes it anew.
+	// Payloads is the pool for the payloads of received codec.Carrier messages. If nil, they are
+	// not pooled.
 	Payloads *buffers.Pool
-	// Options are further options, interceptors for example.
+	// Options are additional dial options, such as interceptors.
 	Options []grpc.DialOption
 }
 
-// The times of a connection. 10 s is the least ping interval that grpc-go allows.
+// Keepalive and reconnection timing. grpc-go does not allow a ping interval below 10 seconds.
 const (
 	pingEvery      = 10 * time.Second
 	pingTimeout    = 3 * time.Second
@@ -45,14 +47,16 @@ const (
 	connectTimeout = 2 * time.Second
 )
 
-// The receive windows, as on the other side (see package grpcserver): a stream carries what is for many clients.
+// Flow-control windows, matching those of an internal grpcserver. They are large because one stream
+// carries the traffic of many clients.
 const (
 	streamWindow = 4 << 20
 	connWindow   = 16 << 20
 )
 
-// Dial makes a connection to a service that has one or more endpoints ("host:port"). It connects in the background and
-// again for ever; calls fail with Unavailable meanwhile, unless they wait for ready. The only error is a wrong argument.
+// Dial returns a connection to a service with one or more "host:port" endpoints. It connects in the
+// background and reconnects indefinitely. While it is disconnected, calls fail with Unavailable
+// unless they use WaitForReady. Dial returns an error only for invalid arguments.
 func Dial(config Config, endpoints ...string) (*grpc.ClientConn, error) {
 	opts := append(options(config), config.Options...)
 	switch len(endpoints) {
@@ -104,7 +108,7 @@ func options(c Config) []grpc.DialOption {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(recv), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.ForceCodecV2(codec.New(c.Payloads))),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
 		grpc.WithIdleTimeout(0),
-		grpc.WithNoProxy(), // members reach each other directly, and HTTPS_PROXY is for the world outside
+		grpc.WithNoProxy(), // HTTPS_PROXY must not apply to traffic within the cluster
 		grpc.WithDisableServiceConfig(),
 	}
 }
