@@ -1,12 +1,13 @@
-// Package grpcserver serves gRPC and plain HTTP/1 on one port, as etcd's clients expect.
+// Package grpcserver serves gRPC and plain HTTP/1 on one port, as etcd clients expect.
 //
-// The first bytes of each connection decide: the HTTP/2 preface goes to a real gRPC server, anything else to an HTTP/1
-// server. gRPC never passes through net/http, whose HTTP/2 server starved watch streams in etcd (issue 15402). Deciding
-// is bounded in time and memory, so that clients which connect and say nothing cost little and hold up nobody.
+// The first bytes of a connection select the server: the HTTP/2 preface goes to the gRPC server,
+// and anything else to an HTTP/1 server. gRPC never passes through net/http, whose HTTP/2 server
+// starved watch streams in etcd (etcd issue 15402). Protocol detection is limited in time and
+// memory, so clients that connect and send nothing cost little and do not block others.
 //
-// It promises that nothing listens before Listen, that a port in use is one clear line, that connections leave files to the
-// process, and that Stop ends within its context: gracefully for a moment, because watch streams would never end by
-// themselves, then by closing.
+// No port is bound before Listen, which reports a port in use as a one-line error. Connections
+// cannot exhaust the process's file descriptors. Stop allows a short grace period, limited by its
+// context, and then closes all connections, because watch streams never end by themselves.
 //
-// It asks that services are registered before Serve.
+// Register all services before calling Serve.
 package grpcserver

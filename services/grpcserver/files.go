@@ -11,32 +11,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What connections leave to the process itself: a log that cannot make its next file ends a node.
+// File descriptors reserved for the process itself. A node exits if it cannot create the next log
+// file.
 const (
-	// filesSpared are the file descriptors that clients leave. A node has some twenty for its log, its database and copies of both; the others are
-	// for members and services: they come over connections to its peer address, which has half of these to itself, and over its own to them.
+	// filesSpared is the number of descriptors that client connections cannot use. A node needs
+	// about twenty for its log, its database and copies of both. The remainder serves connections
+	// with members and services: half of the reserve is for incoming peer connections, and the
+	// other descriptors are for outgoing ones.
 	filesSpared = 1024
-	// filesPerAddress are those of the spared that each address for clients has to itself: a process is asked for its health, and how many
-	// connections it has, also when clients have taken all others.
+	// filesPerAddress is the part of the reserve dedicated to each client address, so that health
+	// checks and metrics scrapes succeed even when clients hold all other descriptors.
 	filesPerAddress = 16
 )
 
-// Files shares the file descriptors of a process out to the connections that it accepts. Further ones wait until others end. Make one for
-// each process.
+// Files limits accepted connections to a share of the process's file descriptors. Connections over
+// the limit wait until others close. Create one Files per process.
 type Files struct {
 	logger         *slog.Logger
 	clients, peers places
 	perAddress     int
 
 	mu      sync.Mutex
-	waiting int       // listeners without a place
-	waited  time.Time // when one last got its place
+	waiting int       // listeners waiting for a slot
+	waited  time.Time // when the last wait ended
 }
 
-// places holds a token for each connection.
+// places is a semaphore of connection slots.
 type places chan struct{}
 
-// NewFiles shares out as many as the process may open.
+// NewFiles returns a Files sized by the process's limit on open files.
 func NewFiles(logger *slog.Logger) *Files {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
@@ -45,7 +48,7 @@ func NewFiles(logger *slog.Logger) *Files {
 	return newFiles(logger, limit.Cur)
 }
 
-// newFiles spares half where there are few.
+// newFiles returns a Files for the given limit. It reserves at most half of the descriptors.
 func newFiles(logger *slog.Logger, limit uint64) *Files {
 	files := int(min(limit, math.MaxInt32))
 	spared := min(filesSpared, files/2)
@@ -55,13 +58,15 @@ func newFiles(logger *slog.Logger, limit uint64) *Files {
 	}
 }
 
-// Listen binds addresses for clients and for whoever observes the process; all of them share one bound. Each is "host:port", and port 0 picks
-// a free one. If one cannot be bound, none stays bound. The error is of kind failure.Config and says what to do.
+// Listen binds "host:port" addresses for clients and monitoring, which all share one connection
+// limit. Port 0 selects a free port. If an address cannot be bound, Listen closes the others and
+// returns an error of kind failure.Config.
 func (f *Files) Listen(ctx context.Context, addresses ...string) ([]net.Listener, error) {
 	return listen(ctx, addresses, f.forClients)
 }
 
-// ListenPeers binds addresses for members and services, for which clients leave room.
+// ListenPeers is like Listen, for connections from members and services. These have reserved slots
+// that clients cannot take.
 func (f *Files) ListenPeers(ctx context.Context, addresses ...string) ([]net.Listener, error) {
 	return listen(ctx, addresses, f.forPeers)
 }
@@ -74,7 +79,8 @@ func (f *Files) forPeers(under net.Listener) net.Listener {
 	return &listener{Listener: under, files: f, own: f.peers, shared: f.clients, closed: make(chan struct{})}
 }
 
-// wait is called where there is no place. It says so in the log, once until there have been some for a while.
+// wait records that a listener is waiting for a slot, until done is called. It logs a warning
+// unless a listener has waited within the last warnEvery.
 func (f *Files) wait(address net.Addr) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,17 +96,17 @@ func (f *Files) wait(address net.Addr) (done func()) {
 	}
 }
 
-// listener accepts while it has a place.
+// listener accepts a connection only when it has a slot for it.
 type listener struct {
 	net.Listener
 	files *Files
-	// own are taken first; shared is nil where there are no others.
+	// Slots are taken from own first, and then from shared.
 	own, shared places
 	closed      chan struct{}
 	once        sync.Once
 }
 
-// Accept waits for a place and then for a connection.
+// Accept waits for a free slot and then for a connection.
 func (l *listener) Accept() (net.Conn, error) {
 	from, ok := l.place()
 	if !ok {
@@ -114,7 +120,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	return &placed{Conn: c, from: from}, nil
 }
 
-// place takes one, and tells where it belongs; false once the listener is closed.
+// place acquires a slot and returns the semaphore it came from. It returns false if the listener is
+// closed while waiting.
 func (l *listener) place() (places, bool) {
 	select {
 	case l.own <- struct{}{}:
@@ -137,20 +144,20 @@ func (l *listener) place() (places, bool) {
 	}
 }
 
-// Close also ends the wait for a place.
+// Close closes the listener and unblocks an Accept that is waiting for a slot.
 func (l *listener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.Listener.Close()
 }
 
-// placed is a connection that gives its place back when it is closed.
+// placed is a connection that holds a slot.
 type placed struct {
 	net.Conn
 	from places
 	once sync.Once
 }
 
-// Close may be called again.
+// Close closes the connection and releases its slot. It may be called more than once.
 func (c *placed) Close() error {
 	err := c.Conn.Close()
 	c.once.Do(func() { <-c.from })

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// listen binds each address, and its connections as bound does.
+// listen binds each address and wraps its listener with bound. On error it closes all of them.
 func listen(ctx context.Context, addresses []string, bound func(net.Listener) net.Listener) ([]net.Listener, error) {
 	var listeners []net.Listener
 	var config net.ListenConfig
@@ -40,7 +40,7 @@ func listenError(address string, err error) error {
 	return failure.Wrap(failure.Config, text, cause(err))
 }
 
-// cause is the system's word for a network error, without the address again.
+// cause strips a net.OpError, whose message would repeat the address.
 func cause(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err

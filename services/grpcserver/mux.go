@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// mux accepts on one listener and hands each connection to one of two.
+// mux accepts connections on one listener and routes each to the HTTP/2 or HTTP/1 branch.
 type mux struct {
 	logger *slog.Logger
 	under  net.Listener
@@ -20,26 +20,27 @@ type mux struct {
 	once sync.Once
 
 	mu       sync.Mutex
-	sniffing *list.List // of net.Conn, the oldest first
-	// sniffsMax bounds them.
+	sniffing *list.List // net.Conn values in protocol detection, oldest first
+	// sniffsMax is the maximum length of sniffing.
 	sniffsMax int
-	warned    time.Time // of too many silent connections
+	warned    time.Time // time of the last warning about silent connections
 	pending   sync.WaitGroup
 }
 
 func newMux(logger *slog.Logger, under net.Listener) *mux {
 	m := &mux{logger: logger, under: under, quit: make(chan struct{}), sniffing: list.New(), sniffsMax: sniffsMax}
-	if l, ok := under.(*listener); ok { // where few connections are taken, silent ones leave room all the same
+	if l, ok := under.(*listener); ok { // silent connections may hold at most half of the slots
 		m.sniffsMax = min(sniffsMax, max((cap(l.own)+cap(l.shared))/2, 1))
 	}
 	m.http2, m.http1 = newBranch(m), newBranch(m)
 	return m
 }
 
-// acceptPause is the wait after a failed accept (out of file descriptors, say), so that it does not spin.
+// acceptPause is the backoff after a failed accept, for example when out of file descriptors.
 const acceptPause = 50 * time.Millisecond
 
-// serve accepts until close; it returns when every connection is handed on.
+// serve accepts connections until close is called. It returns once every accepted connection has
+// been routed or closed.
 func (m *mux) serve() error {
 	defer m.pending.Wait()
 	for {
@@ -66,15 +67,15 @@ func (m *mux) serve() error {
 	}
 }
 
-// warnEvery is how often it is worth a line that silent connections are closed.
+// warnEvery is the minimum interval between warnings about connection limits.
 const warnEvery = time.Minute
 
-// admit sniffs the connection on a goroutine of its own. Who has said nothing for longest makes room: a host that opens connections and is
-// silent keeps nobody out.
+// admit detects the protocol of c in a new goroutine. If too many connections are still undetected,
+// it closes the oldest, so that silent connections cannot lock out other clients.
 func (m *mux) admit(c net.Conn) {
 	m.mu.Lock()
 	if m.sniffing.Len() >= m.sniffsMax {
-		oldest := m.sniffing.Remove(m.sniffing.Front()).(net.Conn) //nolint:forcetypeassert // the list holds nothing else
+		oldest := m.sniffing.Remove(m.sniffing.Front()).(net.Conn) //nolint:forcetypeassert // the list holds only net.Conn values
 		_ = oldest.Close()
 		if now := time.Now(); now.Sub(m.warned) >= warnEvery {
 			m.warned = now
@@ -86,7 +87,7 @@ func (m *mux) admit(c net.Conn) {
 	m.pending.Go(func() {
 		conn, http2, err := sniff(c)
 		m.mu.Lock()
-		m.sniffing.Remove(place) // does nothing if it is not there any more
+		m.sniffing.Remove(place) // no-op if already evicted
 		m.mu.Unlock()
 		if err != nil {
 			_ = c.Close()
@@ -100,7 +101,7 @@ func (m *mux) admit(c net.Conn) {
 	})
 }
 
-// close stops accepting and ends connections that are still being told apart.
+// close stops accepting and closes the connections that are still in protocol detection.
 func (m *mux) close() {
 	m.once.Do(func() {
 		close(m.quit)
@@ -108,12 +109,12 @@ func (m *mux) close() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		for e := m.sniffing.Front(); e != nil; e = e.Next() {
-			_ = e.Value.(net.Conn).Close() //nolint:forcetypeassert // as above
+			_ = e.Value.(net.Conn).Close() //nolint:forcetypeassert // the list holds only net.Conn values
 		}
 	})
 }
 
-// branch is the listener that one of the two servers accepts on.
+// branch is the listener for one protocol's server.
 type branch struct {
 	mux    *mux
 	conns  chan net.Conn
@@ -125,7 +126,7 @@ func newBranch(m *mux) *branch {
 	return &branch{mux: m, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// give hands the connection to the server, or closes it if the server is gone.
+// give passes c to the server, or closes it if the server has stopped.
 func (b *branch) give(c net.Conn) {
 	select {
 	case b.conns <- c:
@@ -136,7 +137,7 @@ func (b *branch) give(c net.Conn) {
 	}
 }
 
-// Accept waits for the next connection of this kind.
+// Accept waits for the next connection of this branch's protocol.
 func (b *branch) Accept() (net.Conn, error) {
 	select {
 	case c := <-b.conns:
@@ -148,11 +149,11 @@ func (b *branch) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends this kind of connection; the other goes on.
+// Close closes this branch without affecting the other.
 func (b *branch) Close() error {
 	b.once.Do(func() { close(b.closed) })
 	return nil
 }
 
-// Addr is the address of the real listener.
+// Addr returns the address of the underlying listener.
 func (b *branch) Addr() net.Addr { return b.mux.under.Addr() }

@@ -7,11 +7,12 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// ErrStalled is the end of a stream whose client takes nothing.
+// ErrStalled is the status of a stream whose client has stopped reading.
 var ErrStalled = status.Error(codes.DeadlineExceeded, "holdfast: the stream was ended, since its client had stopped reading")
 
-// SendWithin sends one message of a stream by way of send, which waits for as long as the client takes nothing, and gives up with ErrStalled
-// when that lasts for longer than patience. The handler has to return then: that ends the stream, and with it send.
+// SendWithin calls send, which sends one stream message and blocks while the client is not reading.
+// It returns send's error, or ErrStalled if send takes longer than patience. After ErrStalled the
+// handler must return, which ends the stream and unblocks send.
 func SendWithin(patience time.Duration, send func() error) error {
 	sent := make(chan error, 1)
 	go func() { sent <- send() }()

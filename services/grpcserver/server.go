@@ -20,42 +20,52 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
-// Config is what a Server needs to know. The zero value of each field but Logger has the meaning given.
+// Config configures a Server. Only Logger is required.
 type Config struct {
 	Logger *slog.Logger
-	// HTTP answers plain HTTP/1 requests; nil answers 404.
+	// HTTP handles plain HTTP/1 requests. If nil, they get 404.
 	HTTP http.Handler
-	// RecvBytesMax bounds one received message; 0 is gRPC's 4 MiB. Past it the caller gets ResourceExhausted.
+	// RecvBytesMax is the maximum size of a received message; larger ones fail with
+	// ResourceExhausted. 0 means gRPC's default of 4 MiB.
 	RecvBytesMax int
-	// StreamsMax bounds the streams of one connection at a time; 0 is no bound, as in etcd.
+	// StreamsMax is the maximum number of concurrent streams per connection. 0 means no limit, as
+	// in etcd.
 	StreamsMax uint32
-	// KeepaliveMinTime is how often a client may ping; 0 is etcd's 5 s. Clients that ping more are disconnected.
+	// KeepaliveMinTime is the minimum interval between client pings. Clients that ping more often
+	// are disconnected. 0 means etcd's default of 5s.
 	KeepaliveMinTime time.Duration
-	// KeepaliveInterval is the silence after which the server pings; 0 is etcd's 2 h, or 10 s if Internal.
+	// KeepaliveInterval is the idle time after which the server pings. 0 means etcd's default of
+	// 2h, or 10s if Internal is set.
 	KeepaliveInterval time.Duration
-	// KeepaliveTimeout is the wait for the answer to a ping; 0 is etcd's 20 s.
+	// KeepaliveTimeout is how long to wait for a ping response. 0 means etcd's default of 20s.
 	KeepaliveTimeout time.Duration
-	// Internal is for connections between services: their clients may ping without an open stream, and messages go through package codec.
+	// Internal marks a server for connections between services. Its clients may ping without an
+	// open stream, and its messages use package codec.
 	Internal bool
-	// Payloads gets the memory of what a codec.Carrier has taken along, if Internal; nil leaves it to the garbage collector.
+	// Payloads receives the payloads of sent codec.Carrier messages for reuse, if Internal is set.
+	// If nil, they are left to the garbage collector.
 	Payloads *buffers.Pool
-	// GraceMax is how long Stop lets calls finish before it closes connections; 0 is 1 s. Watch streams never finish.
+	// GraceMax is how long Stop waits for calls to finish before it closes connections. Watch
+	// streams never finish. 0 means 1s.
 	GraceMax time.Duration
-	// ConnectionAgeMax is when a client is asked to connect again, spread by a tenth; 0 is never. Its calls and streams go on over the
-	// old connection for ConnectionGrace (0: until they end), new ones take the new connection, which may lead elsewhere.
+	// ConnectionAgeMax is the age, with 10% jitter, at which a client is asked to reconnect. 0
+	// means never. Existing calls and streams continue on the old connection for ConnectionGrace,
+	// or until they end if that is 0. New calls use the new connection, which may reach another
+	// server.
 	ConnectionAgeMax time.Duration
 	ConnectionGrace  time.Duration
 	// Unary and Stream are the interceptors, the first one outermost.
 	Unary  []grpc.UnaryServerInterceptor
 	Stream []grpc.StreamServerInterceptor
-	// Workers are kept for calls: a new goroutine for each would grow its stack for each. They take 2 KiB each while idle; calls beyond
-	// them get goroutines of their own. 0 keeps none, which suits servers of few long streams.
+	// Workers is the number of goroutines kept for running calls, which avoids growing a new stack
+	// for each call. An idle worker uses 2 KiB. When all are busy, a call gets its own goroutine. 0
+	// keeps none, which suits servers with a few long-lived streams.
 	Workers uint32
-	// Options are further options of the gRPC server, a codec for example.
+	// Options are additional gRPC server options, such as a codec.
 	Options []grpc.ServerOption
 }
 
-// What HTTP/1 clients get: they fetch small pages and nothing else.
+// Limits for HTTP/1 clients, which only fetch small pages.
 const (
 	httpHeaderWithin   = 5 * time.Second
 	httpIdleMax        = time.Minute
@@ -71,8 +81,8 @@ type Server struct {
 	muxes  []*mux
 }
 
-// New makes a server for the listeners and owns them from then on. The standard health service is registered and
-// answers NOT_SERVING until SetServing.
+// New returns a Server that takes ownership of the listeners. It registers the standard gRPC health
+// service, which reports NOT_SERVING until SetServing(true) is called.
 func New(config Config, listeners ...net.Listener) *Server {
 	if config.HTTP == nil {
 		config.HTTP = http.NotFoundHandler()
@@ -97,7 +107,7 @@ func New(config Config, listeners ...net.Listener) *Server {
 	return s
 }
 
-// or is value, or fallback if value is zero.
+// or returns value, or fallback if value is zero.
 func or[T comparable](value, fallback T) T {
 	var zero T
 	if value == zero {
@@ -106,20 +116,22 @@ func or[T comparable](value, fallback T) T {
 	return value
 }
 
-// The keepalive times of an etcd server.
+// etcd's default keepalive settings.
 const (
 	keepaliveMinTime  = 5 * time.Second
 	keepaliveInterval = 2 * time.Hour
 	keepaliveTimeout  = 20 * time.Second
 )
 
-// internalKeepaliveInterval is that between services, as their clients have it: what is kept for one that vanished is given back within 30 s. The
-// wait for an answer stays etcd's: a process that stands still for some seconds, or has a busy machine, would otherwise have to begin anew.
+// internalKeepaliveInterval is the ping interval between services, the same as in grpcclient. It
+// releases the state of a vanished client within 30s. The ping timeout stays at etcd's default, so
+// that a process that stalls for a few seconds, or runs on a loaded machine, is not disconnected.
 const internalKeepaliveInterval = 10 * time.Second
 
-// The receive windows, which bound what one stream and one connection may send before it is read. They are fixed: gRPC would
-// otherwise find them by a ping and its answer for each message that comes alone, two more system calls on both sides.
-// Between services a stream carries the calls of many clients.
+// Flow-control windows, which limit the unread bytes per stream and per connection. They are static
+// because gRPC's dynamic sizing sends a ping for each isolated message, which costs two more system
+// calls on each side. Internal windows are larger because one stream carries the calls of many
+// clients.
 const (
 	streamWindow         = 1 << 20
 	connWindow           = 4 << 20
@@ -160,12 +172,14 @@ func options(c Config) []grpc.ServerOption {
 	return append(opts, c.Options...)
 }
 
-// RegisterService makes generated RegisterXServer functions work on a Server; call them before Serve.
+// RegisterService implements grpc.ServiceRegistrar for the generated RegisterXServer functions. It
+// must be called before Serve.
 func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	s.grpc.RegisterService(desc, impl)
 }
 
-// SetServing says what the standard health service answers for the server as a whole (the empty service name).
+// SetServing sets the status that the standard health service reports for the whole server (the
+// empty service name).
 func (s *Server) SetServing(serving bool) {
 	status := healthpb.HealthCheckResponse_NOT_SERVING
 	if serving {
@@ -174,7 +188,7 @@ func (s *Server) SetServing(serving bool) {
 	s.health.SetServingStatus("", status)
 }
 
-// Addresses are the addresses that are bound, in the order of the listeners.
+// Addresses returns the bound addresses, in the order of the listeners.
 func (s *Server) Addresses() []net.Addr {
 	var addresses []net.Addr
 	for _, m := range s.muxes {
@@ -183,14 +197,14 @@ func (s *Server) Addresses() []net.Addr {
 	return addresses
 }
 
-// Serve serves until Stop and returns nil then, or the first error of a listener.
+// Serve blocks until the server stops. It returns nil after Stop, or the first listener error.
 func (s *Server) Serve() error {
 	var group errgroup.Group
 	for _, m := range s.muxes {
 		group.Go(func() error {
 			err := m.serve()
 			if err != nil {
-				s.close() // one listener lost ends all: half a server is worse than none
+				s.close() // stop entirely rather than serve on only some addresses
 			}
 			return err
 		})
@@ -200,7 +214,7 @@ func (s *Server) Serve() error {
 	return group.Wait()
 }
 
-// ended drops the errors that only say that Stop was called.
+// ended returns err, or nil if err only signals that the server was stopped.
 func ended(err error) error {
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) || errors.Is(err, net.ErrClosed) {
 		return nil
@@ -208,8 +222,9 @@ func ended(err error) error {
 	return err
 }
 
-// Stop ends serving: health says NOT_SERVING, nothing is accepted any more, running calls get GraceMax (or until ctx
-// ends, if sooner), then every connection is closed. Handlers have returned when it returns.
+// Stop shuts the server down. It sets the health status to NOT_SERVING, stops accepting
+// connections, waits for running calls until GraceMax elapses or ctx ends, and then closes all
+// connections. It returns after the gRPC handlers have returned.
 func (s *Server) Stop(ctx context.Context) {
 	s.health.Shutdown()
 	for _, m := range s.muxes {
@@ -228,7 +243,7 @@ func (s *Server) Stop(ctx context.Context) {
 	<-graceful
 }
 
-// close ends everything at once.
+// close closes all listeners and connections immediately.
 func (s *Server) close() {
 	for _, m := range s.muxes {
 		m.close()
@@ -237,7 +252,7 @@ func (s *Server) close() {
 	_ = s.http.Close()
 }
 
-// Part is the server as a part of a process: it serves from Start to Stop.
+// Part returns a lifecycle.Part that runs Serve and Stop.
 func (s *Server) Part(name string) lifecycle.Part {
 	return lifecycle.Part{
 		Name: name,

@@ -10,22 +10,24 @@ import (
 // preface is what every HTTP/2 client sends first (RFC 9113, section 3.4).
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// sniffWithin is the time a new connection has to say enough to be told apart.
+// sniffWithin is the time a new connection has to send enough bytes to identify its protocol.
 const sniffWithin = 5 * time.Second
 
-// sniffsMax is how many connections may not have said enough yet. For each further one the oldest is closed.
+// sniffsMax is the maximum number of connections in protocol detection. Each further connection
+// evicts the oldest.
 const sniffsMax = 4096
 
-// frameHeaderBytes is what stands before each frame of HTTP/2, its length first; the first frame has a client's settings, which take far less
-// than settingsBytesMax.
+// frameHeaderBytes is the size of an HTTP/2 frame header, which begins with the frame's length. A
+// client's first frame holds its settings, which are far smaller than settingsBytesMax.
 const (
 	frameHeaderBytes = 9
 	settingsBytesMax = 4 << 10
 )
 
-// sniff reads until the connection is known to speak HTTP/2 or not to. An HTTP/1 method differs from the preface within three bytes.
-// A client of HTTP/2 is heard up to the end of its first frame: gRPC waits for that without an end, and cannot stop meanwhile. The returned
-// connection gives the read bytes again.
+// sniff reads from c until it can report whether the client uses HTTP/2. An HTTP/1 method differs
+// from the preface within three bytes. For HTTP/2 it also reads the whole first frame, because gRPC
+// would wait for that frame indefinitely and cannot stop while it waits. The returned connection
+// replays the bytes that were read.
 func sniff(c net.Conn) (conn net.Conn, http2 bool, err error) {
 	if err := c.SetReadDeadline(time.Now().Add(sniffWithin)); err != nil {
 		return nil, false, err
@@ -52,7 +54,7 @@ func sniff(c net.Conn) (conn net.Conn, http2 bool, err error) {
 	return &replayed{Conn: c, head: buf}, http2, nil
 }
 
-// firstFrame reads one frame to the end of buf.
+// firstFrame reads one frame and appends it to buf.
 func firstFrame(c net.Conn, buf []byte) ([]byte, error) {
 	header := make([]byte, frameHeaderBytes)
 	if _, err := io.ReadFull(c, header); err != nil {
@@ -67,13 +69,14 @@ func firstFrame(c net.Conn, buf []byte) ([]byte, error) {
 	return buf, err
 }
 
-// replayed is a connection whose first bytes were read already. One goroutine reads it at a time, as servers do.
+// replayed is a connection whose first bytes, head, have already been read. It does not support
+// concurrent reads.
 type replayed struct {
 	net.Conn
 	head []byte
 }
 
-// Read gives the head first.
+// Read returns the bytes of head before it reads from the connection.
 func (r *replayed) Read(p []byte) (int, error) {
 	if len(r.head) == 0 {
 		return r.Conn.Read(p)
