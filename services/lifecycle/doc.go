@@ -1,18 +1,19 @@
 // Package lifecycle starts, runs and stops the parts of a process in order.
 //
-// A Part goes through these states and no others:
+// A Part has these states and transitions:
 //
 //	New --> Starting --> Running --> Stopping --> Stopped
 //	           |            |           |
 //	           +------------+-----------+-------> Failed
 //
-// Start makes the part usable by what comes after it, Run is its work, Stop ends the work gracefully. A Group runs parts
-// in the order in which they depend on each other: each starts when those before it run, and each is stopped before
-// those that it depends on. When one fails, all stop, and the Group returns that first error.
+// Start makes a part usable by later parts, Run does its work, and Stop ends the work gracefully. A
+// Group runs parts in dependency order: each starts once the earlier ones are running, and they
+// stop in reverse order. If one fails, the Group stops all of them and returns that error.
 //
-// It promises that a Group's Run returns only when every Start, Run and Stop has returned, or when the time to stop has
-// passed; in that case its error names the parts that hang. It asks of a part that Start and Run end when their
-// context does, and that Stop returns when its own context ends.
+// A Group's Run returns only after every Start, Run and Stop has returned or the stop timeout has
+// expired. In the latter case, its error names the parts that did not stop. A part's Start, Run and
+// Stop must each return when their context ends.
 //
-// Main does what every main function does around that: signals, the one line on stderr, the exit code.
+// Main provides what every main function needs: signal handling, a one-line error on stderr and the
+// exit code.
 package lifecycle

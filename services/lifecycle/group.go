@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// StopWithinDefault is the time a Group gives its parts to stop if nothing else is said: under the 10 s after which
-// container runtimes kill.
+// StopWithinDefault is a Group's default stop timeout. It is below the 10 seconds after which
+// container runtimes kill a process.
 const StopWithinDefault = 8 * time.Second
 
-// stopAtLeast is what each part gets to stop even if one before it used up the time of all: a hanging server must not
-// keep the storage under it from closing.
+// stopAtLeast is the time each part gets to stop even if earlier parts used up the stop timeout, so
+// that a hung server cannot prevent its storage from closing.
 const stopAtLeast = 500 * time.Millisecond
 
-// Group runs parts in order. Make one with NewGroup; it runs once.
+// Group runs parts in order. Create one with NewGroup. It can be run only once.
 type Group struct {
 	logger     *slog.Logger
 	stopWithin time.Duration
@@ -29,8 +29,9 @@ type Group struct {
 	first error // the first failure
 }
 
-// NewGroup makes a group of parts in the order of their start: each may depend on those before it. All parts together
-// get stopWithin to stop (0 is StopWithinDefault), and each at least half a second.
+// NewGroup returns a Group that starts parts in the given order, so each may depend on the earlier
+// ones. stopWithin is the total stop timeout; 0 means StopWithinDefault. Each part gets at least
+// half a second to stop.
 func NewGroup(logger *slog.Logger, stopWithin time.Duration, parts ...Part) *Group {
 	if stopWithin == 0 {
 		stopWithin = StopWithinDefault
@@ -45,10 +46,11 @@ func NewGroup(logger *slog.Logger, stopWithin time.Duration, parts ...Part) *Gro
 	return g
 }
 
-// Ready is closed when every part runs. It stays open if one fails to start.
+// Ready returns a channel that is closed once every part is running. It is never closed if a part
+// fails to start.
 func (g *Group) Ready() <-chan struct{} { return g.ready }
 
-// State is the state of the part with that name; ok is false if there is none.
+// State returns the state of the named part. ok is false if there is no such part.
 func (g *Group) State(name string) (state State, ok bool) {
 	for _, r := range g.runners {
 		if r.Name == name {
@@ -58,13 +60,13 @@ func (g *Group) State(name string) (state State, ok bool) {
 	return New, false
 }
 
-// Run starts the parts, waits until ctx ends or one fails, and stops those that run, the last started first. It returns
-// the first failure, joined with what went wrong while stopping, or nil. Parts that returned nil early are done and
-// stop nobody.
+// Run starts the parts, waits until ctx ends or a part fails, and stops the started parts in
+// reverse order. It returns the first failure joined with any errors from stopping, or nil. A part
+// whose Run returns nil early does not stop the group.
 func (g *Group) Run(ctx context.Context) error {
 	starting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // a failure also ends the start of those that follow
+	go func() { // a failure also cancels the start of later parts
 		select {
 		case <-g.failed:
 			cancel()
@@ -82,8 +84,8 @@ func (g *Group) Run(ctx context.Context) error {
 	return g.first
 }
 
-// stop stops the running parts, the last one first. The context carries values alone: the time to stop must not end
-// with what asked for the stop.
+// stop stops the running parts in reverse order. ctx must only carry values: the cancellation that
+// triggered the shutdown must not cut the stop timeout short.
 func (g *Group) stop(ctx context.Context, running []*runner) {
 	deadline := time.Now().Add(g.stopWithin)
 	for _, r := range slices.Backward(running) {
@@ -96,14 +98,14 @@ func (g *Group) stop(ctx context.Context, running []*runner) {
 	}
 }
 
-// start starts parts until one fails or ctx ends, and returns how many run.
+// start starts parts until one fails or ctx ends, and returns the number started.
 func (g *Group) start(ctx context.Context) int {
 	for i, r := range g.runners {
 		if ctx.Err() != nil {
 			return i
 		}
 		if err := r.start(ctx, g.fail); err != nil {
-			// A start that was called off because the process is to end is no failure.
+			// A start that was canceled by shutdown is not a failure.
 			if ctx.Err() == nil || !errors.Is(err, context.Canceled) {
 				g.fail(err)
 			}
@@ -114,7 +116,7 @@ func (g *Group) start(ctx context.Context) int {
 	return len(g.runners)
 }
 
-// fail records the first failure, which stops the group, and logs the others.
+// fail records a failure. The first one stops the group; later ones are logged and joined to it.
 func (g *Group) fail(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -13,14 +13,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// Main runs a process: it gives run a context that ends with SIGINT or SIGTERM, prints its error as one line on stderr,
-// and returns the exit code (see failure.ExitCode). A second signal ends the process at once. Use it as
+// Main calls run with a context that is canceled by SIGINT or SIGTERM, prints any error as one line
+// on stderr, and returns the exit code (see failure.ExitCode). A second signal kills the process
+// immediately. Typical use:
 //
 //	func main() { os.Exit(lifecycle.Main("proxy", os.Stderr, run)) }
 func Main(name string, stderr io.Writer, run func(ctx context.Context) error) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	// From the first signal on the default holds again, so that the second one kills.
+	// Restore default signal handling after the first signal, so that a second one kills the
+	// process.
 	context.AfterFunc(ctx, stop)
 	err := run(ctx)
 	if err != nil {
@@ -29,15 +31,17 @@ func Main(name string, stderr io.Writer, run func(ctx context.Context) error) in
 	return failure.ExitCode(err)
 }
 
-// StartError is the error of a step of a start; it is none if the process was told to end meanwhile, which is then why the step failed.
+// StartError returns the error of a startup step, or nil if ctx has ended, because the step then
+// failed due to the shutdown.
 func StartError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return nil //nolint:nilerr // as above
+		return nil //nolint:nilerr // shutdown during startup is not a failure
 	}
 	return err
 }
 
-// oneLine joins the lines of an error: joined errors have several, and a log collector wants one.
+// oneLine joins the lines of an error message. Joined errors span several lines, and log collectors
+// expect one.
 func oneLine(text string) string {
 	return strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
 }

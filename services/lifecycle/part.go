@@ -7,32 +7,34 @@ import (
 	"sync/atomic"
 )
 
-// Part is one part of a process. Every function may be nil; a part without Run is work that others call into.
+// Part is a component of a process. Any of its functions may be nil. A part without Run does its
+// work only when other parts call it.
 type Part struct {
-	// Name stands in logs and errors.
+	// Name identifies the part in logs and errors.
 	Name string
-	// Start makes the part ready for those that depend on it and returns. Its context ends if the process is to end
-	// while it starts; it must not be kept.
+	// Start returns once the part is ready for the parts that depend on it. Its context is canceled
+	// if the process shuts down during startup, and must not be retained.
 	Start func(ctx context.Context) error
-	// Run is the part's work. It returns nil when its context ends, or earlier when there is nothing more to do; an error
-	// at any time stops the Group.
+	// Run does the part's work. It returns nil when its context ends, or earlier if the work is
+	// done. An error at any time stops the Group.
 	Run func(ctx context.Context) error
-	// Stop ends the work gracefully, before Run's context ends. It returns when its context ends at the latest.
+	// Stop ends the work gracefully. It is called before Run's context is canceled, and must return
+	// when its own context ends.
 	Stop func(ctx context.Context) error
 }
 
-// runner is a part in a group.
+// runner tracks the state of a Part in a Group.
 type runner struct {
 	Part
 	state  atomic.Int32
-	cancel context.CancelFunc // ends Run
+	cancel context.CancelFunc // cancels Run's context
 	ended  chan struct{}      // closed when Run has returned
-	err    error              // what Run returned; read it after ended
+	err    error              // Run's error; valid once ended is closed
 }
 
 func newRunner(p Part) *runner { return &runner{Part: p, ended: make(chan struct{})} }
 
-// become moves to the next state. An arrow that is not drawn is a bug of this package.
+// become moves to the next state. It panics on a transition that is not in the package diagram.
 func (r *runner) become(next State) {
 	for {
 		now := State(r.state.Load())
@@ -45,7 +47,8 @@ func (r *runner) become(next State) {
 	}
 }
 
-// start runs Start and then Run on a goroutine; failed is called if Run fails before it was asked to end.
+// start calls Start and then launches Run in a goroutine. It calls failed if Run returns an error
+// other than the requested cancellation.
 func (r *runner) start(ctx context.Context, failed func(error)) error {
 	r.become(Starting)
 	if r.Start != nil {
@@ -55,7 +58,7 @@ func (r *runner) start(ctx context.Context, failed func(error)) error {
 		}
 	}
 	r.become(Running)
-	// Run outlives ctx: it ends when its turn to stop comes, after those that depend on it.
+	// Run outlives ctx. It is canceled by stop, after the parts that depend on it have stopped.
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	r.cancel = cancel
 	go r.run(run, failed)
@@ -69,13 +72,14 @@ func (r *runner) run(ctx context.Context, failed func(error)) {
 	}
 	err := r.Run(ctx)
 	if err == nil || (ctx.Err() != nil && errors.Is(err, context.Canceled)) {
-		return // as asked
+		return // clean exit
 	}
 	r.err = fmt.Errorf("%s: %w", r.Name, err)
 	failed(r.err)
 }
 
-// stop ends a running part within ctx and returns the first error of Stop and Run.
+// stop stops a running part, waiting until ctx ends at most. It returns the joined errors of Run
+// and Stop.
 func (r *runner) stop(ctx context.Context) error {
 	r.become(Stopping)
 	var err error

@@ -1,19 +1,19 @@
 package lifecycle
 
-// State is where a part is in its life.
+// State is the lifecycle state of a Part.
 type State int32
 
-// The states, in the order of a life.
+// The states, in the order in which a part passes through them.
 const (
-	New      State = iota // made, nothing done
-	Starting              // Start is on its way
-	Running               // Start has returned; Run is on its way, or there is none
-	Stopping              // Stop is on its way, or Run was told to end
-	Stopped               // ended as asked, or Run had nothing more to do
-	Failed                // Start, Run or Stop returned an error, or did not end in time
+	New      State = iota // not started
+	Starting              // Start is running
+	Running               // Start has returned, and Run, if any, has been launched
+	Stopping              // Stop is running, or Run's context has been canceled
+	Stopped               // stopped without error
+	Failed                // Start, Run or Stop returned an error, or the stop timed out
 )
 
-// String is the state's name in lower case.
+// String returns the state's name in lower case.
 func (s State) String() string {
 	switch s {
 	case New:
@@ -32,7 +32,7 @@ func (s State) String() string {
 	return "unknown"
 }
 
-// follows tells whether the drawing in doc.go has an arrow from s to next.
+// follows reports whether the diagram in doc.go has a transition from s to next.
 func (s State) follows(next State) bool {
 	switch next {
 	case Starting:
