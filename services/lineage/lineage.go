@@ -1,11 +1,15 @@
-// Package lineage ends a service whose cluster was forced anew behind its back.
+// Package lineage stops a service when its cluster is recreated with --force-new-cluster. A lineage
+// is a cluster generation, and each use of that flag starts a new one.
 //
-// --force-new-cluster keeps the cluster's id and may lose changes that were told already; their revisions are then given to other changes.
-// A hub that ran on would tell the lost changes and drop the new ones, a proxy would wait for revisions that it has seen, and a lease-service
-// would hold leases that are no more. None of them keeps anything on disk, so the cure is to start again.
+// --force-new-cluster keeps the cluster ID but can lose changes that were already published, and
+// their revisions are then reused. If the services kept running, a watch-hub would deliver the lost
+// changes and drop the new ones, a proxy would wait for revisions that it saw before, and a
+// lease-service would track leases that no longer exist. None of them stores anything on disk, so a
+// restart fixes all of this.
 //
-// Nodes tell their lineage with the topology. A Guard promises that its service hears of nodes of one lineage alone: those of an earlier one,
-// which are left of the old cluster, are refused, and one of a later one ends Part with an error.
+// Nodes report their generation in the topology. A Guard ensures that its service uses nodes of one
+// generation only. It rejects nodes left over from an earlier generation, and makes its Part fail
+// when it sees a later one.
 package lineage
 
 import (
@@ -24,26 +28,26 @@ import (
 )
 
 var (
-	// ErrForced is what a service ends with whose cluster was forced anew.
+	// ErrForced is the error with which a service exits after its cluster was recreated.
 	ErrForced = errors.New("the cluster was made anew with --force-new-cluster, and this process may know changes that were lost: start it again")
-	// ErrOther is what streams and calls to a node of another lineage fail with.
+	// ErrOther is returned by calls and streams to a node of another generation.
 	ErrOther = status.Error(codes.Unavailable, "lineage: --force-new-cluster lies between the node and what this process knows")
 )
 
-// Guard holds the lineage that was heard first. Its methods may be called from any goroutine.
+// Guard pins the first cluster generation that it sees. It is safe for concurrent use.
 type Guard struct {
 	log    *slog.Logger
 	forced chan struct{} // capacity 1
 
 	mu        sync.Mutex
-	clusterID uint64 // 0 until a node was heard
+	clusterID uint64 // 0 until the first topology with members
 	lineage   uint64
 }
 
-// NewGuard makes a guard that has heard nobody.
+// NewGuard returns a Guard that has not yet seen a generation.
 func NewGuard(log *slog.Logger) *Guard { return &Guard{log: log, forced: make(chan struct{}, 1)} }
 
-// Part fails with ErrForced when a later lineage is heard of.
+// Part returns a lifecycle.Part that fails with ErrForced when the Guard sees a later generation.
 func (g *Guard) Part() lifecycle.Part {
 	return lifecycle.Part{Name: "lineage", Run: func(ctx context.Context) error {
 		select {
@@ -55,14 +59,16 @@ func (g *Guard) Part() lifecycle.Part {
 	}}
 }
 
-// DialOptions are for one connection. They have the guard hear its topologies before anybody else does, and fail all calls but Join from when
-// one was refused until one is admitted. A service in the process of a node needs none: it ends with that node.
+// DialOptions returns the options for one connection to a node. They let the Guard check each
+// topology before the service receives it. After a topology is rejected, all calls except Join fail
+// with ErrOther until one is accepted. A service in the same process as its node does not need
+// them, because it exits with the node.
 func (g *Guard) DialOptions() []grpc.DialOption {
 	c := &connection{guard: g}
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.call), grpc.WithChainStreamInterceptor(c.open)}
 }
 
-// connection is what is known of the node behind one.
+// connection records whether the node behind one connection was rejected.
 type connection struct {
 	guard   *Guard
 	refused atomic.Bool
@@ -98,7 +104,7 @@ type joined struct {
 	endpoint string
 }
 
-// RecvMsg fails for a topology that the guard does not admit.
+// RecvMsg returns ErrOther for a topology that the Guard rejects.
 func (j *joined) RecvMsg(m any) error {
 	if err := j.ClientStream.RecvMsg(m); err != nil {
 		return err
@@ -114,7 +120,8 @@ func (j *joined) RecvMsg(m any) error {
 }
 
 func (g *Guard) admits(topology *consensusv1.Topology) bool {
-	// A node that tells no members has just joined, and goes through the log of earlier lineages.
+	// A node that reports no members has just joined and is replaying the log of earlier
+	// generations.
 	if len(topology.GetMembers()) == 0 {
 		return true
 	}
@@ -123,7 +130,7 @@ func (g *Guard) admits(topology *consensusv1.Topology) bool {
 	switch lineage := topology.GetView().GetLineage(); {
 	case g.clusterID == 0:
 		g.clusterID, g.lineage = topology.GetClusterId(), lineage
-	case g.clusterID != topology.GetClusterId(): // the service refuses it in words of its own
+	case g.clusterID != topology.GetClusterId(): // the service rejects another cluster with its own error
 	case lineage < g.lineage:
 		return false
 	case lineage > g.lineage:
