@@ -1,7 +1,8 @@
-// Package logging makes the logger of a process: one JSON object a line, with the trace that a line belongs to.
+// Package logging creates the process's logger, which writes one JSON object per line and includes
+// the current trace ID.
 //
-// Pass the logger on; nothing here or elsewhere sets slog's default. Use the methods with a context (InfoContext and so
-// on) where there is one: only they can find the trace.
+// Pass the logger explicitly; Holdfast never sets slog's default logger. Use InfoContext and the
+// other context methods where a context is available, because only they can add the trace ID.
 package logging
 
 import (
@@ -16,14 +17,15 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// The keys of a line that belongs to a sampled trace.
+// Attribute keys added to log lines that belong to a sampled trace.
 const (
 	TraceKey = "trace_id"
 	SpanKey  = "span_id"
 )
 
-// New makes a logger that writes lines of at least the level to w, each with the attribute "component" if it is not
-// empty. Levels are in lower case, with etcd's "panic" and "fatal" above "error". Credentials in URLs are masked.
+// New returns a logger that writes records at or above level to w. A non-empty component is added
+// to each record as the attribute "component". Level names are in lower case and include etcd's
+// "panic" and "fatal" above "error". Credentials in URLs are masked.
 func New(w io.Writer, level slog.Level, component string) *slog.Logger {
 	handler := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: rewrite})
 	logger := slog.New(traced{handler})
@@ -62,10 +64,10 @@ func levelName(level slog.Level) string {
 	return strings.ToLower(level.String())
 }
 
-// traced adds the ids of a sampled trace.
+// traced is a slog.Handler that adds trace and span IDs.
 type traced struct{ slog.Handler }
 
-// Handle adds the ids if the context has a sampled span; an unsampled one leads nowhere.
+// Handle adds the IDs if ctx has a sampled span. An unsampled trace could not be looked up.
 func (t traced) Handle(ctx context.Context, record slog.Record) error {
 	if sc := trace.SpanContextFromContext(ctx); sc.IsSampled() && sc.IsValid() {
 		record.AddAttrs(slog.String(TraceKey, sc.TraceID().String()), slog.String(SpanKey, sc.SpanID().String()))
@@ -73,8 +75,8 @@ func (t traced) Handle(ctx context.Context, record slog.Record) error {
 	return t.Handler.Handle(ctx, record)
 }
 
-// WithAttrs keeps the ids on derived loggers.
+// WithAttrs implements slog.Handler. The derived handler also adds the IDs.
 func (t traced) WithAttrs(attrs []slog.Attr) slog.Handler { return traced{t.Handler.WithAttrs(attrs)} }
 
-// WithGroup keeps the ids on derived loggers.
+// WithGroup implements slog.Handler. The derived handler also adds the IDs.
 func (t traced) WithGroup(name string) slog.Handler { return traced{t.Handler.WithGroup(name)} }
