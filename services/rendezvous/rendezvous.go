@@ -1,30 +1,25 @@
-// Package rendezvous says which of several instances owns a lease, by
-// rendezvous hashing: every instance gets a weight for the lease, and the
-// highest weight wins.
+// Package rendezvous assigns each lease to one of several instances by rendezvous hashing: every
+// instance has a weight for the lease, and the highest weight wins.
 //
-// Consensus nodes decide by it whether a revoke comes from the owner,
-// lease-services which leases are theirs, and proxies where a keepalive goes.
-// All of them must come to the same answer, in every version that runs in one
-// cluster: the weights are part of the protocol between the services and must
-// never change.
+// Consensus nodes use it to check that a revoke comes from the owner, lease-services to find their
+// own leases, and proxies to route keepalives. They must all compute the same owner, even in a
+// mixed-version cluster, so the weights are part of the protocol and must never change.
 //
-// It promises that the owner depends on the id and the set of names alone, not
-// on the order of the names; that the leases spread evenly; that an instance
-// which leaves moves only the leases it owned; and that one which joins takes
-// over leases but moves none between the others.
+// The owner depends only on the lease ID and the set of names, not on their order. Leases are
+// spread evenly. Removing an instance moves only the leases that it owned, and adding one moves
+// leases only to the new instance.
 //
-// It asks its caller for names without duplicates. With duplicates the first
-// of equal names is the one returned.
+// Names should be unique. Among duplicates, the first is returned.
 package rendezvous
 
-// Set is a set of names, prepared to look up many leases. It is immutable and
-// safe for use from any goroutine. The zero value is empty.
+// Set is a set of names with precomputed hashes, for looking up many leases. It is immutable and
+// safe for concurrent use. The zero value is empty.
 type Set struct {
 	names []string
 	seeds []uint64
 }
 
-// New prepares names, which must not change afterwards.
+// New returns the Set of names. The caller must not modify names afterwards.
 func New(names []string) Set {
 	seeds := make([]uint64, len(names))
 	for i, name := range names {
@@ -33,8 +28,7 @@ func New(names []string) Set {
 	return Set{names: names, seeds: seeds}
 }
 
-// Owner returns the position of the name that owns lease id, or -1 if the set
-// is empty.
+// Owner returns the index of the name that owns lease id, or -1 if the set is empty.
 func (s Set) Owner(id int64) int {
 	point := mix(uint64(id))
 	owner, highest := -1, uint64(0)
@@ -43,7 +37,7 @@ func (s Set) Owner(id int64) int {
 		switch {
 		case owner < 0 || weight > highest:
 		case weight == highest && s.names[i] < s.names[owner]:
-			// Equal weights must not be decided by the order of the names.
+			// Break ties by name, so that the order of the names does not matter.
 		default:
 			continue
 		}
@@ -52,12 +46,12 @@ func (s Set) Owner(id int64) int {
 	return owner
 }
 
-// Owner returns the position in names of the owner of lease id, or -1 if there
-// are no names. For many leases over the same names use New.
+// Owner returns the index in names of the owner of lease id, or -1 if names is empty. Use New to
+// look up many leases with the same names.
 func Owner(id int64, names []string) int { return New(names).Owner(id) }
 
-// seed is the 64-bit FNV-1a hash of the name, mixed: names that differ in the
-// last character alone must differ in all bits.
+// seed returns the 64-bit FNV-1a hash of name, mixed so that a difference in the last character
+// affects all bits.
 func seed(name string) uint64 {
 	const offset, prime = 0xcbf29ce484222325, 0x100000001b3
 	h := uint64(offset)
