@@ -11,8 +11,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
-// NewRegistry makes the metrics of a process: the Go runtime's, the process's, and holdfast_build_info with the labels
-// version, component and goversion and the value 1. Services register theirs on it.
+// NewRegistry returns the registry on which a process's services register their metrics. It already
+// has the Go runtime and process collectors and holdfast_build_info, a constant 1 with the labels
+// version, component and goversion.
 func NewRegistry(component string) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
@@ -28,7 +29,7 @@ func NewRegistry(component string) *prometheus.Registry {
 	return registry
 }
 
-// MetricsHandler serves the registry at /metrics.
+// MetricsHandler returns the /metrics handler for registry.
 func MetricsHandler(registry *prometheus.Registry) http.Handler {
 	handler := promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
 	return withWriteTimeout(promhttp.InstrumentMetricHandler(registry, handler), writeTimeout)

@@ -10,8 +10,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// WithProfiles serves the Go runtime's profiles under /debug/pprof/ beside what next serves, as etcd's --enable-pprof does; unless
-// enabled, it is next alone. Profiles tell what the process holds in memory: whoever may fetch them is trusted.
+// WithProfiles returns a handler that serves Go runtime profiles under /debug/pprof/, like etcd's
+// --enable-pprof, and passes other requests to next. If enabled is false, it returns next. Profiles
+// expose process internals, so only trusted clients should be able to fetch them.
 func WithProfiles(enabled bool, next http.Handler) http.Handler {
 	if !enabled {
 		return next

@@ -8,18 +8,18 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Inject puts the trace context of ctx into a carrier, as the W3C header traceparent (and tracestate, if there is one).
-// Without a valid span it puts nothing. Bus headers are carriers.
+// Inject writes the trace context of ctx to carrier, such as a bus header, as the W3C traceparent
+// and, if present, tracestate. It writes nothing if ctx has no valid span.
 func Inject(ctx context.Context, carrier propagation.TextMapCarrier) {
 	propagation.TraceContext{}.Inject(ctx, carrier)
 }
 
-// Extract gives ctx the remote trace context in the carrier; ctx itself if there is none.
+// Extract returns ctx with the remote trace context from carrier, or ctx itself if there is none.
 func Extract(ctx context.Context, carrier propagation.TextMapCarrier) context.Context {
 	return propagation.TraceContext{}.Extract(ctx, carrier)
 }
 
-// Outgoing gives a client's ctx the metadata that carries its trace to the server.
+// Outgoing returns ctx with its trace context added to the outgoing gRPC metadata.
 func Outgoing(ctx context.Context) context.Context {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx
@@ -32,9 +32,10 @@ func Outgoing(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-// Incoming gives a handler's ctx the trace context that its client sent; ctx itself if there was none.
+// Incoming returns ctx with the trace context from its incoming gRPC metadata, or ctx itself if
+// there is none.
 func Incoming(ctx context.Context) context.Context {
-	// Most calls of most clients carry none; look before copying all metadata.
+	// Most calls have no trace context, so check before copying all the metadata.
 	if len(metadata.ValueFromIncomingContext(ctx, "traceparent")) == 0 {
 		return ctx
 	}
@@ -42,10 +43,10 @@ func Incoming(ctx context.Context) context.Context {
 	return Extract(ctx, carrier(md))
 }
 
-// carrier is gRPC metadata as OpenTelemetry sees it.
+// carrier adapts gRPC metadata to propagation.TextMapCarrier.
 type carrier metadata.MD
 
-// Get is the first value of the key.
+// Get returns the first value of key, or "" if there is none.
 func (c carrier) Get(key string) string {
 	if values := metadata.MD(c).Get(key); len(values) > 0 {
 		return values[0]
@@ -56,7 +57,7 @@ func (c carrier) Get(key string) string {
 // Set replaces the values of the key.
 func (c carrier) Set(key, value string) { metadata.MD(c).Set(key, value) }
 
-// Keys are all keys.
+// Keys returns all keys in unspecified order.
 func (c carrier) Keys() []string {
 	keys := make([]string, 0, len(c))
 	for key := range c {

@@ -2,11 +2,12 @@ package telemetry
 
 import "go.opentelemetry.io/otel/trace"
 
-// SpanContextBytes is the length of an encoded span context: trace id (16), span id (8), flags (1), in this order.
+// SpanContextBytes is the length of an encoded span context: the trace ID (16 bytes), the span ID
+// (8) and the flags (1), in that order.
 const SpanContextBytes = 25
 
-// EncodeSpanContext gives a span context as SpanContextBytes bytes, or nil if it is not valid (no trace at all): then
-// there is nothing to carry. The trace state stays behind.
+// EncodeSpanContext encodes sc in SpanContextBytes bytes, without the trace state. It returns nil
+// if sc is invalid, which means that there is no trace.
 func EncodeSpanContext(sc trace.SpanContext) []byte {
 	if !sc.IsValid() {
 		return nil
@@ -18,8 +19,9 @@ func EncodeSpanContext(sc trace.SpanContext) []byte {
 	return append(b, byte(sc.TraceFlags()))
 }
 
-// DecodeSpanContext is the span context that EncodeSpanContext encoded, marked as remote; the invalid one for anything
-// else: a trace is never a reason to refuse a request.
+// DecodeSpanContext decodes the output of EncodeSpanContext and marks it as remote. For malformed
+// input it returns an invalid span context instead of an error, because tracing must never fail a
+// request.
 func DecodeSpanContext(b []byte) trace.SpanContext {
 	if len(b) != SpanContextBytes {
 		return trace.SpanContext{}

@@ -21,35 +21,41 @@ import (
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
-// Config says who the process is and where its traces go.
+// Config identifies the process and configures trace export.
 type Config struct {
-	// ServiceName is service.name: the service's folder, or "holdfast" for standalone.
+	// ServiceName is the service.name attribute: the name of the service's directory, or "holdfast"
+	// in standalone mode.
 	ServiceName string
-	// Component is the attribute holdfast.component of a provider for one part of standalone; empty for none.
+	// Component is the optional holdfast.component attribute, which names one component in
+	// standalone mode.
 	Component string
-	// InstanceID is service.instance.id, for example the member's name; empty for none.
+	// InstanceID is the optional service.instance.id attribute, such as the member's name.
 	InstanceID string
-	// OTLPEndpoint is "host:port" or "http://host:port" of an OTLP gRPC receiver; empty turns tracing off.
+	// OTLPEndpoint is the "host:port" or "http://host:port" of an OTLP gRPC receiver. If empty,
+	// tracing is disabled.
 	OTLPEndpoint string
-	// SampleRatio is the share of traces that start here and are kept, from 0 to 1. A trace that a caller started
-	// follows the caller's decision.
+	// SampleRatio is the fraction, from 0 to 1, of traces started by this process that are sampled.
+	// A trace started by a caller follows the caller's decision.
 	SampleRatio float64
-	// Logger gets what the SDK complains of, spans that could not be sent above all, at most once in complaintEvery. The
-	// SDK has one place for that in a process, so the last Start with a Logger decides; nil leaves it as it is.
+	// Logger receives the SDK's errors, mainly failed exports, at most once every 30 seconds. The
+	// SDK's error handler is global, so the last Start with a Logger wins. If nil, the handler is
+	// unchanged.
 	Logger *slog.Logger
 }
 
-// The bounds of the exporter. Spans past the queue are dropped: tracing must never slow a request.
+// Exporter limits. Spans are dropped when the queue is full, because tracing must never slow down a
+// request.
 const (
 	queueSpansMax = 8192
 	batchDelay    = time.Second
 	exportTimeout = 5 * time.Second
 )
 
-// complaintEvery bounds the log lines about a receiver that is away: each batch fails.
+// complaintEvery is the minimum interval between logged SDK errors. While the receiver is down,
+// every batch fails.
 const complaintEvery = 30 * time.Second
 
-// Telemetry is the tracing of a process. Make one with Start.
+// Telemetry manages the tracing of a process. Create one with Start.
 type Telemetry struct {
 	provider trace.TracerProvider
 	sdk      *sdk.TracerProvider // nil while tracing is off
@@ -57,10 +63,11 @@ type Telemetry struct {
 	spans    spanCounts
 }
 
-// Start makes the tracing; it does not wait for the receiver, which may come and go. A malformed endpoint or ratio is
-// of kind failure.Config, the ratio also while tracing is off. Call Shutdown at the end.
+// Start sets up tracing without waiting for the receiver, which may be unavailable at any time. An
+// invalid endpoint or ratio is an error of kind failure.Config; the ratio is validated even if
+// tracing is disabled. Call Shutdown or End before exiting.
 func Start(ctx context.Context, config Config) (*Telemetry, error) {
-	if !(config.SampleRatio >= 0 && config.SampleRatio <= 1) { // NaN is neither
+	if !(config.SampleRatio >= 0 && config.SampleRatio <= 1) { // also rejects NaN
 		return nil, failure.New(failure.Config, fmt.Sprintf("the sample ratio %v must lie between 0 and 1", config.SampleRatio))
 	}
 	if config.OTLPEndpoint == "" {
@@ -106,7 +113,7 @@ func attributes(config Config) []attribute.KeyValue {
 	return list
 }
 
-// complaints puts the SDK's errors into the log instead of on stderr as plain text.
+// complaints logs the SDK's errors, which would otherwise go to stderr as plain text.
 type complaints struct {
 	logger *slog.Logger
 
@@ -114,7 +121,7 @@ type complaints struct {
 	last time.Time
 }
 
-// Handle logs err unless another was logged a moment ago.
+// Handle logs err unless an error was logged within the last complaintEvery.
 func (c *complaints) Handle(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,7 +131,7 @@ func (c *complaints) Handle(err error) {
 	}
 }
 
-// hostPort is what the exporter wants of an endpoint.
+// hostPort validates an endpoint and returns it in the "host:port" form that the exporter needs.
 func hostPort(endpoint string) (string, error) {
 	if strings.ContainsAny(endpoint, "@?") {
 		return "", failure.New(failure.Config, "the OTLP endpoint cannot have credentials or a query: write host:port")
@@ -139,16 +146,16 @@ func hostPort(endpoint string) (string, error) {
 	return address, nil
 }
 
-// TracerProvider makes the tracers; it is never nil.
+// TracerProvider returns the provider of tracers. It is never nil.
 func (t *Telemetry) TracerProvider() trace.TracerProvider { return t.provider }
 
-// Enabled tells whether traces go anywhere.
+// Enabled reports whether traces are exported.
 func (t *Telemetry) Enabled() bool { return t.sdk != nil }
 
 // Dropped returns the number of sampled spans that were lost because the receiver was slow or down.
 func (t *Telemetry) Dropped() uint64 { return t.spans.dropped.Load() }
 
-// Flush sends what is queued, within ctx.
+// Flush exports the queued spans, giving up when ctx ends.
 func (t *Telemetry) Flush(ctx context.Context) error {
 	if t.sdk == nil {
 		return nil
@@ -156,11 +163,12 @@ func (t *Telemetry) Flush(ctx context.Context) error {
 	return t.sdk.ForceFlush(ctx)
 }
 
-// endPatience is how long End waits for the receiver.
+// endPatience is the timeout of End.
 const endPatience = 2 * time.Second
 
-// End is Shutdown at the end of a process, also of one whose context has ended. That the receiver is away is worth a line, and no failure
-// of the process.
+// End calls Shutdown with a short timeout, even if ctx has already ended. Use it at process exit.
+// It logs a failure instead of returning it, because an unreachable receiver must not fail the
+// process.
 func (t *Telemetry) End(ctx context.Context, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endPatience)
 	defer cancel()
@@ -169,12 +177,13 @@ func (t *Telemetry) End(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// Shutdown sends what is queued and ends, within ctx. Spans that end later, or that a receiver which is away did not
-// take by then, are lost.
+// Shutdown exports the queued spans and stops tracing, giving up when ctx ends. Spans that have not
+// been exported by then, or that end later, are lost.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
 	if t.sdk == nil {
 		return nil
 	}
-	// The provider waits for the export that is on its way; when ctx has ended, closing the exporter cuts that off.
+	// The provider waits for an export in flight. If ctx has ended, shutting down the exporter
+	// aborts that export.
 	return errors.Join(t.sdk.Shutdown(ctx), t.exporter.Shutdown(ctx))
 }
