@@ -1,4 +1,5 @@
-// Package version says what this build is and what it speaks. Its two variables are set by the linker:
+// Package version identifies this build and the etcd API version that it implements. The linker
+// sets its two variables:
 //
 //	-ldflags "-X github.com/holdfastdb/holdfast/services/version.Holdfast=1.2.3
 //	          -X github.com/holdfastdb/holdfast/services/version.GitSHA=$(git rev-parse --short HEAD)"
@@ -10,21 +11,22 @@ import (
 	"runtime/debug"
 )
 
-// API is the version of etcd's API that Holdfast speaks: what Status, /version and the cluster version report.
+// API is the etcd API version that Holdfast implements, as reported by Status and /version.
 const API = "3.7.0"
 
-// ClusterAPI is the version of etcd's cluster: the minor version with patch 0.
+// ClusterAPI is the etcd cluster version: the major and minor version of API, with patch 0.
 const ClusterAPI = "3.7.0"
 
-// Set by the linker; nothing else writes them.
+// These variables are set by the linker and never modified at run time.
 var (
 	// Holdfast is the version of this build.
 	Holdfast = "0.1.0-dev"
-	// GitSHA is the commit of this build; empty if the linker was not told.
+	// GitSHA is the commit of this build, or empty if the linker did not set it.
 	GitSHA = ""
 )
 
-// Commit is the commit of this build: what the linker was told, or what the go command noted, or "unknown".
+// Commit returns the commit of this build: GitSHA if set, otherwise the revision recorded by the go
+// command, otherwise "unknown".
 func Commit() string {
 	if GitSHA != "" {
 		return GitSHA
@@ -39,7 +41,7 @@ func Commit() string {
 	return "unknown"
 }
 
-// Text is what --version prints, with etcd's lines after ours.
+// Text returns the output of --version: the Holdfast version followed by lines like etcd's.
 func Text(program string) string {
 	return fmt.Sprintf("%s Version: %s\netcd API Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
 		program, Holdfast, API, Commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
