@@ -18,7 +18,7 @@ const (
 	dirMode  = 0o700
 )
 
-// OS is the machine's file system. The zero value is ready.
+// OS is the operating system's file system. The zero value is ready to use.
 type OS struct{}
 
 var _ FS = OS{}
@@ -84,7 +84,7 @@ func (OS) SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Lock implements [FS] with flock, which the kernel drops when the process ends however it ends.
+// Lock implements [FS] with flock, which the kernel releases however the process exits.
 func (OS) Lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
@@ -134,7 +134,7 @@ func (f osFile) Preallocate(size int64) error {
 // Datasync implements [File].
 func (f osFile) Datasync() error { return pathError("datasync", f.Name(), datasync(f.File)) }
 
-// writeZeros reserves blocks the slow way, where the file system knows no other.
+// writeZeros reserves blocks by writing zeros, for file systems that cannot preallocate.
 func writeZeros(f *os.File, from, to int64) error {
 	zeros := make([]byte, min(to-from, 1<<20))
 	for from < to {
@@ -147,7 +147,7 @@ func writeZeros(f *os.File, from, to int64) error {
 	return nil
 }
 
-// retryInterrupted calls again what a signal interrupted before it did anything.
+// retryInterrupted retries call for as long as it fails with EINTR.
 func retryInterrupted(call func() error) error {
 	for {
 		if err := call(); !errors.Is(err, unix.EINTR) {
@@ -163,11 +163,11 @@ func pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
 
-// fileLock is a lock that is held.
+// fileLock is a held flock.
 type fileLock struct{ f *os.File }
 
-// Close gives the lock back by name, and not only by closing the file: a child process that is just being started holds the file open,
-// too, until it runs its program.
+// Close unlocks the file explicitly. Closing it is not enough, because a newly forked child process
+// shares the open file until it calls exec.
 func (l *fileLock) Close() error {
 	err := retryInterrupted(func() error { return unix.Flock(int(l.f.Fd()), unix.LOCK_UN) })
 	return errors.Join(err, l.f.Close())

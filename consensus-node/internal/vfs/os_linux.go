@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// preallocate asks the file system for the blocks and writes zeros only where it cannot (tmpfs of old kernels, some network
-// file systems).
+// preallocate reserves blocks with fallocate. It falls back to writing zeros where that is not
+// supported, such as tmpfs on old kernels and some network file systems.
 func preallocate(f *os.File, have, size int64) error {
 	err := retryInterrupted(func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
@@ -19,7 +19,8 @@ func preallocate(f *os.File, have, size int64) error {
 	return err
 }
 
-// datasync never retries but after EINTR, which the kernel gives before it has waited for a page.
+// datasync calls fdatasync. It retries only after EINTR, which the kernel returns before it has
+// waited for any page.
 func datasync(f *os.File) error {
 	return retryInterrupted(func() error { return unix.Fdatasync(int(f.Fd())) })
 }
@@ -38,7 +39,8 @@ func (OS) Usage(dir string) (Usage, error) {
 
 func freeBytes(st *unix.Statfs_t) int64 { return blockBytes(st, st.Bavail) }
 
-// blockBytes counts in the file system's units, which are not always the size in which it likes to be read.
+// blockBytes converts a block count to bytes. Counts are in fragments (Frsize), which may differ
+// from the preferred I/O size (Bsize).
 func blockBytes(st *unix.Statfs_t, blocks uint64) int64 {
 	unit := max(cmp.Or(st.Frsize, st.Bsize), 1)
 	return int64(min(blocks, math.MaxInt64/uint64(unit))) * unit

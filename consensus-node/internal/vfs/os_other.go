@@ -9,7 +9,8 @@ import (
 
 func preallocate(f *os.File, have, size int64) error { return writeZeros(f, have, size) }
 
-// datasync is the full sync: os.File.Sync asks the drive to empty its cache too where fsync alone does not (F_FULLFSYNC).
+// datasync does a full sync. Where fsync alone does not flush the drive's cache, os.File.Sync uses
+// F_FULLFSYNC.
 func datasync(f *os.File) error { return f.Sync() }
 
 // Usage implements Measured. On this system it reports an unlimited volume.

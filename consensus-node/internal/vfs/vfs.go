@@ -1,13 +1,15 @@
-// Package vfs is the small file system that the raft log stands on: just the calls whose durability the log reasons
-// about, so that a test can put a file system under it that loses, tears and flips what a real one may.
+// Package vfs is the file system interface under the Raft log. It has only the calls on whose
+// durability the log depends, so that tests can substitute a file system that loses, tears and
+// corrupts data as a real one may.
 //
-// It promises no more than a POSIX file system does. A write is visible to every reader at once and survives the end of the
-// process, but survives a power cut only after Datasync or Sync returned nil; before that any part of it, in any order, may have
-// reached the disk. A name (created, renamed, removed) survives only after SyncDir of its directory. After a failed Datasync or
-// Sync the kernel may have marked the lost pages clean: a later success proves nothing about them, so the caller must stop, never
-// call it again and go on.
+// It guarantees no more than POSIX does. A write is immediately visible to all readers and survives
+// a process exit, but it survives a power failure only after Datasync or Sync has returned nil.
+// Until then, any parts of it may have reached the disk, in any order. A create, rename or remove
+// is durable only after SyncDir on its directory. After a failed Datasync or Sync, the kernel may
+// have marked the lost pages clean, so a later success proves nothing: the caller must stop rather
+// than retry.
 //
-// [OS] is the real one; package faultfs holds the one for tests.
+// [OS] is the real implementation; package faultfs has one for tests.
 package vfs
 
 import (
@@ -15,47 +17,49 @@ import (
 	"io"
 )
 
-// ErrLocked is returned by [FS.Lock] while another holder, of this process or another, has the lock.
+// ErrLocked is returned by [FS.Lock] if the lock is already held, by this process or another.
 var ErrLocked = errors.New("locked by another process")
 
-// FS is a file system. Names are paths as the os package takes them. A missing file gives an error that is fs.ErrNotExist. All
-// methods may be called at the same time.
+// FS is a file system. Names are paths as in package os. The error for a missing file matches
+// fs.ErrNotExist. All methods are safe for concurrent use.
 type FS interface {
-	// MkdirAll makes dir and its missing parents, durably: it syncs the parents whose entries it made.
+	// MkdirAll creates dir and its missing parents, and syncs the parent of each new directory.
 	MkdirAll(dir string) error
-	// Create makes a new empty file for reading and writing; an existing one gives fs.ErrExist.
+	// Create creates an empty file for reading and writing. It returns fs.ErrExist if the file
+	// exists.
 	Create(name string) (File, error)
 	// Open opens an existing file for reading and writing.
 	Open(name string) (File, error)
 	// OpenReadOnly opens an existing file; writes to it fail.
 	OpenReadOnly(name string) (File, error)
-	// Rename gives a file a new name in one step and replaces what bore it. Open files stay open.
+	// Rename atomically renames a file, replacing any file with the new name. Open files stay open.
 	Rename(oldname, newname string) error
-	// Remove takes a name away. Open files stay usable until closed.
+	// Remove unlinks a file. Open files stay usable until they are closed.
 	Remove(name string) error
 	// List returns the names (not paths) in dir in ascending order.
 	List(dir string) ([]string, error)
 	// SyncDir makes the names in dir durable.
 	SyncDir(dir string) error
-	// Lock takes the exclusive lock of the file name, which it creates if missing, and never waits: a taken lock gives ErrLocked.
-	// The lock ends with Close of what is returned, or with the process.
+	// Lock takes an exclusive lock on the named file, creating it if necessary. It does not block,
+	// and returns ErrLocked if the lock is held. Closing the result or exiting releases the lock.
 	Lock(name string) (io.Closer, error)
 }
 
-// File is an open file. ReadAt and WriteAt follow the io package's contracts (WriteAt that writes less than asked returns
-// an error, and does not keep p). All methods may be called at the same time.
+// File is an open file. ReadAt and WriteAt follow the contracts of package io: WriteAt returns an
+// error for a short write and does not retain p. All methods are safe for concurrent use.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
 	// Size returns the length in bytes.
 	Size() (int64, error)
-	// Truncate sets the length; what it adds reads as zeros and has no blocks reserved.
+	// Truncate sets the length. Added bytes read as zeros and have no blocks reserved.
 	Truncate(size int64) error
-	// Preallocate makes the file at least size bytes long with blocks reserved for all of them, so that later writes below
-	// size cannot meet a full disk. What it adds reads as zeros; what is there stays.
+	// Preallocate extends the file to at least size bytes and reserves their blocks, so that later
+	// writes below size cannot run out of space. Existing data is kept; added bytes read as zeros.
 	Preallocate(size int64) error
-	// Datasync makes the content and the length durable (fdatasync): times and the like may be left out.
+	// Datasync makes the content and length durable (fdatasync), but not necessarily other metadata
+	// such as timestamps.
 	Datasync() error
 	// Sync makes content and all metadata of the file durable (fsync). The name needs SyncDir as well.
 	Sync() error
