@@ -6,10 +6,11 @@ import (
 	"slices"
 )
 
-// sectorSize is what a disk writes in one piece.
+// sectorSize is the unit that the disk writes atomically.
 const sectorSize = 512
 
-// Kill ends the process that uses the file system: its handles die and its locks go, but the page cache stays.
+// Kill simulates a process exit. It invalidates all handles and releases all locks, but keeps the
+// page cache.
 func (f *FS) Kill() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -18,7 +19,8 @@ func (f *FS) Kill() {
 	clear(f.locks)
 }
 
-// Restart cuts the power, if it is not cut yet, and gives it back: what was not synced is kept, lost or torn.
+// Restart simulates a power failure, unless one is in progress, and restores power. Each unsynced
+// change is kept, lost or torn.
 func (f *FS) Restart() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -29,7 +31,7 @@ func (f *FS) Restart() {
 	}
 	f.moves = nil
 	f.names = maps.Clone(f.disk)
-	// In the order of the names, so that one seed gives one outcome.
+	// Iterate in name order so that the outcome depends only on the seed.
 	seen := map[*inode]bool{}
 	for _, name := range slices.Sorted(maps.Keys(f.names)) {
 		if node := f.names[name]; !seen[node] {
@@ -42,7 +44,7 @@ func (f *FS) Restart() {
 	f.off, f.left = false, -1
 }
 
-// crash decides the fate of each pending change.
+// crash randomly keeps, loses or tears each pending change.
 func (n *inode) crash(f *FS) {
 	for _, c := range n.pending {
 		switch f.rng.IntN(3) {
@@ -57,7 +59,8 @@ func (n *inode) crash(f *FS) {
 	n.cache = slices.Clone(n.disk)
 }
 
-// tear writes a random choice of the sectors that the change touches. A new length has no parts: it is kept.
+// tear writes a random subset of the sectors that the change touches. A length change is atomic and
+// is kept.
 func tear(f *FS, c change, content []byte) []byte {
 	if c.data == nil {
 		return c.apply(content)
@@ -72,7 +75,7 @@ func tear(f *FS, c change, content []byte) []byte {
 	return content
 }
 
-// Flip inverts one bit of a file in the cache and on the disk, as a medium that rots does.
+// Flip simulates bit rot by inverting one bit of a file, both in the cache and on the disk.
 func (f *FS) Flip(name string, off int64, bit uint) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,7 +90,7 @@ func (f *FS) Flip(name string, off int64, bit uint) error {
 	return nil
 }
 
-// Content returns a copy of what processes see of the file, nil if there is none.
+// Content returns a copy of the file as processes see it, or nil if it does not exist.
 func (f *FS) Content(name string) []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,7 +100,7 @@ func (f *FS) Content(name string) []byte {
 	return nil
 }
 
-// SetContent puts a whole durable file in place: a test's way to plant any bytes.
+// SetContent durably creates or replaces a file with the given content.
 func (f *FS) SetContent(name string, content []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,11 +1,13 @@
-// Package faultfs is a file system in memory that fails the way disks do. It is for tests.
+// Package faultfs is an in-memory file system for tests that simulates disk failures.
 //
-// It keeps apart what processes see (the page cache) and what a power cut leaves (the disk). A write reaches the disk at a
-// successful Datasync or Sync; at a power cut each write since then is, independently, kept, lost or torn at 512-byte
-// sectors, and each change of a name since the last SyncDir kept or lost, all drawn from the seed. A failed Sync drops the
-// dirty pages: they stay visible, a later Sync succeeds, and they are gone after a power cut, as on Linux.
+// It models the page cache, which processes see, separately from the disk, which survives a power
+// failure. A write reaches the disk on a successful Datasync or Sync. At a power failure, each
+// unsynced write is independently kept, lost or torn at 512-byte sectors, and each directory change
+// since the last SyncDir is kept or lost, as determined by the seed. A failed Sync drops the dirty
+// pages as Linux does: they stay visible and a later Sync succeeds, but they do not survive a power
+// failure.
 //
-// Directories are always durable: MkdirAll syncs. The zero [Fault] means no fault.
+// Directories are always durable, because MkdirAll syncs. The zero [Fault] means no fault.
 package faultfs
 
 import (
@@ -19,16 +21,17 @@ import (
 )
 
 var (
-	// ErrPowerCut is what every call returns from the power cut to Restart, and what handles from before it return for ever.
+	// ErrPowerCut is returned by every call between a power failure and Restart, and permanently by
+	// handles that were opened before the failure.
 	ErrPowerCut = errors.New("faultfs: power is cut")
-	// ErrFault is a ready-made error for injected faults.
+	// ErrFault is a generic error for injected faults.
 	ErrFault = errors.New("faultfs: injected fault")
 )
 
-// Kind names a call that changes something.
+// Kind identifies a mutating call.
 type Kind string
 
-// The calls that a fault can meet and that the countdown to a power cut counts.
+// The mutating calls. Faults can be injected into them, and CutAfter counts them.
 const (
 	KindCreate      Kind = "create"
 	KindWrite       Kind = "write"
@@ -40,42 +43,43 @@ const (
 	KindSyncDir     Kind = "syncdir"
 )
 
-// Op describes one call to the fault function. Size is the length of a write or the new length of the file.
+// Op describes a call for the fault function. Size is the length of a write or the new length of
+// the file.
 type Op struct {
 	Kind      Kind
 	Name      string
 	Off, Size int64
 }
 
-// Fault says how a call fails. Short is how much of a write still happens.
+// Fault describes how a call fails. Short is the number of bytes that a failing write still writes.
 type Fault struct {
 	Err   error
 	Short int64
 }
 
-// FS is the file system. Make it with [New].
+// FS is the fault-injecting file system. Create one with [New].
 type FS struct {
 	mu       sync.Mutex
 	rng      *rand.Rand
 	dirs     map[string]bool
-	names    map[string]*inode // as processes see them
-	disk     map[string]*inode // as a power cut leaves them
-	moves    []move            // between the two
+	names    map[string]*inode // files as processes see them
+	disk     map[string]*inode // files that survive a power failure
+	moves    []move            // changes to names that are not yet in disk
 	locks    map[string]*lock
-	epoch    int // handles of an earlier one are dead
+	epoch    int // handles from an earlier epoch are invalid
 	off      bool
-	left     int // calls until the power cut; negative: none comes
+	left     int // calls until the power failure; negative if none is scheduled
 	ops      int
 	capacity int64
 	fault    func(Op) Fault
-	fork     func(*FS) // nil: no copy is due
-	forkLeft int       // calls until it is
+	fork     func(*FS) // nil if no fork is scheduled
+	forkLeft int       // calls until the fork
 	forkSeed uint64
 }
 
 var _ vfs.FS = (*FS)(nil)
 
-// New returns an empty file system whose chance comes from seed alone.
+// New returns an empty file system whose random choices depend only on seed.
 func New(seed uint64) *FS {
 	return &FS{
 		rng: rand.New(rand.NewPCG(seed, 0x66617573)), dirs: map[string]bool{}, names: map[string]*inode{},
@@ -83,35 +87,37 @@ func New(seed uint64) *FS {
 	}
 }
 
-// SetFault installs the function that is asked before each call; nil takes it away. It runs under the file system's lock.
+// SetFault installs a function that is consulted before each mutating call; nil removes it. The
+// function runs with the file system's lock held.
 func (f *FS) SetFault(fault func(Op) Fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.fault = fault
 }
 
-// SetCapacity bounds the sum of the files' lengths in bytes; past it calls fail with ENOSPC. Negative means no bound.
+// SetCapacity limits the total length of all files in bytes. Calls that would exceed it fail with
+// ENOSPC. A negative size means no limit.
 func (f *FS) SetCapacity(size int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.capacity = size
 }
 
-// Ops returns how many changing calls there have been: the range for CutAfter.
+// Ops returns the number of mutating calls so far, which is the useful range for CutAfter.
 func (f *FS) Ops() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.ops
 }
 
-// CutAfter cuts the power in the middle of the changing call that follows n further ones.
+// CutAfter lets n more mutating calls complete and cuts the power during the next one.
 func (f *FS) CutAfter(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.left = n
 }
 
-// step counts a changing call and asks for its fault. The caller holds mu.
+// step counts a mutating call and returns its injected fault, if any. The caller must hold mu.
 func (f *FS) step(op Op) (Fault, error) {
 	if f.off {
 		return Fault{}, ErrPowerCut
@@ -120,7 +126,7 @@ func (f *FS) step(op Op) (Fault, error) {
 	f.forkIfDue()
 	if f.left == 0 {
 		f.off = true
-		return Fault{Short: op.Size}, ErrPowerCut // a cut write may still be on its way
+		return Fault{Short: op.Size}, ErrPowerCut // an interrupted write may still reach the disk
 	}
 	if f.left > 0 {
 		f.left--
@@ -133,7 +139,7 @@ func (f *FS) step(op Op) (Fault, error) {
 	return Fault{}, nil
 }
 
-// room reports whether the files may grow by n bytes.
+// room returns ENOSPC if growing the files by n bytes would exceed the capacity.
 func (f *FS) room(n int64) error {
 	if f.capacity < 0 || n <= 0 {
 		return nil

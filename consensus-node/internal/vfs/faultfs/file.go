@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// inode is a file's content twice: as processes see it and as the disk holds it.
+// inode holds a file's content both in the page cache and on the disk.
 type inode struct {
 	cache, disk []byte
 	pending     []change // in cache, not known to be on disk
 }
 
-// change is a write of data at off, or, with data nil, a new length: exact (truncate) or at least (preallocate).
+// change is a write of data at off or, if data is nil, a new length. The length is exact for a
+// truncate and a minimum (atMin) for a preallocation.
 type change struct {
 	off   int64
 	data  []byte
@@ -33,7 +34,7 @@ func (c change) apply(content []byte) []byte {
 	return content
 }
 
-// grow lengthens with zeros.
+// grow pads content with zeros to at least size bytes.
 func grow(content []byte, size int64) []byte {
 	if n := size - int64(len(content)); n > 0 {
 		return append(content, make([]byte, n)...)
@@ -41,7 +42,7 @@ func grow(content []byte, size int64) []byte {
 	return content
 }
 
-// growth is by how many bytes the change lengthens the content.
+// growth returns the number of bytes by which the change extends content.
 func (c change) growth(content []byte) int64 {
 	return max(c.size, c.off+int64(len(c.data))) - int64(len(content))
 }
@@ -67,7 +68,7 @@ type handle struct {
 	closed   bool
 }
 
-// usable says why the handle is not. The caller holds mu.
+// usable returns an error if the handle is closed or invalid. The caller must hold mu.
 func (h *handle) usable() error {
 	switch {
 	case h.closed:
@@ -113,7 +114,7 @@ func (h *handle) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// begin checks the handle, the plan for faults and the room on the disk.
+// begin checks the handle, the injected faults and the capacity before a change.
 func (h *handle) begin(op Op, c change) (Fault, error) {
 	if err := h.usable(); err != nil {
 		return Fault{}, err
@@ -160,7 +161,8 @@ func (h *handle) Size() (int64, error) {
 // Datasync implements [vfs.File].
 func (h *handle) Datasync() error { return h.Sync() }
 
-// Sync implements [vfs.File]. One that fails leaves the pages visible and clean, so that nothing writes them again.
+// Sync implements [vfs.File]. A failed Sync leaves the pages visible but clean, so they are never
+// written back.
 func (h *handle) Sync() error {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
@@ -168,7 +170,7 @@ func (h *handle) Sync() error {
 		return pathError("sync", h.name, err)
 	}
 	if _, err := h.fs.step(Op{Kind: KindSync, Name: h.name}); err != nil {
-		if !h.fs.off { // a power cut decides by itself what was under way
+		if !h.fs.off { // after a power failure, Restart decides which pending changes survive
 			h.node.pending = nil
 		}
 		return pathError("sync", h.name, err)

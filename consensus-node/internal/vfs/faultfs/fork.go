@@ -6,24 +6,25 @@ import (
 	"slices"
 )
 
-// ForkAt makes a copy of the file system as it stands in the middle of the changing call that follows n further ones, before that call does
-// anything, and hands it to fork, which must not use the original. What happens to one from then on does not happen to the other. The copy
-// has no handles, locks or faults, and its chance comes from seed alone: Restart it to see what a power cut at that moment leaves,
-// or use it as it is for what the end of the process leaves.
+// ForkAt lets n more mutating calls complete, then copies the file system just before the next one
+// takes effect and passes the copy to fork, which must not use the original. The copy is
+// independent, has no handles, locks or faults, and its random choices depend only on seed. Restart
+// it to simulate a power failure at that point, or use it as is to simulate a process exit.
 func (f *FS) ForkAt(n int, seed uint64, fork func(*FS)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.forkLeft, f.forkSeed, f.fork = n, seed, fork
 }
 
-// Fork makes the copy now.
+// Fork is like ForkAt but returns a copy immediately.
 func (f *FS) Fork(seed uint64) *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.copyAs(seed)
 }
 
-// forkIfDue counts a changing call down to the copy. The caller holds mu.
+// forkIfDue counts a mutating call and runs the scheduled fork when it is due. The caller must hold
+// mu.
 func (f *FS) forkIfDue() {
 	if f.fork == nil {
 		return
@@ -36,7 +37,7 @@ func (f *FS) forkIfDue() {
 	fork(f.copyAs(f.forkSeed))
 }
 
-// copyAs copies names and contents. The caller holds mu.
+// copyAs returns a deep copy of the names and contents with a new seed. The caller must hold mu.
 func (f *FS) copyAs(seed uint64) *FS {
 	inodes := map[*inode]*inode{}
 	same := func(n *inode) *inode {
@@ -44,7 +45,7 @@ func (f *FS) copyAs(seed uint64) *FS {
 			return nil
 		}
 		if inodes[n] == nil {
-			// Pending changes keep the bytes they were given, which nobody changes.
+			// The data of pending changes is immutable, so the copy can share it.
 			inodes[n] = &inode{cache: slices.Clone(n.cache), disk: slices.Clone(n.disk), pending: slices.Clone(n.pending)}
 		}
 		return inodes[n]

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// move is one change of names that is not durable yet; a rename changes two in one step.
+// move is an atomic directory change that is not yet durable. A rename changes two names.
 type move map[string]*inode
 
 // MkdirAll implements [vfs.FS].
@@ -171,7 +171,7 @@ type lock struct {
 	name string
 }
 
-// Close gives the lock back, unless a power cut or the end of the process did already.
+// Close releases the lock, unless Restart or Kill already has.
 func (l *lock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
