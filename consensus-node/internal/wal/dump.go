@@ -9,10 +9,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// RecordKind names what a [Record] shows.
+// RecordKind is the type of a [Record].
 type RecordKind string
 
-// The kinds of records, in the words that a dump prints.
+// The record kinds, as printed in a dump.
 const (
 	RecordSegment   RecordKind = "segment"
 	RecordBase      RecordKind = "base"
@@ -24,34 +24,38 @@ const (
 	RecordEnd       RecordKind = "end"
 )
 
-// Record is one piece of the log as it lies on the disk. Of the pointers only the one of its kind is set; the callee may keep it.
+// Record is one element of the on-disk log. Only the pointer field for its Kind is set, and the
+// receiver may retain it.
 type Record struct {
 	File   string
-	Offset int64 // in the file, bytes
+	Offset int64 // byte offset in File
 	Kind   RecordKind
 	// Durable is the offset that the record's group claims as durable.
 	Durable int64
 
-	Metadata  Metadata // of a segment
+	Metadata  Metadata // set for RecordSegment
 	Entry     *raftpb.Entry
 	HardState *raftpb.HardState
 	Mark      SnapshotMark
-	Reset     bool // the mark voids all entries before it
+	Reset     bool // the snapshot record discards all earlier entries
 }
 
-// LockStopped takes the lock of a log that nobody has open, so that nobody opens it until Close. Errors: one that is fs.ErrNotExist without
-// a log, vfs.ErrLocked if a process has it.
+// LockStopped locks a log that is not open, which prevents it from being opened until the result is
+// closed. The error matches fs.ErrNotExist if there is no log and vfs.ErrLocked if it is in use.
 func LockStopped(fsys vfs.FS, dir string) (io.Closer, error) {
 	if !Exists(fsys, dir) {
-		return nil, errNoLog(dir) // before Lock, which makes a file
+		return nil, errNoLog(dir) // checked first because Lock creates a file
 	}
 	return fsys.Lock(filepath.Join(dir, lockName))
 }
 
-// Dump calls fn for everything in the log in the order it was written: entries that were replaced or are covered by a snapshot
-// too. The last record is of kind end. It changes nothing and takes no lock; on a log in use it shows what had been written
-// when it read each file, and may fail with fs.ErrNotExist, or seem to lack its last segment, where one came or went meanwhile. A *DamageError comes after all that
-// precedes the damage; an error of fn ends the dump and is returned.
+// Dump calls fn for every record in write order, including entries that were overwritten or are
+// covered by a snapshot. The last record has kind RecordEnd. Dump returns a *DamageError after
+// visiting everything before the damage, and stops at the first error from fn, which it returns.
+//
+// It modifies nothing and takes no lock. On a log that is in use, it shows each file as it was when
+// read. If a segment is added or removed meanwhile, it may fail with fs.ErrNotExist or report the
+// last segment as missing.
 func Dump(fsys vfs.FS, dir string, fn func(Record) error) error {
 	s := scan{fs: fsys, dir: dir, visit: fn}
 	if err := s.run(); err != nil {

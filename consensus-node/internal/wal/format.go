@@ -17,11 +17,11 @@ const (
 
 	groupMagic = 0x67465748 // "HWFg"
 
-	// MinSegmentBytes is the least size of a segment.
+	// MinSegmentBytes is the minimum size of a segment.
 	MinSegmentBytes = 1 << 10
-	// maxSegmentBytes bounds what a header may claim, and so what a crafted one makes us reserve.
+	// maxSegmentBytes limits the size in a header, and thus the allocation a crafted one can cause.
 	maxSegmentBytes = 1 << 33
-	// maxGroupBytes keeps lengths within their four bytes.
+	// maxGroupBytes ensures that lengths fit in their four-byte fields.
 	maxGroupBytes = 1 << 31
 )
 
@@ -31,29 +31,31 @@ var (
 	order        = binary.LittleEndian
 )
 
-// ErrVersion says that the log was written in a format that this program does not read, most likely by a later one.
+// ErrVersion means that the log has an unsupported format version, most likely from a newer build.
 var ErrVersion = errors.New("unknown version of the raft log's format")
 
-// Metadata says whose log it is. It stands in every segment's header, and a segment that disagrees with the first is damage.
+// Metadata identifies the log's owner. Every segment header contains it, and a segment that
+// disagrees with the first is treated as corrupt.
 type Metadata struct {
 	ClusterID uint64
 	NodeID    uint64
-	// Incarnation tells two logs of one node apart: it is new each time that a log is created.
+	// Incarnation distinguishes logs of the same node. It changes each time a log is created.
 	Incarnation uint64
 }
 
-// segmentHeader is the first thing in a segment. It is durable before the segment has its name.
+// segmentHeader starts a segment. It is made durable before the segment gets its final name.
 type segmentHeader struct {
 	md         Metadata
 	seq        uint64
 	salt       uint64
-	size       int64  // of the file
-	openingEnd int64  // where the opening group ends
-	prevEnd    int64  // where the groups of the segment before end; 0 in the very first
-	prevChain  uint32 // its checksum there
+	size       int64  // file size
+	openingEnd int64  // end offset of the opening group
+	prevEnd    int64  // end offset of the previous segment's groups; 0 in the first segment
+	prevChain  uint32 // the previous segment's running checksum at prevEnd
 }
 
-// encode fills b (headerSize bytes) and returns the checksum with which the chain of the segment starts.
+// encode writes headerSize bytes to b and returns the initial value of the segment's running
+// checksum.
 func (h *segmentHeader) encode(b []byte) uint32 {
 	clear(b[:headerSize])
 	copy(b, segmentMagic[:])
@@ -73,8 +75,8 @@ func (h *segmentHeader) encode(b []byte) uint32 {
 	return sum
 }
 
-// decode reads a header and says what is wrong with it. The checksum comes before any other field is believed, except that a
-// version which explains the checksum's mismatch is named as such.
+// decode parses and validates a header. It verifies the checksum before trusting any field, except
+// that it returns ErrVersion if a different format version explains a checksum mismatch.
 func (h *segmentHeader) decode(b []byte) (chain uint32, err error) {
 	if len(b) < headerSize {
 		return 0, fmt.Errorf("the file has only %d bytes", len(b))
@@ -106,14 +108,15 @@ func versionError(v uint32) error {
 	return fmt.Errorf("%w: it is %d, where this program reads %d", ErrVersion, v, version)
 }
 
-// intactAs reports whether the header's checksum would match if only the version were v: then a bit of the version rotted.
+// intactAs reports whether the header's checksum would match if its version were v, which means
+// that the version field itself is corrupt.
 func intactAs(b []byte, v uint32) bool {
 	fixed := [headerSize]byte(b)
 	order.PutUint32(fixed[8:], v)
 	return crc32.Checksum(fixed[:headerSize-4], castagnoli) == order.Uint32(fixed[headerSize-4:])
 }
 
-// groupKind tells a seal from the rest.
+// groupKind distinguishes seals from data groups.
 type groupKind uint32
 
 const (
@@ -121,13 +124,14 @@ const (
 	kindSeal groupKind = 2
 )
 
-// groupHeader starts a group. Its own checksum makes it count without what stands before it: it is a witness for durability.
+// groupHeader starts a group. It has its own checksum, so its durability claim can be trusted even
+// if the preceding bytes are unreadable.
 type groupHeader struct {
 	kind    groupKind
 	seq     uint64
 	off     int64
 	durable int64 // everything before this offset of the segment was durable when the group was written
-	length  int64 // of the records
+	length  int64 // total length of the records
 	chain   uint32
 	count   uint32
 }
@@ -144,7 +148,7 @@ func (h *groupHeader) encode(b []byte, salt uint64) {
 	order.PutUint32(b[44:], headerChecksum(b, salt))
 }
 
-// decode reports whether b starts with an intact header written at this place of this segment.
+// decode reports whether b starts with an intact header that was written at offset off of seg.
 func (h *groupHeader) decode(b []byte, seg *segmentHeader, off int64) bool {
 	if len(b) < groupHeaderSize || order.Uint32(b) != groupMagic || order.Uint32(b[44:]) != headerChecksum(b, seg.salt) {
 		return false
@@ -157,7 +161,8 @@ func (h *groupHeader) decode(b []byte, seg *segmentHeader, off int64) bool {
 	return h.seq == seg.seq && h.off == off && h.durable >= 0 && h.durable <= off
 }
 
-// headerChecksum starts from the salt, which a writer of values does not know.
+// headerChecksum returns a group header's CRC32C, seeded with the salt so that clients cannot forge
+// a header inside a value.
 func headerChecksum(b []byte, salt uint64) uint32 {
 	return crc32.Update(uint32(salt)^uint32(salt>>32), castagnoli, b[:groupHeaderSize-4])
 }

@@ -15,14 +15,15 @@ const (
 	recordBase      recordType = 1 // the last index when the segment began, 8 bytes; only in an opening group
 	recordEntry     recordType = 2 // raftpb.Entry
 	recordHardState recordType = 3 // raftpb.HardState
-	recordMark      recordType = 4 // raftpb.SnapshotMetadata: the database holds all up to it
-	recordReset     recordType = 5 // the same, and no entry before the record counts any more
+	recordMark      recordType = 4 // raftpb.SnapshotMetadata: the database covers the log up to it
+	recordReset     recordType = 5 // like recordMark, but also discards all earlier entries
 )
 
-// keepBufferBytes is the largest buffer that is kept for the next group: one huge entry must not stay resident for ever.
+// keepBufferBytes is the largest buffer that is reused for the next group, so that one huge entry
+// does not pin memory forever.
 const keepBufferBytes = 8 << 20
 
-// group is a group in the making. Records are added first; finish puts it in its place, which may change until then.
+// group builds one group. Add its records first, then call finish, which fixes its position.
 type group struct {
 	buf   []byte
 	count uint32
@@ -35,10 +36,10 @@ func (g *group) reset() {
 	g.buf, g.count = g.buf[:groupHeaderSize], 0
 }
 
-// size is the length of the group with its header, a multiple of 8.
+// size returns the length of the group including its header, a multiple of 8.
 func (g *group) size() int64 { return int64(len(g.buf)) }
 
-// addMessage appends a protobuf record without a copy between.
+// addMessage marshals a protobuf record directly into the buffer.
 func (g *group) addMessage(t recordType, m proto.Message) error {
 	start := g.begin()
 	buf, err := proto.MarshalOptions{}.MarshalAppend(g.buf, m)
@@ -76,7 +77,8 @@ func (g *group) end(start int, t recordType) error {
 	return nil
 }
 
-// finish writes the header and all checksums for a place, and returns the chain after the group.
+// finish writes the header and all checksums for position at, and returns the running checksum
+// after the group.
 func (g *group) finish(kind groupKind, at place, durable int64) uint32 {
 	h := groupHeader{
 		kind: kind, seq: at.seq, off: at.end, durable: durable,
@@ -93,7 +95,7 @@ func (g *group) finish(kind groupKind, at place, durable int64) uint32 {
 	return chain
 }
 
-// place is where the next group goes.
+// place is the position and running checksum for the next group.
 type place struct {
 	seq   uint64
 	salt  uint64
@@ -103,7 +105,7 @@ type place struct {
 
 func recordSize(length uint32) int { return int(align(recordHeaderSize + int64(length))) }
 
-// SnapshotMark says that the database covers the log up to Index.
+// SnapshotMark is a snapshot record: it states that the database covers the log up to Index.
 type SnapshotMark struct {
 	Index, Term uint64
 	// ConfState is the membership at Index; nil means none.
@@ -114,7 +116,7 @@ func (m SnapshotMark) message() *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{Index: &m.Index, Term: &m.Term, ConfState: m.ConfState}
 }
 
-// addState appends what an opening group holds.
+// addState appends the records of an opening group.
 func (g *group) addState(t *tail) error {
 	if err := g.addBase(t.last); err != nil {
 		return err

@@ -13,10 +13,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// ErrClosed is what a Log returns after Close.
+// ErrClosed is returned by a Log after Close.
 var ErrClosed = errors.New("the raft log is closed")
 
-// Log is an open raft log. Its methods may be called at the same time and take turns; a sync holds up the others.
+// Log is an open Raft log. It is safe for concurrent use, but calls are serialized, so a sync
+// blocks all other calls.
 type Log struct {
 	fs   vfs.FS
 	dir  string
@@ -24,26 +25,26 @@ type Log struct {
 	md   Metadata
 
 	mu       sync.Mutex
-	err      error // the first failure; nothing is done after it
+	err      error // the first failure, after which the Log does no more I/O
 	lock     io.Closer
 	segments []segmentInfo // ascending; the last is being written
 	spares   []string
 	group    group // reused
-	// wanted has a token when a spare is wanted, and preparing is set while one is made.
+	// wanted is signaled when a spare file is needed, and preparing is set while one is created.
 	wanted    chan struct{}
 	preparing bool
 
 	tail
 	file vfs.File // the last segment
 	place
-	size    int64 // of the last segment
+	size    int64 // size of the last segment
 	durable int64 // everything before this offset is on the disk
-	claimed int64 // the largest durable offset that a durable header states
+	claimed int64 // highest durability claim in a header that is itself durable
 	dataEnd int64 // end of the last group with records
 }
 
-// Create makes a new log in dir, which it makes too. It returns an error that is fs.ErrExist if there is a log already, and one that
-// is vfs.ErrLocked if another process has it open.
+// Create creates a new log in dir, creating the directory if necessary. The error matches
+// fs.ErrExist if there already is a log and vfs.ErrLocked if another process has it open.
 func Create(fsys vfs.FS, dir string, md Metadata, opts Options) (*Log, error) {
 	if err := fsys.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("create the raft log: %w", err)
@@ -59,17 +60,19 @@ func Create(fsys vfs.FS, dir string, md Metadata, opts Options) (*Log, error) {
 	return l, nil
 }
 
-// Exists reports whether dir holds a log; one whose Create did not come to its end is none.
+// Exists reports whether dir holds a log. An interrupted Create does not count.
 func Exists(fsys vfs.FS, dir string) bool {
 	seqs, _, err := listSegments(fsys, dir)
 	return err == nil && len(seqs) > 0
 }
 
-// Append writes entries and the hard state as one group, and with sync makes them and all before them durable.
+// Append writes entries and the hard state as one group. If sync is set, it makes them and all
+// earlier data durable. It does not retain its arguments.
 //
-// Entries are consecutive; the first replaces all at or above its index, and lies at most one after the last and above the
-// snapshot mark (else the call fails, nothing is written, and the Log stays usable). hs may be nil or empty. Nothing is kept of the
-// arguments. Without entries and hard state it only syncs what is not durable yet.
+// Entries must be consecutive, and replace all existing entries at or above the first one's index.
+// That index must be above the snapshot record and at most LastIndex+1. Otherwise Append fails
+// without writing and the Log remains usable. hs may be nil or empty. With neither entries nor hard
+// state, Append at most syncs earlier data.
 func (l *Log) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -120,8 +123,9 @@ func (l *Log) checkEntries(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// MarkSnapshot records, durably, that the database holds all up to m.Index. Open returns only what follows. If the log ends before
-// the mark or has an entry of another term there, all its entries are void. A mark never goes back (that is refused as in Append).
+// MarkSnapshot durably records that the database covers the log up to m.Index, so that Open returns
+// only later entries. If the log ends before m.Index or has a different term there, all its entries
+// are discarded. A record older than the current one is rejected, and the Log remains usable.
 func (l *Log) MarkSnapshot(m SnapshotMark) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,8 +153,8 @@ func (l *Log) MarkSnapshot(m SnapshotMark) error {
 	return nil
 }
 
-// Confirm makes everything durable and then writes, durably, that it is: from then on a flipped bit in the last group is found
-// as damage too. It does nothing if that stands written already.
+// Confirm syncs the log and then writes and syncs a durability claim for it, so that a flipped bit
+// in the last group is also detected as corruption. It does nothing if the claim already exists.
 func (l *Log) Confirm() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,14 +177,15 @@ func (l *Log) confirm() error {
 	return l.write(true, true)
 }
 
-// write puts the group in its place, in one write, and syncs if asked. An empty one is written only to confirm.
+// write appends the group in a single write, rotating first if necessary, and syncs if asked. An
+// empty group is written only to confirm.
 func (l *Log) write(sync, confirm bool) error {
 	if l.group.count > 0 || confirm {
 		if l.end+l.group.size()+sealSize > l.size {
 			if err := l.rotate(l.group.size()); err != nil {
 				return l.fail("start a new segment of the raft log", err)
 			}
-			// The new segment's header confirms all before it.
+			// The new segment's header confirms everything before it.
 		}
 		if !confirm || l.claimed < l.dataEnd {
 			if err := l.put(kindData); err != nil {
@@ -220,12 +225,12 @@ func (l *Log) sync() error {
 	if l.opts.ObserveSync != nil {
 		l.opts.ObserveSync(time.Since(start))
 	}
-	// The headers that are durable now were written when l.durable still had the value that they state.
+	// The newly synced group headers were written with the old l.durable as their claim.
 	l.claimed, l.durable = max(l.claimed, l.durable), l.end
 	return nil
 }
 
-// fail keeps the first failure: what the disk holds is unknown after it.
+// fail records a failure permanently, because the contents of the disk are unknown afterwards.
 func (l *Log) fail(what string, err error) error {
 	l.err = fmt.Errorf("%s in %s: %w", what, l.dir, err)
 	return l.err
@@ -238,8 +243,8 @@ func (l *Log) LastIndex() uint64 {
 	return l.last
 }
 
-// Close makes everything durable, confirms it, and gives the lock back. After a failure it does only the last, and returns
-// that failure. A second Close returns ErrClosed.
+// Close syncs and confirms the log and releases the lock. After a failure it skips the sync and
+// returns that failure. A second Close returns ErrClosed.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

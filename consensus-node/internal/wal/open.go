@@ -12,22 +12,24 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// State is what a log holds, for the start of raft.
+// State is the content of a log, used to start Raft.
 type State struct {
 	Metadata Metadata
-	// Snapshot is the last mark; its index is 0 if there is none.
+	// Snapshot is the last snapshot record; its index is 0 if there is none.
 	Snapshot SnapshotMark
-	// Entries are all those after Snapshot.Index, without a gap.
+	// Entries holds all entries after Snapshot.Index, without gaps.
 	Entries []*raftpb.Entry
-	// HardState is never nil. Where the mark of an installed snapshot came before the hard state that goes with it, term and commit
-	// are raised to the mark's: raft starts with neither below its log.
+	// HardState is never nil. If an installed snapshot was recorded but its hard state was not, the
+	// term and commit index are raised to the snapshot's, because Raft cannot start with either
+	// behind its log.
 	HardState *raftpb.HardState
 }
 
-// Open opens the log in dir, cuts a torn tail, and returns what it holds, all of which is durable by then. Errors: one that is
-// fs.ErrNotExist without a log, vfs.ErrLocked if another process has it, ErrVersion, a *DamageError; any other is the disk's.
+// Open opens the log in dir, truncates a torn tail, and returns the log's content after making it
+// durable. The error matches fs.ErrNotExist if there is no log and vfs.ErrLocked if another process
+// has it open. It may also be ErrVersion, a *DamageError or an I/O error.
 func Open(fsys vfs.FS, dir string, opts Options) (*Log, *State, error) {
-	// Before Lock, which makes a file.
+	// Check first, because Lock creates a file.
 	if seqs, _, err := listSegments(fsys, dir); err != nil {
 		return nil, nil, fmt.Errorf("open the raft log: %w", err)
 	} else if len(seqs) == 0 {
@@ -62,12 +64,12 @@ func (s *scan) state() *State {
 	return &State{Metadata: s.cur.md, Snapshot: s.mark, Entries: s.entries, HardState: hard.message()}
 }
 
-// resume mends what a crash left and makes all that was read durable.
+// resume repairs the effects of a crash and makes everything that was read durable.
 func (l *Log) resume(s *scan) error {
 	if err := l.adopt(s.others); err != nil {
 		return err
 	}
-	// The last name may not be durable yet, and must be before the seal that presumes it.
+	// The last segment's name may not be durable yet. It must be before its predecessor is sealed.
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
@@ -90,8 +92,9 @@ func (l *Log) resume(s *scan) error {
 	return nil
 }
 
-// sealPrevious does the last step of a rotation that may have been interrupted: even a seal that was read may be in the page
-// cache alone. Once the new segment has a group, it was durable.
+// sealPrevious repeats the last step of a possibly interrupted rotation. Even a seal that was read
+// back may exist only in the page cache. It is known to be durable only once a group has been
+// appended to the new segment.
 func (l *Log) sealPrevious(seg *segment) error {
 	f, err := l.fs.Open(seg.path)
 	if err != nil {
@@ -101,8 +104,9 @@ func (l *Log) sealPrevious(seg *segment) error {
 	return errors.Join(err, f.Close())
 }
 
-// mendTail writes again what was read after the last claim, since a failed sync may have left it in the page cache alone, and
-// zeros over what follows, so that no record of the cut tail can ever join the new ones.
+// mendTail rewrites the data after the last durability claim, which a failed sync may have left
+// only in the page cache. It then zeroes the remainder of the segment, so that records from the
+// torn tail can never be read as following new ones.
 func mendTail(f vfs.File, s *scan) error {
 	data, end := s.cur.data, s.cur.off
 	if s.claimed < end {

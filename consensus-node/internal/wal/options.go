@@ -6,23 +6,25 @@ import (
 	"time"
 )
 
-// DefaultSegmentBytes is the size of a segment unless the options say otherwise.
+// DefaultSegmentBytes is the default size of a segment.
 const DefaultSegmentBytes = 64 << 20
 
-// Options of a Log. The zero value has the defaults.
+// Options configures a Log. The zero value selects the defaults.
 type Options struct {
-	// SegmentBytes is the size of new segments, at least MinSegmentBytes; 0 means DefaultSegmentBytes. A group that is larger gets
-	// a segment that fits it. It may differ from one start to the next. Segments are smaller on a small or nearly
-	// full volume.
+	// SegmentBytes is the size of new segments, at least MinSegmentBytes; 0 means
+	// DefaultSegmentBytes. It may change between restarts. An oversized group gets a segment large
+	// enough to hold it, and segments are smaller on a small or nearly full volume.
 	SegmentBytes int64
-	// Spares is how many released segments are kept to be written again: their blocks are there already, so appends to them are
-	// quicker and cannot meet a full disk. 0 means 1; negative means none.
+	// Spares is the number of released segments to keep for reuse. Their blocks are already
+	// allocated, so appends are faster and cannot run out of space. 0 means 1; negative means none.
 	Spares int
-	// Salt returns a number that nobody can guess, a new one each time; nil takes it from crypto/rand. Tests give a seeded one.
+	// Salt returns a new unpredictable number on each call; nil means crypto/rand. Tests supply a
+	// seeded source.
 	Salt func() uint64
-	// ObserveSync, if set, is told how long each sync of a group took. It is called with the Log's lock held.
+	// ObserveSync, if set, is called with the duration of each group sync, under the Log's lock.
 	ObserveSync func(time.Duration)
-	// ObserveWrite, if set, is told how many bytes each write of a group had and how long it took, likewise.
+	// ObserveWrite, if set, is called with the size and duration of each group write, under the
+	// Log's lock.
 	ObserveWrite func(bytes int, took time.Duration)
 }
 
@@ -42,6 +44,6 @@ func (o Options) withDefaults() Options {
 
 func randomSalt() uint64 {
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails: it ends the program instead
+	_, _ = rand.Read(b[:]) // crashes the program rather than return an error
 	return binary.LittleEndian.Uint64(b[:])
 }

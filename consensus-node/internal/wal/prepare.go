@@ -6,10 +6,11 @@ import (
 	"syscall"
 )
 
-// Wanted gets a token when the segment that is being written is half full and no file is at hand for the next: then call Prepare.
+// Wanted returns a channel that is signaled when the current segment is half full and there is no
+// spare file for the next. The caller should then call Prepare.
 func (l *Log) Wanted() <-chan struct{} { return l.wanted }
 
-// wantSpare says so. The caller holds mu.
+// wantSpare signals Wanted if a spare file is needed. The caller must hold mu.
 func (l *Log) wantSpare() {
 	if l.end < l.size/2 || l.preparing || len(l.spares) > 0 || l.opts.Spares < 1 {
 		return
@@ -20,11 +21,12 @@ func (l *Log) wantSpare() {
 	}
 }
 
-// Prepare makes the file of the next segment ahead, beside the appends, which it does not hold up: the blocks of a whole segment are
-// reserved and durable by the time that a rotation asks for them. It does nothing if a file is at hand, or if segments
-// are scaled down to the volume. A disk that has no room for it is
-// no failure yet: a later Release may free some, and the rotation will tell otherwise. Any other failure ends the use of the Log, as one
-// of an append does. It returns before Close is called.
+// Prepare creates the next segment's file without blocking appends, so that its blocks are reserved
+// and durable before a rotation needs them. It does nothing if there is a spare file or if segments
+// are scaled down to fit the volume. Prepare must return before Close is called.
+//
+// A full disk is not an error here: a later Release may free space, and otherwise the rotation
+// fails. Any other error is permanent, like that of a failed append.
 func (l *Log) Prepare() error {
 	scaled := l.affordableBytes() < l.opts.SegmentBytes
 	l.mu.Lock()
@@ -41,7 +43,7 @@ func (l *Log) Prepare() error {
 	defer l.mu.Unlock()
 	l.preparing = false
 	switch {
-	case l.err != nil: // closed or failed meanwhile; what was made is adopted or removed by the next Open
+	case l.err != nil: // closed or failed meanwhile; the next Open reuses or removes the file
 		return l.err
 	case errors.Is(err, syscall.ENOSPC):
 		return nil
@@ -52,7 +54,7 @@ func (l *Log) Prepare() error {
 	return nil
 }
 
-// prepare makes a spare under a name that no segment ever has.
+// prepare creates a spare file whose name cannot collide with a segment's.
 func (l *Log) prepare() (string, error) {
 	temp, name := filepath.Join(l.dir, aheadName+tempSuffix), filepath.Join(l.dir, aheadName+spareSuffix)
 	f, err := l.newFile(temp, l.opts.SegmentBytes)
@@ -68,5 +70,5 @@ func (l *Log) prepare() (string, error) {
 	return name, l.fs.SyncDir(l.dir)
 }
 
-// aheadName is what a file is called that was made ahead.
+// aheadName is the base name of the file that Prepare creates.
 const aheadName = "next"

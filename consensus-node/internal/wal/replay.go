@@ -11,8 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftentry"
 )
 
-// apply replays the records of one intact group. What does not fit although its checksum does was written wrongly, or by a
-// later version: going on would guess.
+// apply replays the records of one intact group. An invalid record with a valid checksum comes from
+// a bug or a newer version, so apply reports it as damage rather than guess.
 func (s *scan) apply(seg *segment, h groupHeader, records []byte) error {
 	if h.count == 0 {
 		return s.show(Record{File: seg.path, Offset: h.off, Kind: RecordConfirm, Durable: h.durable})
@@ -64,7 +64,8 @@ func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) err
 	return fmt.Errorf("type %d is unknown to this program", t)
 }
 
-// base starts the replay at the first segment that is left, and checks it at every other.
+// base initializes the last index from the first remaining segment, and verifies it for each later
+// one.
 func (s *scan) base(payload []byte, opening bool) error {
 	if !opening || len(payload) != 8 {
 		return errors.New("a base outside an opening group")
@@ -82,7 +83,7 @@ func (s *scan) entry(e *raftpb.Entry) error {
 	if err := s.checkEntry(index); err != nil {
 		return err
 	}
-	// Entries below the first one that is left were in released segments.
+	// Entries below the first retained one were in released segments.
 	if n := len(s.entries); n > 0 {
 		first := s.entries[0].GetIndex()
 		keep := max(index, first) - first
@@ -112,13 +113,14 @@ func (s *scan) setMark(m SnapshotMark, reset bool) error {
 	for covered < len(s.entries) && s.entries[covered].GetIndex() <= m.Index {
 		covered++
 	}
-	clear(s.entries[:covered]) // for the collector
+	clear(s.entries[:covered]) // let the garbage collector free them
 	s.entries = s.entries[covered:]
 	s.tail.setMark(m, reset)
 	return nil
 }
 
-// capLastIndexes is what a reset does: entries above the mark count no more, so they hold no segment back.
+// capLastIndexes lowers each segment's lastIndex to at most index after a reset, so that discarded
+// entries do not prevent a segment's release.
 func capLastIndexes(infos []segmentInfo, index uint64) {
 	for i := range infos {
 		infos[i].lastIndex = min(infos[i].lastIndex, index)

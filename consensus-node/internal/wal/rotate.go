@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// create makes the first segment and clears away what an earlier, unfinished Create left.
+// create removes the leftovers of an interrupted Create and starts the first segment.
 func (l *Log) create() error {
 	seqs, others, err := listSegments(l.fs, l.dir)
 	if err != nil {
@@ -25,8 +25,9 @@ func (l *Log) create() error {
 	return l.startSegment(segmentHeader{md: l.md, seq: 1}, 0)
 }
 
-// rotate ends the last segment and starts one that has room for a group of need bytes. The seal comes last, so that a seal
-// without a successor shows that a file was lost, and claims only what was synced before.
+// rotate ends the current segment and starts one that can hold a group of need bytes. The seal is
+// written last, so that it claims only synced data and a seal without a successor proves that a
+// file was lost.
 func (l *Log) rotate(need int64) error {
 	if l.durable < l.end {
 		if err := l.sync(); err != nil {
@@ -40,7 +41,7 @@ func (l *Log) rotate(need int64) error {
 	return errors.Join(writeSeal(old, at), old.Close())
 }
 
-// writeSeal ends a segment all of which is durable, and syncs the seal.
+// writeSeal writes and syncs the seal of a segment, which must be fully durable.
 func writeSeal(f vfs.File, at place) error {
 	var seal group
 	seal.buf = make([]byte, groupHeaderSize)
@@ -51,7 +52,8 @@ func writeSeal(f vfs.File, at place) error {
 	return f.Datasync()
 }
 
-// startSegment makes a segment durable with its opening group, first as a file without a proper name, and goes on in it.
+// startSegment creates a segment with its opening group under a temporary name, makes it durable,
+// renames it and makes it the current segment.
 func (l *Log) startSegment(h segmentHeader, need int64) error {
 	h.salt = l.opts.Salt()
 	var opening group
@@ -77,7 +79,7 @@ func (l *Log) startSegment(h segmentHeader, need int64) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	// Opened again, so that later errors bear its proper name.
+	// Reopen the file so that later errors show its final name.
 	if f, err = l.fs.Open(path(l.dir, h.seq)); err != nil {
 		return err
 	}
@@ -87,7 +89,7 @@ func (l *Log) startSegment(h segmentHeader, need int64) error {
 	return nil
 }
 
-// nameSegment writes the start of a segment and only then gives the file its name.
+// nameSegment writes and syncs the start of a segment, and only then gives the file its final name.
 func (l *Log) nameSegment(f vfs.File, temp string, start []byte, seq uint64) error {
 	if _, err := f.WriteAt(start, 0); err != nil {
 		return err
@@ -101,7 +103,7 @@ func (l *Log) nameSegment(f vfs.File, temp string, start []byte, seq uint64) err
 	return l.fs.SyncDir(l.dir)
 }
 
-// takeFile returns a file of size bytes that is no segment yet: a spare, or a new one.
+// takeFile returns a spare or new file of size bytes for the next segment, and its current name.
 func (l *Log) takeFile(size int64) (vfs.File, string, error) {
 	if n := len(l.spares); n > 0 && size == l.opts.SegmentBytes {
 		name := l.spares[n-1]
@@ -114,21 +116,21 @@ func (l *Log) takeFile(size int64) (vfs.File, string, error) {
 	return f, name, err
 }
 
-// newFile makes a file with all its blocks.
+// newFile creates a file and preallocates size bytes.
 func (l *Log) newFile(name string, size int64) (vfs.File, error) {
 	f, err := l.fs.Create(name)
 	if err != nil {
 		return nil, err
 	}
 	if err := f.Preallocate(size); err != nil {
-		// A full disk must not stay full of what cannot be used.
+		// Do not leave an unusable file occupying a full disk.
 		return nil, errors.Join(err, f.Close(), l.fs.Remove(name))
 	}
 	return f, nil
 }
 
-// Release lets go of the segments whose entries all lie at or below index. It stops at the snapshot mark, whatever index says,
-// and always keeps the segment being written.
+// Release removes or recycles the segments whose entries are all at or below index. It never goes
+// beyond the snapshot record and always keeps the current segment.
 func (l *Log) Release(index uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +147,8 @@ func (l *Log) Release(index uint64) error {
 	return nil
 }
 
-// drop makes a segment a spare or removes it. Each goes durably before the next, so that no crash leaves a gap.
+// drop turns a segment into a spare or removes it. It syncs the directory each time, so that a
+// crash cannot leave a gap between segments.
 func (l *Log) drop(info segmentInfo) error {
 	name := path(l.dir, info.seq)
 	if len(l.spares) < l.opts.Spares && !l.preparing && info.size == l.opts.SegmentBytes {
@@ -160,7 +163,8 @@ func (l *Log) drop(info segmentInfo) error {
 	return l.fs.SyncDir(l.dir)
 }
 
-// adopt takes over the spares that fit and removes what an interrupted rotation left. Other names are not ours.
+// adopt keeps the reusable spare files and removes the other spare and temporary files. It ignores
+// all other names.
 func (l *Log) adopt(names []string) error {
 	for _, base := range names {
 		name := filepath.Join(l.dir, base)

@@ -10,37 +10,39 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// segmentInfo is what stays in memory of a segment.
+// segmentInfo is the in-memory summary of a segment.
 type segmentInfo struct {
 	seq  uint64
 	size int64
-	// lastIndex is the largest index of an entry in it that may still count.
+	// lastIndex is the highest index of an entry in the segment that may still be valid.
 	lastIndex uint64
 }
 
-// scan is one read-only pass over the whole log. It decides what is a tear and what is damage; Open mends, Dump only shows.
+// scan is one read-only pass over the whole log that distinguishes a torn tail from corruption.
+// Open repairs the log afterwards; Dump only reports its records.
 type scan struct {
 	fs    vfs.FS
 	dir   string
 	visit func(Record) error // may be nil
 
 	tail
-	entries []*raftpb.Entry // all after the mark
+	entries []*raftpb.Entry // entries after the snapshot record
 	infos   []segmentInfo
 	others  []string
-	buf     []byte // of the segment that is read
+	buf     []byte // content of the segment being read
 
-	// Of the last segment:
+	// State of the last segment.
 	cur     segment
-	claimed int64 // claimed durable by an intact header
+	claimed int64 // highest durability claim in an intact header
 	dataEnd int64 // end of the last group with records
 	sealed  bool
-	// prev is the segment before it, at its seal, which may be missing as long as the last segment is empty.
+	// prev is the previous segment, positioned at its seal. The seal may be missing (unsealed) only
+	// while the last segment is empty.
 	prev     *segment
 	unsealed bool
 }
 
-// run reads everything.
+// run reads the whole log.
 func (s *scan) run() error {
 	seqs, others, err := listSegments(s.fs, s.dir)
 	if err != nil {
@@ -78,7 +80,7 @@ func (s *scan) run() error {
 
 const missing = "the file is missing"
 
-// end reads the last segment and closes the account.
+// end reads the last segment and checks that the log is complete.
 func (s *scan) end(cur *segment) error {
 	if err := s.segment(cur, nil); err != nil {
 		return err
@@ -89,7 +91,8 @@ func (s *scan) end(cur *segment) error {
 	return s.finish()
 }
 
-// upTo reads a segment whose successor is missing or damaged, to say (and show) what survives. Damage in it comes first.
+// upTo reads a segment whose successor is missing or corrupt, to visit its records and find the last
+// intact index. Damage in this segment takes precedence over err.
 func (s *scan) upTo(cur *segment, err error) error {
 	var damage *DamageError
 	if !errors.As(err, &damage) {
@@ -102,7 +105,7 @@ func (s *scan) upTo(cur *segment, err error) error {
 	return damage
 }
 
-// header reads the header of a segment and compares it with that of the one before.
+// header reads a segment's header and checks it against the previous segment's.
 func (s *scan) header(seq uint64, prev *segment) (*segment, error) {
 	seg := &segment{path: path(s.dir, seq), off: headerSize}
 	b, _, err := readFile(s.fs, seg.path, nil, headerSize)
@@ -120,7 +123,7 @@ func (s *scan) header(seq uint64, prev *segment) (*segment, error) {
 	return seg, nil
 }
 
-// segment reads one segment; next is the header of the one after it, nil for the last.
+// segment reads one segment. next holds its successor's header and is nil for the last segment.
 func (s *scan) segment(seg, next *segment) error {
 	var err error
 	if s.buf, seg.written, err = readFile(s.fs, seg.path, s.buf, math.MaxInt64); err != nil {
@@ -144,7 +147,8 @@ func (s *scan) segment(seg, next *segment) error {
 	return s.sealedSegment(seg, next)
 }
 
-// sealedSegment reads a segment before the last: its successor says where it ends and with which checksum.
+// sealedSegment reads a segment other than the last. The successor's header gives its expected end
+// offset and checksum.
 func (s *scan) sealedSegment(seg, next *segment) error {
 	for seg.off < next.prevEnd {
 		h, records, flaw := seg.next()
@@ -174,7 +178,8 @@ func (s *scan) sealedSegment(seg, next *segment) error {
 	return s.show(Record{File: seg.path, Offset: next.prevEnd, Kind: RecordSeal, Durable: next.prevEnd})
 }
 
-// lastSegment reads up to the end of the log, and judges the bytes there.
+// lastSegment reads to the end of the log and decides whether the bytes there are a torn tail or
+// corruption.
 func (s *scan) lastSegment(seg *segment) error {
 	for {
 		h, records, flaw := seg.next()
@@ -203,10 +208,10 @@ func (s *scan) lastSegment(seg *segment) error {
 	return nil
 }
 
-// finish checks that nothing is missing between the mark and the end.
+// finish checks that no entries are missing between the snapshot record and the end of the log.
 func (s *scan) finish() error {
 	if s.last < s.mark.Index || uint64(len(s.entries)) != s.last-s.mark.Index {
-		s.last = s.mark.Index // what follows it has no use
+		s.last = s.mark.Index // the entries after the gap are unusable
 		return s.damage(path(s.dir, s.infos[0].seq), 0,
 			fmt.Sprintf("the log starts too late: entries from %d on are missing", s.mark.Index+1))
 	}

@@ -23,7 +23,7 @@ const (
 
 func segmentName(seq uint64) string { return fmt.Sprintf("%016x%s", seq, segmentSuffix) }
 
-// parseSegmentName accepts exactly what segmentName makes.
+// parseSegmentName is the inverse of segmentName and accepts only its exact output.
 func parseSegmentName(name string) (seq uint64, ok bool) {
 	digits, ok := strings.CutSuffix(name, segmentSuffix)
 	if !ok {
@@ -53,8 +53,9 @@ func listSegments(fsys vfs.FS, dir string) (seqs []uint64, others []string, err 
 // readChunk is how much of a file is read at a time.
 const readChunk = 256 << 10
 
-// readFile reads up to limit bytes of a file into buf, or into a new one if that is too small. From written on there are only zeros. Most of
-// a new segment is, reserved and never written to: they are looked at and not copied, so that a buffer fresh from the system takes no memory for them.
+// readFile reads up to limit bytes of a file into buf, or into a new buffer if buf is too small. All
+// bytes from offset written on are zero. Most of a new segment is preallocated zeros, which are
+// checked but not copied, so that those pages of a fresh buffer use no physical memory.
 func readFile(fsys vfs.FS, name string, buf []byte, limit int64) (data []byte, written int64, err error) {
 	f, err := fsys.OpenReadOnly(name)
 	if err != nil {
@@ -92,23 +93,24 @@ func readFile(fsys vfs.FS, name string, buf []byte, limit int64) (data []byte, w
 	return data, written, read(data[:written], 0)
 }
 
-// flaw is where reading a segment stopped, and why.
+// flaw is the offset at which reading a segment stopped, and the reason.
 type flaw struct {
 	off    int64
 	reason string
 }
 
-// segment walks the groups of one segment's content.
+// segment iterates over the groups of one segment.
 type segment struct {
 	path string
 	segmentHeader
 	data    []byte // the whole file
-	written int64  // from here on it has nothing but zeros
-	off     int64  // end of the groups that were read
+	written int64  // all bytes from this offset on are zero
+	off     int64  // end of the groups read so far
 	chain   uint32
 }
 
-// next checks the group at off in full and returns its header and records. At a flaw it stays where it is.
+// next validates the group at s.off and returns its header and records. It does not advance if it
+// finds a flaw.
 func (s *segment) next() (groupHeader, []byte, *flaw) {
 	var h groupHeader
 	if s.off+groupHeaderSize > int64(len(s.data)) {
@@ -142,7 +144,7 @@ func (s *segment) next() (groupHeader, []byte, *flaw) {
 	return h, records, nil
 }
 
-// recordExtent is the size on disk of the record with which b starts; 0 if it does not fit.
+// recordExtent returns the on-disk size of the record at the start of b, or 0 if b is too short.
 func recordExtent(b []byte) int {
 	if len(b) < recordHeaderSize {
 		return 0
@@ -154,8 +156,8 @@ func recordExtent(b []byte) int {
 	return int(n)
 }
 
-// claimed returns how far the segment is said to be durable by the intact group headers at or after from. Headers are looked for
-// at every place where one may stand, since what lies before them may be unreadable.
+// claimed returns the highest durability claim in the intact group headers at or after from. It
+// tries every aligned offset, because the bytes before a header may be unreadable.
 func (s *segment) claimed(from int64) int64 {
 	durable := int64(0)
 	var h groupHeader

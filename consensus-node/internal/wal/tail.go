@@ -7,26 +7,27 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// hardState is raftpb.HardState as a value that compares.
+// hardState is a comparable form of raftpb.HardState.
 type hardState struct{ term, vote, commit uint64 }
 
 func (h hardState) message() *raftpb.HardState {
 	return &raftpb.HardState{Term: &h.term, Vote: &h.vote, Commit: &h.commit}
 }
 
-// tail is what one must know of a log to append to it. The writer and the reader run it over the same changes, so that
-// what the one lets in the other accepts.
+// tail is the state needed to append to a log. Writing and replay apply the same changes to it, so
+// replay accepts everything that the writer accepted.
 type tail struct {
-	last uint64 // index of the last entry, or of the mark if none follows it
+	last uint64 // index of the last entry, or of the snapshot record if no entry follows it
 	hard hardState
 	mark SnapshotMark
-	runs []termRun // terms of the entries from the first run on up to last, ascending
+	runs []termRun // terms of the entries up to last, by ascending index
 }
 
-// termRun says that the entries from first on, up to the next run, have this term.
+// termRun gives the term of the entries from index first up to the next run.
 type termRun struct{ first, term uint64 }
 
-// checkEntry says why an entry cannot be the next one: entries leave no gap and replace only what no snapshot covers.
+// checkEntry returns an error if an entry at index would leave a gap or replace an entry that the
+// snapshot covers.
 func (t *tail) checkEntry(index uint64) error {
 	switch {
 	case index > t.last+1:
@@ -37,7 +38,7 @@ func (t *tail) checkEntry(index uint64) error {
 	return nil
 }
 
-// entry appends an entry, in place of all at or above its index.
+// entry appends an entry, replacing all entries at or above its index.
 func (t *tail) entry(index, term uint64) {
 	for len(t.runs) > 0 && t.runs[len(t.runs)-1].first >= index {
 		t.runs = t.runs[:len(t.runs)-1]
@@ -48,7 +49,7 @@ func (t *tail) entry(index, term uint64) {
 	t.last = index
 }
 
-// term returns the term of an entry; false if the log does not know it.
+// term returns the term of an entry, or false if it is unknown.
 func (t *tail) term(index uint64) (uint64, bool) {
 	if index == t.mark.Index {
 		return t.mark.Term, true
@@ -60,8 +61,9 @@ func (t *tail) term(index uint64) (uint64, bool) {
 	return t.runs[n-1].term, true
 }
 
-// conflicts reports whether a snapshot at the mark voids all entries: they end before it, or another leader's stand there.
-// (Raft installs a snapshot over a log that differs and then holds nothing but the snapshot.)
+// conflicts reports whether snapshot m discards all entries, because the log ends before m.Index or
+// has a different term there. When Raft installs a snapshot over a diverging log, it keeps only the
+// snapshot.
 func (t *tail) conflicts(m SnapshotMark) bool {
 	if m.Index > t.last {
 		return true
@@ -70,20 +72,21 @@ func (t *tail) conflicts(m SnapshotMark) bool {
 	return known && term != m.Term
 }
 
-// setMark applies a snapshot mark; reset is what conflicts said when it was written.
+// setMark applies a snapshot record. reset is the result of conflicts when it was written.
 func (t *tail) setMark(m SnapshotMark, reset bool) {
 	t.mark = m
 	if reset {
 		t.last, t.runs = m.Index, t.runs[:0]
 	}
-	// Keep the run in which the mark lies: it has the terms after it.
+	// Keep the run that contains the snapshot index, because it also covers later entries.
 	drop := sort.Search(len(t.runs), func(i int) bool { return t.runs[i].first > m.Index }) - 1
 	if drop > 0 {
 		t.runs = append(t.runs[:0], t.runs[drop:]...)
 	}
 }
 
-// checkMark says why a mark cannot follow the present one.
+// checkMark returns an error if m is older than the current snapshot record, or has the same index
+// and a different term.
 func (t *tail) checkMark(m SnapshotMark) error {
 	if m.Index < t.mark.Index || m.Index == t.mark.Index && m.Index > 0 && m.Term != t.mark.Term {
 		return fmt.Errorf("snapshot mark (index %d, term %d) after (index %d, term %d)", m.Index, m.Term, t.mark.Index, t.mark.Term)
