@@ -1,81 +1,106 @@
-// Package sim holds the deterministic simulation of the consensus tier: several nodes on one thread, from one seed, on a fake network, fake
-// disks and a fake clock. All of it is test code.
+// Package sim is a deterministic simulation of the consensus nodes. It runs several nodes on one
+// thread from one seed, with a fake network, fake disks and a fake clock. It contains only test
+// code.
 //
-//	go test ./consensus-node/internal/sim -seed 7 -seeds 1            one run again (or HOLDFAST_SEED=7)
-//	go test ./consensus-node/internal/sim -seeds 5000                 many
-//	go test ./consensus-node/internal/sim -duration 10m -timeout 0    as many as fit; without flags, 2000 or as many as fit into 100 s
-//	go test ./consensus-node/internal/sim -seed 7 -seeds 1 -events F  the whole trace of a run, in file F
+//	go test ./consensus-node/internal/sim -seed 7 -seeds 1            replay a seed (or HOLDFAST_SEED=7)
+//	go test ./consensus-node/internal/sim -seeds 5000                 run many seeds
+//	go test ./consensus-node/internal/sim -duration 10m -timeout 0    run seeds for ten minutes
+//	go test ./consensus-node/internal/sim -seed 7 -seeds 1 -events F  write the full trace to file F
 //
-// The same seed gives exactly the same run: a digest of all events says so. A failure prints its seed and the end of its trace.
+// Without flags it runs 2000 seeds, or as many as fit in 100 s. The same seed produces exactly the
+// same run, which a digest of all events verifies. A failure prints its seed and the end of its
+// trace.
 //
 // # What runs
 //
-// The real code: raft.RawNode under raftnode's steps ([raftnode.Stepper]), the real log (package wal) on faultfs, the real node, apply, mvcc,
-// lease and member, the real packer with its settling of lost proposals, the real rounds of read indexes, the real order of a start. What takes its
-// place at the edges is the network, the disk under the log, the clock, the operating system's randomness (crypto/rand.Reader, from which raft
-// draws its election timeouts and raftnode the ids of reads: it is replaced by a seeded one, so PreVote, CheckQuorum and the
-// timeouts are raft's own), and for most seeds the database: one in memory with the real store's rules. A share of the seeds runs on
-// the real store with real files, whose commits and crashes happen where the simulation says.
+// The simulation runs the production code for raft.RawNode driven by [raftnode.Stepper], the log
+// (package wal, on faultfs), packages node, apply, mvcc, lease and member, proposal batching and the
+// resolution of lost proposals, read index rounds, and the startup sequence.
 //
-// # What does not
+// It replaces the network, the disk under the log, the clock and crypto/rand.Reader. Raft's election
+// timeouts and raftnode's read IDs come from that seeded reader, so PreVote, CheckQuorum and the
+// timeouts run unmodified. Most seeds use an in-memory database that follows the real store's rules.
+// The others use the real store on real files, with commits and crashes controlled by the
+// simulation.
 //
-// The goroutines of raftnode.Run and what they alone do: waiting, and the pause before an image is sent again (their tests are raftnode's); the encoding of messages, streams and images (package transport's), the edge, the
-// outbox's readers, the operating system under the database file, wall-clock time. A step is atomic but for what its disk does: a crash
-// comes between steps, at a crash point within one (before and after each call of the log, each Apply, install and commit, and after an image was
-// received), or in the middle of any changing call to the log's file system. A database commit is atomic, as bbolt's is; whether one
-// that was under way has landed is chance. Readers of the in-memory database live for one step.
+// # What does not run
+//
+// The simulation does not cover the goroutines of raftnode.Run, with their waiting and the pause
+// before a snapshot is resent (tested in raftnode); the encoding of messages, streams and snapshots
+// (tested in transport); package edge; the outbox's readers; the operating system under the database
+// file; or wall-clock time.
+//
+// A step is atomic except for its disk operations. A crash can occur between steps, in the middle of
+// any mutating call to the log's file system, or at a crash point within a step: before and after
+// each log call, Apply, snapshot install and commit, and after a snapshot is received. A database
+// commit is atomic, as in bbolt, and one in progress survives a crash at random. Readers of the
+// in-memory database last for one step.
 //
 // # Time
 //
-// A moment is one step of anything, or the wait for the next thing that is due. A tick of a member's clock is 60 moments unless a
-// fault skews it. Who takes the next step, and which, is chance; so any node may be slow against any other.
+// The unit of time is a moment: one step of any component, or the wait for the next due event. A
+// member's clock ticks every 60 moments unless a fault skews it. The next step is chosen at random,
+// so any node may be slow relative to any other.
 //
 // # Faults
 //
-// Each run draws a random part of all faults with random weights ([Faults]), since too many at once hide each other. They come one after the
-// other, and each lasts until it ends by itself or by chance:
+// Each run enables a random subset of the faults with random weights ([Faults]), because too many
+// at once mask each other. Faults are injected one at a time, and each lasts until it ends by itself
+// or at random:
 //
-//   - drop, duplicate, delay, reorder: of one message; without reorder each link keeps its order. The sender may be told that a
-//     message was lost.
-//   - partition, one-way partition, heal: links between a random group and the rest.
-//   - pause: a process takes no step while its messages queue. skew: its ticks are shorter or longer.
-//   - kill (of anyone, or of one that does not lead): the process ends and what it wrote stays, synced or not. power cut: each write since the last sync is kept, lost or torn. Both come
-//     at once or at one of the next crash points. cut: the power fails in the middle of a call of the log to its disk. all: every machine at once.
-//   - failed sync, failed write (whole, short, or not at all), full disk: the process must end by itself; the disk is then mended sooner or later.
-//   - failed commit of the database: the process ends and what was not committed is gone.
-//   - flip: one bit of a confirmed log at rest. Opening it must report damage or give what was there before; then the bit is turned back.
-//   - transfer of leadership, orderly stop, and membership changes: add a voter or a learner on a new machine, promote, remove.
-//     A leader is not asked to remove itself: if its log runs ahead of the one voter that is left and has not heard that the removal is committed,
-//     neither can be elected again. That is raft's own limit (hand leadership over first); seed 770483 showed it.
-//   - bounds so small that the log is cut, snapshots are sent, segments rotate and work queues fill all the time.
+//   - drop, duplicate, delay, reorder: affect one message. Without reorder, each link preserves
+//     order. The sender may be notified of a lost message.
+//   - partition, one-way partition, heal: affect the links between a random group and the others.
+//   - pause: a process takes no steps while its messages queue up.
+//   - skew: a process's ticks become shorter or longer.
+//   - kill (of any node, or of a non-leader): the process exits and its writes survive, synced or
+//     not.
+//   - power cut: each write since the last sync is kept, lost or torn. Like kill, it happens
+//     immediately or at one of the next crash points. The variant "cut" strikes in the middle of a
+//     file system call of the log, and "all" strikes every machine at once.
+//   - failed sync, failed write (with all, some or none of the data written), full disk: the process
+//     must exit by itself. The disk is repaired later.
+//   - failed database commit: the process exits and uncommitted data is lost.
+//   - flip: one bit of a closed, confirmed log is inverted. Open must report damage or return the
+//     original content. The bit is then restored.
+//   - leadership transfer, graceful stop, and membership changes: add a voter or a learner on a new
+//     machine, promote, remove. A leader is never asked to remove itself. If its log is ahead of the
+//     only remaining voter, and that voter has not learned that the removal is committed, neither
+//     can be elected again (seed 770483). This is a limitation of Raft: transfer leadership first.
+//   - limits so small that the log is truncated, snapshots are sent, segments rotate and work queues
+//     fill up constantly.
 //
-// At the end all faults cease and the cluster must recover.
+// At the end all faults stop and the cluster must recover.
 //
 // # What is checked
 //
-// The checker keeps each entry as the first member to apply it saw it, and a state machine of its own (package apply with a database in memory), and
-// holds everyone against them:
+// The checker records each entry when it is first applied by any member, and runs its own state
+// machine (package apply on an in-memory database). It checks every member against both:
 //
-//   - an acknowledged write is in the log, once, with the outcome, response and revision that its client was told; it stands behind
-//     everything that was acknowledged, or read, anywhere before it began (so, with reads, the history is linearizable: every call has its place
-//     in one order that agrees with real time);
-//   - a write of which was said that it is not proposed never appears, also if it is sent again and then appears once;
-//   - a linearizable read sees at least what was acknowledged or read before it began, and any read sees exactly what
-//     its revision holds;
-//   - an outcome is handed out only when the node's readers see the write;
-//   - no id of a read is used by two runs of a process;
-//   - all members apply the same entries, store byte for byte the same changes for each, and have equal HashKV at equal revision and
-//     compact revision; in the end they hold the same rows;
-//   - nothing is applied twice or left out, before or after a crash or a snapshot;
-//   - one leader a term; a vote or acknowledgement leaves a member only once it is durable there; term, vote and commit index that were durable are
-//     there after any crash; committed entries are never replaced in a log;
-//   - a process ends, or refuses to start, only for a fault that was injected;
-//   - once healed, all members catch up and every client gets a write through within 40 election timeouts.
+//   - An acknowledged write is in the log exactly once, with the outcome, response and revision that
+//     its client received. It follows everything that was acknowledged or read anywhere before it
+//     began. Together with the read checks, this makes the history linearizable.
+//   - A write that was reported as not proposed never appears. If it is retried, only the retry
+//     appears.
+//   - A linearizable read sees at least everything that was acknowledged or read before it began,
+//     and every read sees exactly the state at its revision.
+//   - A write's outcome is returned only once the write is visible to the node's readers.
+//   - No read ID is reused across restarts of a process.
+//   - All members apply the same entries, store identical bytes for each, have equal HashKV at equal
+//     revision and compact revision, and end with the same rows.
+//   - No entry is applied twice or skipped, including across crashes and snapshots.
+//   - Each term has at most one leader. A member sends a vote or acknowledgement only after making
+//     it durable. A durable term, vote and commit index survive any crash. Committed entries are
+//     never replaced in a log.
+//   - A process exits or refuses to start only because of an injected fault.
+//   - After the faults stop, all members catch up and every client completes a write within 40
+//     election timeouts.
 //
-// That entries lead to the right answers is not checked here (mvcc, lease, member and apply have models of their own), only that they lead to the
-// same ones everywhere.
+// The simulation checks that entries produce the same results on every member, not that the results
+// are correct. Packages mvcc, lease, member and apply have their own models for that.
 //
-// # Whether it would see a mistake
+// # Testing the checker
 //
-// TestMutations breaks one rule after the other and must see each within a number of seeds.
+// TestMutations breaks one rule at a time and requires the simulation to detect each within a
+// limited number of seeds.
 package sim
