@@ -1,16 +1,21 @@
-# The split system in containers: three consensus nodes, and in front of them what scales on its own:
+# The split system in containers: three consensus nodes and the stateless services in front of them,
+# which scale independently:
 #
 #   make images && docker-compose up -d --scale proxy=3 --scale watch-hub=2 --scale lease-service=2
 #
-# Clients use http://127.0.0.1:2379, the load balancer. Traces are at http://127.0.0.1:16686, what HAProxy does at
-# http://127.0.0.1:8404. Profiles: observe (Prometheus on 127.0.0.1:9090), grafana (with it, on 127.0.0.1:3000),
-# nats-cluster (three NATS servers). Without a registry in reach, `make images-offline` makes the images of other
-# people's programs under the tags below. Compose 1.29 and 2 both take this file.
+# Clients connect to the load balancer at http://127.0.0.1:2379. Traces are at
+# http://127.0.0.1:16686, and HAProxy's status page is at http://127.0.0.1:8404.
+#
+# Profiles: observe (Prometheus on 127.0.0.1:9090), grafana (Prometheus, plus Grafana on
+# 127.0.0.1:3000) and nats-cluster (three NATS servers).
+#
+# Without access to a registry, `make images-offline` builds the third-party images under the tags
+# used below. This file works with Compose 1.29 and 2.
 
 x-service: &service
   restart: unless-stopped
   networks: [holdfast]
-  # Nobody writes but to volumes, nobody is root, nobody becomes it.
+  # Read-only root file system, no capabilities and no privilege escalation.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -23,7 +28,7 @@ x-service: &service
 x-ours: &ours
   <<: *service
   user: "65532:65532"
-  # Longer than --drain-delay, --drain-timeout and all else that a stop takes.
+  # Longer than --drain-delay, --drain-timeout and the remaining shutdown steps combined.
   stop_grace_period: 20s
   healthcheck: &ours-health
     test: ["CMD", "/service", "health"]
@@ -36,14 +41,14 @@ x-inner-environment: &inner
   HOLDFAST_CONSENSUS_ENDPOINTS: http://consensus-1:2380,http://consensus-2:2380,http://consensus-3:2380
   HOLDFAST_OTLP_ENDPOINT: jaeger:4317
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9100
-  # The collector works harder before the limit ends the process.
+  # Below mem_limit, so that garbage collection intensifies before the process is OOM-killed.
   GOMEMLIMIT: 448MiB
 
 x-consensus: &consensus
   <<: *ours
   image: holdfast/consensus-node:${HOLDFAST_TAG:-dev}
   mem_limit: 1536m
-  # Where processors are scarce the only durable part comes first.
+  # Under CPU contention, prioritize the only stateful service.
   cpu_shares: 4096
 
 x-consensus-environment: &consensus-environment
@@ -59,8 +64,9 @@ x-consensus-environment: &consensus-environment
   HOLDFAST_OTLP_ENDPOINT: jaeger:4317
   GOMEMLIMIT: 1280MiB
 
-# What is started with a service, which then waits for a majority by itself. Nothing waits until another is healthy: a broken member
-# would keep all from starting. NATS and Jaeger are needed by nobody: all answers are right without them.
+# Dependencies that start with a service; the service itself waits for a quorum. There is no
+# service_healthy condition, because one broken member would block everything from starting. NATS
+# and Jaeger are not dependencies, because results are correct without them.
 x-with-consensus: &with-consensus [consensus-1, consensus-2, consensus-3]
 
 x-nats: &nats
@@ -69,7 +75,7 @@ x-nats: &nats
   user: "65532:65532"
   entrypoint: ["/nats-server"]
   command: ["--config", "/etc/nats/nats.conf"]
-  # A static program that asks a URL: no two images share a shell, or curl.
+  # /health is a static binary that fetches a URL. The images have no shell or curl in common.
   healthcheck:
     test: ["CMD", "/health", "http://127.0.0.1:8222/healthz"]
     interval: 3s
@@ -128,11 +134,12 @@ services:
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
       ETCD_ADVERTISE_CLIENT_URLS: "${HOLDFAST_ADVERTISE_CLIENT_URLS:-http://haproxy:2379}"
       ETCD_METRICS: extensive
-      # HAProxy asks each second.
+      # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
       HOLDFAST_DRAIN_TIMEOUT: 5s
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
-    # As HAProxy asks: with an alarm raised reads go on, and so must the way in to disarm it.
+    # The same check as HAProxy's. During an alarm, reads still work and clients must be able to
+    # connect to disarm it.
     healthcheck:
       <<: *ours-health
       test: ["CMD", "/health", "http://127.0.0.1:9100/health?exclude=NOSPACE&exclude=CORRUPT"]
@@ -145,10 +152,11 @@ services:
     user: "99:99"
     entrypoint: ["haproxy"]
     command: ["-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
-    # A proxy that takes no data for 6 s is gone; the usual 15 tries take a quarter of an hour, and watches on it would be silent so long.
+    # Drop the connection to a proxy that acknowledges no data for 6 s. The default of 15 retries
+    # takes about 15 minutes, during which watches on that proxy would receive nothing.
     sysctls:
       net.ipv4.tcp_retries2: 4
-    # USR1 lets streams end by themselves, which watches never do.
+    # SIGUSR1 waits for streams to end, and watches never do.
     stop_signal: SIGTERM
     healthcheck:
       test: ["CMD", "/health", "http://127.0.0.1:8404/health"]
@@ -218,7 +226,8 @@ services:
       - metrics:/prometheus
     ports: ["127.0.0.1:${HOLDFAST_PROMETHEUS_PORT:-9090}:9090"]
 
-  # No package and no Go module has Grafana: make images-offline cannot give it, and the profile needs a registry once.
+  # Grafana is not available as a Debian package or Go module, so `make images-offline` cannot build
+  # it. This profile needs registry access once.
   grafana:
     <<: *service
     profiles: [grafana]

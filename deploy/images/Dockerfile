@@ -1,5 +1,5 @@
-# One of our programs and nothing else: the binary is static, and there is no shell to log in to.
-# deploy/images/ours.sh lays out the build context: the program as `service`, and an empty folder `data`.
+# An image with one static Holdfast binary and no shell. deploy/images/ours.sh prepares the build
+# context: the binary as `service` and an empty directory `data`.
 FROM scratch
 ARG SERVICE
 ARG VERSION=unknown
@@ -10,7 +10,7 @@ LABEL org.opencontainers.image.title="holdfast ${SERVICE}" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY service /service
-# A named volume that is mounted here for the first time takes over the owner.
+# A new named volume mounted here inherits this directory's owner.
 COPY --chown=65532:65532 data /data
 WORKDIR /data
 USER 65532:65532

@@ -1,22 +1,26 @@
 #!/usr/bin/env bash
-# Makes the images of other people's programs without a registry, under the tags that docker-compose.yml names, so that it then runs
-# unchanged: offline.sh [--missing] [nats] [jaeger] [haproxy] [prometheus]. Without names it makes all; with --missing, those that the
-# engine does not have.
+# Builds the third-party images without a registry, under the tags in docker-compose.yml, so that
+# the file works unchanged:
+#   offline.sh [--missing] [nats] [jaeger] [haproxy] [prometheus]
 #
-# NATS and Jaeger are bin/nats-server and bin/jaeger, which make builds from their Go modules. HAProxy and Prometheus come from Debian
-# 12's packages (apt-get fetches them and checks their signatures): the program, the shared libraries that it loads, and nothing else.
-# Each program stands at the path that the official image has it at. What differs: Jaeger's Go module has no web page in it, so port
-# 16686 serves its query API alone.
+# Without names, it builds all of them. With --missing, it skips those that Docker already has.
+#
+# NATS and Jaeger are bin/nats-server and bin/jaeger, which make builds from their Go modules.
+# HAProxy and Prometheus come from Debian 12 packages, which apt-get downloads and verifies; their
+# images hold only the program and the shared libraries that it loads. Each program has the same
+# path as in the official image. Jaeger's Go module lacks the web UI, so port 16686 serves only the
+# query API.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# tag NAME: the image of that name in docker-compose.yml.
+# tag NAME: prints the full name and tag of the image NAME in docker-compose.yml.
 tag() { sed -n "s|^ *image: \($1:[^ ]*\)\$|\1|p" docker-compose.yml | head -n 1; }
 
-# image NAME ROOT DATA UID ENTRYPOINT: an image of the files in ROOT, with the folder DATA for the user to write in.
+# image NAME ROOT DATA UID ENTRYPOINT: builds an image from the files in ROOT, with a directory DATA
+# that UID can write to.
 image() {
 	local name=$1 root=$2 data=$3 uid=$4 entrypoint=$5 full said
 	full=$(tag "$name")
@@ -33,7 +37,7 @@ image() {
 	echo "$full"
 }
 
-# pinned NAME VERSION: stops unless the tag in docker-compose.yml is of that version.
+# pinned NAME VERSION: exits unless the image's tag in docker-compose.yml matches VERSION.
 pinned() {
 	local full
 	full=$(tag "$1")
@@ -46,7 +50,7 @@ pinned() {
 	esac
 }
 
-program() { # FILE PATH: a static program as the only file of a root
+program() { # FILE PATH: copies a static binary to PATH in the image root
 	mkdir -p "$work/root/$(dirname "$2")"
 	cp "$1" "$work/root/$2"
 }
@@ -60,7 +64,7 @@ make_nats() {
 	image nats root /data 65532 /nats-server
 }
 
-# Jaeger numbers its Go module 1.N and what it releases 2.(N-63).
+# Jaeger's Go module version 1.N corresponds to release 2.(N-63).
 make_jaeger() {
 	local module
 	module=$(sed -n 's|.*github.com/jaegertracing/jaeger v1\.\([0-9]*\)\.\([0-9]*\).*|\1 \2|p' tools/jaeger/go.mod | head -n 1)
@@ -70,28 +74,29 @@ make_jaeger() {
 	image jaegertracing/jaeger root /tmp 10001 /cmd/jaeger/jaeger-linux
 }
 
-# unpack PACKAGE...: the packages and all libraries that they depend on, unpacked into $work/all.
+# unpack PACKAGE...: unpacks the packages and the libraries they depend on into $work/all.
 unpack() {
 	command -v apt-get >/dev/null || { echo "images-offline takes $1 from Debian's packages: run it on Debian 12" >&2; exit 1; }
 	rm -rf "$work/all"; mkdir -p "$work/all"
 	local names
 	names=$(apt-cache depends --recurse --no-recommends --no-suggests --no-conflicts --no-breaks --no-replaces --no-enhances "$@" |
 		grep -E '^(lib|gcc-)[^<]*$' | sort -u)
-	# Libraries of several names for one need are alternatives, not all of which exist; of scripts for web pages none is loaded.
+	# Skip alternative dependencies that have no installation candidate, and JavaScript libraries.
 	names=$(apt-cache policy "$@" $names | awk '/^[^ ]/ {name = $1; sub(":$", "", name)} /^  Candidate:/ && $2 != "(none)" && name !~ /^libjs-/ {print name}')
-	# shellcheck disable=SC2086 # one name a word
+	# shellcheck disable=SC2086 # word splitting is intended
 	(cd "$work/debs" && apt-get download -qq -o APT::Sandbox::User=root $names)
 	for deb in "$work"/debs/*.deb; do dpkg-deb -x "$deb" "$work/all"; done
 }
 
 version_of() { dpkg-deb -f "$work"/debs/"$1"_*.deb Version | sed 's/^[0-9]*://; s/[-+].*//'; }
 
-# take PROGRAM PATH: the program and the libraries that its own loader says it needs, from $work/all into the root.
+# take PROGRAM PATH: copies the program, and the libraries that its loader lists, from $work/all
+# into the image root.
 take() {
 	local all=$work/all loader=$work/all/lib64/ld-linux-x86-64.so.2 paths libraries
 	[ -e "$loader" ] || loader=$(find "$all" -name 'ld-linux-*.so.*' | head -n 1)
 	paths=$(find "$all" -name '*.so*' -exec dirname {} + | sort -u | paste -sd: -)
-	# The loader looks in /usr/lib of the machine's name.
+	# The loader searches the multiarch directory under /usr/lib.
 	libraries=$work/root/usr/lib/$(basename "$(find "$all" -name libc.so.6 -exec dirname {} + | head -n 1)")
 	mkdir -p "$work/root/$(dirname "$2")" "$work/root/lib64" "$libraries"
 	cp "$all/$1" "$work/root/$2"

@@ -1,4 +1,5 @@
-# Jaeger in one process: OTLP in, the newest traces in memory, the query API and the page on 16686.
+# Jaeger in one process: it receives OTLP, keeps the newest traces in memory, and serves the query
+# API and UI on port 16686.
 service:
   extensions: [jaeger_storage, jaeger_query, healthcheckv2]
   pipelines:

@@ -1,15 +1,23 @@
-# The only durable part. To add a member, which needs a node of its own:
-#
+# The consensus nodes, which are the only stateful service. To add a member, which needs its own
+# Kubernetes node:
 #   1. etcdctl member add consensus-3 --learner --peer-urls http://consensus-3.consensus:2380
-#   2. In one apply: append it to ETCD_INITIAL_CLUSTER, set ETCD_INITIAL_CLUSTER_STATE to existing, and replicas to 4.
-#   3. etcdctl member promote ID, which is refused until it has caught up.
+#   2. In one apply, append it to ETCD_INITIAL_CLUSTER, set ETCD_INITIAL_CLUSTER_STATE to
+#      existing, and set replicas to 4.
+#   3. etcdctl member promote ID, which fails until the member has caught up.
 #
-# To take it away again: etcdctl member remove ID, the shorter list and replicas: 3 in one apply, and kubectl delete pvc data-consensus-3, since a
-# member that was removed does not come back with its data. Without the first step the cluster goes on counting it, and one more that is drained
-# ends the majority.
+# To remove that member:
+#   1. etcdctl member remove ID. Without this step the member still counts toward the quorum,
+#      and draining one more node loses the quorum.
+#   2. In one apply, remove it from ETCD_INITIAL_CLUSTER and set replicas to 3.
+#   3. kubectl delete pvc data-consensus-3, because a removed member cannot rejoin with its data.
 #
-# To replace a member whose data is damaged, say consensus-1: etcdctl member remove ID, steps 1 and 2 for consensus-1 without a change of the
-# list and of replicas, kubectl delete --wait=false pvc data-consensus-1, kubectl delete pod consensus-1, and step 3.
+# To replace a member whose data is damaged, for example consensus-1:
+#   1. etcdctl member remove ID
+#   2. etcdctl member add consensus-1 --learner --peer-urls http://consensus-1.consensus:2380
+#   3. Set ETCD_INITIAL_CLUSTER_STATE to existing and apply. Keep the member list and replicas.
+#   4. kubectl delete --wait=false pvc data-consensus-1
+#   5. kubectl delete pod consensus-1
+#   6. etcdctl member promote ID, with the new member's ID.
 apiVersion: v1
 kind: Service
 metadata: {name: consensus, labels: {app: consensus}}
@@ -29,10 +37,11 @@ metadata: {name: consensus}
 spec:
   serviceName: consensus
   replicas: 3
-  # All at once: one alone is never ready.
+  # Start all pods together, because a single member never becomes ready.
   podManagementPolicy: Parallel
-  # A rolling update would end the last pod even while another is down, and the majority with it. So nothing happens to running pods after
-  # an apply: delete them one by one, each when `kubectl get pods` says that all three are ready.
+  # A rolling update would stop the last pod even while another is down, and lose the quorum. With
+  # OnDelete, an apply leaves running pods unchanged. Delete them one at a time, each once `kubectl
+  # get pods` shows all three as ready.
   updateStrategy: {type: OnDelete}
   selector: {matchLabels: {app: consensus}}
   template:
@@ -57,7 +66,7 @@ spec:
           env:
             - name: ETCD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: GOMEMLIMIT, value: 3GiB} # below the limit, so that garbage is collected before it is reached
+            - {name: GOMEMLIMIT, value: 3GiB} # collect garbage before reaching the memory limit
             - {name: ETCD_DATA_DIR, value: /data/holdfast}
             - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
             - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "http://$(ETCD_NAME).consensus:2380"}
@@ -72,8 +81,8 @@ spec:
             - {name: peer, containerPort: 2380}
             - {name: admin, containerPort: 2381}
             - {name: metrics, containerPort: 9100}
-          # Ready is to answer a linearizable read. Alive is to answer at all: without a majority nobody is ready, and to start
-          # them all again would help nobody.
+          # Readiness requires a linearizable read. Liveness requires only an HTTP response, because
+          # without a quorum no member is ready and restarting them all would not help.
           startupProbe:
             httpGet: {path: /metrics, port: metrics}
             periodSeconds: 2

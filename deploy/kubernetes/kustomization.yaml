@@ -1,6 +1,7 @@
-# kubectl apply -k deploy/kubernetes
-# Nodes keep their volumes when the StatefulSet goes; everything else is stateless. The images are those of `make images`, pushed to a
-# registry of yours: set newName and newTag below.
+# Deploy with: kubectl apply -k deploy/kubernetes
+#
+# Consensus nodes keep their volumes when the StatefulSet is deleted; everything else is stateless.
+# Build the images with `make images`, push them to your registry, and set newName and newTag below.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: holdfast
@@ -23,7 +24,7 @@ images:
   - {name: holdfast/watch-hub, newTag: dev}
   - {name: holdfast/lease-service, newTag: dev}
   - {name: nats, newTag: 2.15.2}
-# For traces take the # away, and name what takes OTLP over gRPC.
+# To export traces, uncomment the patch and set the address of an OTLP gRPC receiver.
 #patches:
 #  - target: {kind: Deployment|StatefulSet, name: consensus|proxy|watch-hub|lease-service}
 #    patch: |

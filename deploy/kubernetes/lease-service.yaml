@@ -1,4 +1,5 @@
-# Who owns which lease follows from who is there, and leases move when that changes; so their number is fixed.
+# The replica count is fixed, because lease ownership depends on the set of instances and leases
+# move whenever it changes.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: lease-service}
@@ -29,11 +30,11 @@ spec:
           env:
             - name: ETCD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: GOMEMLIMIT, value: 900MiB} # below the limit, so that garbage is collected before it is reached
+            - {name: GOMEMLIMIT, value: 900MiB} # collect garbage before reaching the memory limit
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
-            # Proxies are told this address; a pod's name says nothing to others.
+            # Proxies connect to this address. The pod's name does not resolve from other pods.
             - {name: HOLDFAST_ADVERTISE_PEER_URLS, value: "http://$(POD_IP):2380"}
             - {name: HOLDFAST_NATS_URL, value: "nats://nats:4222"}
             - {name: HOLDFAST_CONSENSUS_ENDPOINTS, value: "http://consensus-0.consensus:2380,http://consensus-1.consensus:2380,http://consensus-2.consensus:2380"}

@@ -1,4 +1,4 @@
-# The bus keeps nothing. Without it everything goes on, slower.
+# The bus stores nothing. Without it, Holdfast keeps working with higher latency.
 apiVersion: v1
 kind: Service
 metadata: {name: nats, labels: {app: nats}}

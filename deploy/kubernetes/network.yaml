@@ -1,8 +1,9 @@
-# Nothing is reached but by whom it is for. Probes come from the node and are let through by every plugin.
+# Ingress is denied by default, and each port is open only to its intended callers. Probes come from
+# the pod's node, which every network plugin allows.
 #
-# Clients are whoever reaches port 2379 of a proxy, which is every pod of the Kubernetes cluster. There is neither Auth nor TLS yet: each of
-# them may read, change and delete all keys, take snapshots, and add and remove members. The policy of the proxies says how to let in one
-# namespace alone.
+# Every pod in the Kubernetes cluster can reach port 2379 of a proxy. Holdfast has no authentication
+# or TLS, so any of them can read, change and delete all keys, take snapshots, and add and remove
+# members. The proxy policy below shows how to allow only one namespace.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: nobody-else}
@@ -17,7 +18,7 @@ spec:
   podSelector: {matchLabels: {app: proxy}}
   policyTypes: [Ingress]
   ingress:
-    # Clients, wherever they are. For those of the namespace NAME alone, put this in the place of the next line:
+    # Clients from anywhere. To allow only the namespace NAME, replace the next rule with:
     # - {from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: NAME}}}], ports: [{port: 2379}]}
     - ports: [{port: 2379}]
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
@@ -32,7 +33,7 @@ spec:
   ingress:
     - from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [consensus, proxy, watch-hub, lease-service]}]}}]
       ports: [{port: 2380}]
-    # A member's own address: for pods that bear this label.
+    # The member's admin port is open only to pods with this label.
     - from: [{podSelector: {matchLabels: {holdfast.dev/admin: "true"}}}]
       ports: [{port: 2381}]
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
@@ -57,7 +58,7 @@ spec:
   podSelector: {matchLabels: {app: lease-service}}
   policyTypes: [Ingress]
   ingress:
-    # One instance passes keepalives on to another that a proxy does not reach.
+    # An instance relays keepalives to another instance that a proxy cannot reach.
     - from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [proxy, lease-service]}]}}]
       ports: [{port: 2380}]
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]

@@ -1,5 +1,5 @@
-# The edge. Clients of one Service come through one address, and a connection stays where it was made; so each is asked to connect again
-# after a while, and what is added by the autoscaler gets its share.
+# The client-facing proxies. A Service balances connections, not requests, so each client is asked
+# to reconnect periodically. Pods added by the autoscaler then get their share of the load.
 apiVersion: v1
 kind: Service
 metadata: {name: holdfast, labels: {app: proxy}}
@@ -19,7 +19,7 @@ spec:
     metadata:
       labels: {app: proxy}
     spec:
-      # The sleep before the end, --drain-timeout, and room.
+      # The preStop sleep, plus --drain-timeout, plus a margin.
       terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
@@ -38,7 +38,7 @@ spec:
           env:
             - name: ETCD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: GOMEMLIMIT, value: 900MiB} # below the limit, so that garbage is collected before it is reached
+            - {name: GOMEMLIMIT, value: 900MiB} # collect garbage before reaching the memory limit
             - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
             - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://holdfast.holdfast.svc:2379"}
             - {name: ETCD_METRICS, value: extensive}
@@ -50,10 +50,11 @@ spec:
             - {name: clients, containerPort: 2379}
             - {name: metrics, containerPort: 9100}
           lifecycle:
-            # The Service forgets a pod while it is told to end, not before.
+            # A pod is removed from the Service concurrently with its termination, not before it.
             preStop: {sleep: {seconds: 5}}
           readinessProbe:
-            # serializable: without a majority of nodes no proxy would be ready, and nobody could go on reading.
+            # Use a serializable check. Otherwise no proxy would be ready without a quorum, and
+            # serializable reads would fail too.
             httpGet: {path: "/health?serializable=true&exclude=NOSPACE&exclude=CORRUPT", port: metrics}
             periodSeconds: 3
             timeoutSeconds: 5
@@ -81,7 +82,7 @@ spec:
     - type: Resource
       resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
   behavior:
-    # Fewer only slowly: each that goes makes its clients connect again.
+    # Scale down slowly, because the clients of each removed pod must reconnect.
     scaleDown:
       stabilizationWindowSeconds: 300
       policies: [{type: Pods, value: 1, periodSeconds: 60}]

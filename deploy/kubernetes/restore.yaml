@@ -1,7 +1,8 @@
-# Puts a snapshot into the volume of one member; no part of kustomization.yaml. To restore saved.db in place of all that is stored:
+# Restores a snapshot into one member's volume. This file is not part of kustomization.yaml. To
+# replace all stored data with saved.db:
 #
 #   IMAGE=$(kubectl -n holdfast get statefulset consensus -o jsonpath='{.spec.template.spec.containers[0].image}')
-#   kubectl -n holdfast delete deployments,statefulsets --all    # all of them: who goes on refuses the restored cluster. The volumes stay
+#   kubectl -n holdfast delete deployments,statefulsets --all    # all, because a service left running rejects the restored cluster; volumes are kept
 #   for i in 0 1 2; do
 #     sed -e "s/MEMBER/consensus-$i/" -e "s#holdfast/consensus-node:dev#$IMAGE#" deploy/kubernetes/restore.yaml | kubectl apply -f -
 #     until kubectl -n holdfast exec -i restore-consensus-$i -c file -- sh -c 'cat >/file/part && mv /file/part /file/saved.db' <saved.db; do sleep 1; done
@@ -9,8 +10,9 @@
 #     kubectl -n holdfast delete pod restore-consensus-$i
 #   done
 #
-# Then set ETCD_DATA_DIR to /data/restored and ETCD_INITIAL_CLUSTER_TOKEN to restored in consensus.yaml, and apply all again. Each further
-# time needs another directory and another token.
+# Then set ETCD_DATA_DIR to /data/restored and ETCD_INITIAL_CLUSTER_TOKEN to restored in
+# consensus.yaml, and apply all manifests again. Each later restore needs a new directory and a new
+# token.
 apiVersion: v1
 kind: Pod
 metadata: {name: restore-MEMBER, namespace: holdfast}

@@ -1,4 +1,5 @@
-# Hubs announce themselves to the consensus nodes, which tell the proxies: no Service stands before them.
+# Watch-hubs need no Service. They register with the consensus nodes, which send their addresses to
+# the proxies.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: watch-hub}
@@ -28,11 +29,11 @@ spec:
           env:
             - name: ETCD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: GOMEMLIMIT, value: 900MiB} # below the limit, so that garbage is collected before it is reached
+            - {name: GOMEMLIMIT, value: 900MiB} # collect garbage before reaching the memory limit
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
-            # Proxies are told this address; a pod's name says nothing to others.
+            # Proxies connect to this address. The pod's name does not resolve from other pods.
             - {name: HOLDFAST_ADVERTISE_PEER_URLS, value: "http://$(POD_IP):2380"}
             - {name: HOLDFAST_NATS_URL, value: "nats://nats:4222"}
             - {name: HOLDFAST_CONSENSUS_ENDPOINTS, value: "http://consensus-0.consensus:2380,http://consensus-1.consensus:2380,http://consensus-2.consensus:2380"}
@@ -68,7 +69,7 @@ spec:
     - type: Resource
       resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
   behavior:
-    # Fewer only slowly: each that goes makes its clients connect again.
+    # Scale down slowly, because the clients of each removed pod must reconnect.
     scaleDown:
       stabilizationWindowSeconds: 300
       policies: [{type: Pods, value: 1, periodSeconds: 60}]

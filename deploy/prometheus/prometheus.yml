@@ -1,4 +1,5 @@
-# Every replica of a service that scales answers to the service's name in DNS, so one line finds them all, also those that come later.
+# A scalable service's DNS name resolves to all of its replicas, so one entry discovers them all,
+# including those added later.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
@@ -6,14 +7,16 @@ global:
 rule_files: [alerts.yml]
 
 scrape_configs:
-  # etcd's alert rules and dashboards look for jobs named like etcd.
+  # etcd's alert rules and dashboards select jobs whose names contain "etcd".
   - job_name: holdfast-etcd
-    # By name, not found in DNS: that forgets a member whose container is gone, and no rule would miss it.
+    # Static targets: DNS discovery would drop a member whose container is gone, and no alert would
+    # fire.
     static_configs: [{targets: [consensus-1:9100, consensus-2:9100, consensus-3:9100]}]
   - job_name: holdfast-proxy
     dns_sd_configs: [{names: [proxy], type: A, port: 9100, refresh_interval: 5s}]
     metric_relabel_configs:
-      # etcd's members serve the clients themselves: its dashboards and rules look for calls under the members' job.
+      # etcd members serve clients directly, so etcd's dashboards and rules expect request metrics
+      # under the members' job.
       - {source_labels: [__name__], regex: grpc_server_.*|etcd_network_client_.*, target_label: job, replacement: holdfast-etcd}
   - job_name: holdfast-watch-hub
     dns_sd_configs: [{names: [watch-hub], type: A, port: 9100, refresh_interval: 5s}]
