@@ -3,7 +3,7 @@ version: "2"
 run:
   timeout: 15m
   allow-parallel-runners: true
-  # Every test file is checked too.
+  # Lint test files too.
   tests: true
 
 linters:
@@ -39,7 +39,7 @@ linters:
 
   settings:
     depguard:
-      # The walls between the modules; a file that begins with "!" is left out.
+      # Import rules between the modules. A file pattern that begins with "!" is excluded.
       rules:
         proto:
           list-mode: lax
@@ -153,7 +153,7 @@ linters:
               desc: the SDK is set up in services/telemetry; others use the API
     errcheck:
       exclude-functions:
-        # Nothing is lost that could still be saved.
+        # The caller could not recover anything after these errors.
         - (*os.File).Close
         - (io.Closer).Close
         - fmt.Fprint
@@ -169,16 +169,17 @@ linters:
           msg: a pure core has no clock; time comes in as an argument
     gocritic:
       disabled-checks:
-        # A chain of ifs often reads better than a switch; mains end with os.Exit after what they deferred.
+        # An if-else chain often reads better than a switch, and main functions call os.Exit despite
+        # deferred calls.
         - ifElseChain
         - exitAfterDefer
     gosec:
       excludes:
-        # errcheck says the same, and knows more exceptions.
+        # Duplicates errcheck, which has finer exclusions.
         - G104
-        # Conversions between integer types: revisions and ids are int64 on etcd's wire and unsigned elsewhere.
+        # Integer conversions: revisions and IDs are int64 in etcd's API and unsigned elsewhere.
         - G115
-        # Chance that guards nothing: jitter, seeds of tests.
+        # Randomness that is not security-sensitive: jitter and test seeds.
         - G404
         # Files and programs named by the operator's flags.
         - G204
@@ -207,12 +208,12 @@ linters:
         - name: unreachable-code
         - name: var-declaration
     thelper:
-      # Cases of a table and of a conformance suite take a *testing.T and are no helpers.
+      # Table cases and conformance tests take a *testing.T but are not helpers.
       test: {begin: false}
       benchmark: {begin: false}
       tb: {begin: false}
     usetesting:
-      # t.TempDir is named after the test: too long for a socket.
+      # t.TempDir includes the test's name, which can make the path too long for a Unix socket.
       os-mkdir-temp: false
     staticcheck:
       checks: ["all", "-ST1000", "-ST1003", "-ST1016", "-QF1008"]
@@ -220,13 +221,13 @@ linters:
   exclusions:
     generated: lax
     rules:
-      # Clocks are forbidden in the pure cores alone.
+      # Clocks are forbidden only in the pure cores.
       - linters: [forbidigo]
         path-except: (consensus-node/internal/(mvcc|apply|packed|unmarshal|lease|member|liveness)|watch-hub/internal/(window|match|hub|egress)|lease-service/internal/(ownership|expiry|owner|follow)|proxy/internal/(routing|watch|wire))/.*\.go$
-      # Tests of a core time themselves.
+      # Tests of a core may measure their own duration.
       - linters: [forbidigo]
         path: _test\.go$
-      # A test may run programs, write files others can read, and drop the errors of its clean-up.
+      # Tests may run programs, write world-readable files and ignore cleanup errors.
       - linters: [gosec, errcheck, noctx, unparam, spancheck]
         path: (_test\.go$|^tests/)
 
