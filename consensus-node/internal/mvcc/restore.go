@@ -7,51 +7,49 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// Loader builds a State from the stored changes, which it takes in the order
-// of their revisions. It gathers by key first and sorts once at the end, which
-// makes a million keys a matter of half a second.
+// Loader builds a State from the stored changes, which must be added in revision order. It groups
+// them by key and sorts once at the end, which loads a million keys in about half a second.
 //
-// Its table is its own. A map of strings moves its keys each time it grows, and
-// hashes them again. And a look-up in any table of that size waits for memory
-// most of the time: the Loader gathers some changes and has the places of all
-// their keys fetched at once.
+// It uses its own hash table, because a Go map moves and rehashes its string keys each time it
+// grows. Lookups in a table of this size are also dominated by cache misses, so the Loader batches
+// changes and prefetches their table positions together.
 type Loader struct {
 	compact int64
 	last    Revision
-	entries entries // in the order in which the keys first came
-	// table finds entries by the hash of their keys: each element is the hash in
-	// its upper half and the entry's number, from 1, in its lower; 0 is free.
+	entries entries // in order of each key's first appearance
+	// table is an open-addressing index into entries. Each element holds the key's hash in its upper
+	// half and the 1-based entry number in its lower half; 0 marks a free position.
 	table   []uint64
 	seed    maphash.Seed
-	pending bool // something that was compacted is still stored
+	pending bool // some compacted revisions are still stored
 
 	waiting []change
-	keys    []byte // of waiting, one behind the other
-	slots   []slot // to be used
+	keys    []byte // concatenated keys of the changes in waiting
+	slots   []slot // preallocated, unused slots
 }
 
-// change is one that waits until its key is looked up.
+// change is a stored change that is queued for lookup.
 type change struct {
 	record
 	lease  int64
 	hash   uint64
-	keyEnd int // in Loader.keys
-	// place is what the table held at the key's place when that was fetched.
+	keyEnd int // end offset of the key in Loader.keys
+	// place receives the table element at the key's position, which prefetches it.
 	place uint64
 }
 
 const (
 	tableMin = 1 << 10
-	// hashShift leaves of a hash the half that a table's element has.
+	// hashShift reduces a hash to the 32 bits that a table element stores.
 	hashShift = 32
 	// waitingMax is how many changes are looked up together.
 	waitingMax = 64
-	// slotBlock is how many slots are made at once: they live as long as their keys, mostly.
+	// slotBlock is how many slots are allocated at once. Most slots live as long as their keys.
 	slotBlock = 64
 )
 
-// NewLoader starts a restore. compact is the newest compaction that the
-// database knows of, scheduled or finished; -1 if there is none.
+// NewLoader starts a restore. compact is the latest compact revision in the database, scheduled or
+// finished, or -1 if there is none.
 func NewLoader(compact int64) *Loader {
 	return &Loader{
 		compact: compact, last: Revision{Sub: -1}, table: make([]uint64, tableMin), seed: maphash.MakeSeed(),
@@ -59,11 +57,10 @@ func NewLoader(compact int64) *Loader {
 	}
 }
 
-// Add takes the next stored change. Of a tombstone only the key is looked at.
-// The Loader keeps nothing of kv. An entry without a key is what etcd's restore
-// leaves when it raises the revision of a snapshot: no request can name it, but
-// it counts in hashes. Add returns ErrBucketOrder, wrapped, if rev
-// is not above the last one or kv cannot belong to it.
+// Add adds the next stored change. It does not retain kv, and uses only the key of a tombstone.
+// etcd's restore writes an entry with an empty key when it bumps a snapshot's revision; no request
+// can address it, but it is included in hashes. Add returns ErrBucketOrder, wrapped, if rev is not
+// above the previous revision or kv is inconsistent with rev.
 func (l *Loader) Add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 	if err := CheckStored(l.last, rev, tombstone, kv); err != nil {
 		return err
@@ -95,12 +92,12 @@ func CheckStored(last, rev Revision, tombstone bool, kv *mvccpb.KeyValue) error 
 	return nil
 }
 
-// lookUp puts the changes that wait into the histories of their keys.
+// lookUp appends the queued changes to the histories of their keys.
 func (l *Loader) lookUp() {
 	mask := uint64(len(l.table) - 1)
 	for i := range l.waiting {
 		c := &l.waiting[i]
-		c.place = l.table[c.hash&mask] // none of these waits for the one before
+		c.place = l.table[c.hash&mask] // independent loads, so their cache misses overlap
 	}
 	from := 0
 	for i := range l.waiting {
@@ -118,7 +115,7 @@ func (l *Loader) take(c *change, key []byte) {
 		l.pending = l.pending || (c.tombstone() && c.rev.Main < l.compact)
 		return
 	}
-	// Nobody sees the history yet, so it may change in place.
+	// The history is not shared yet, so it can be modified in place.
 	h := l.entries.at(uint32(l.table[at]) - 1).slot.Load()
 	h.older, h.last, h.lease = append(h.older, h.last), c.record, c.lease
 	l.pending = l.pending || c.rev.Main <= l.compact
@@ -134,7 +131,7 @@ func (l *Loader) newSlot(h *history) *slot {
 	return s
 }
 
-// place finds where a key is in the table, or where it belongs.
+// place returns the key's position in the table, or the free position at which to insert it.
 func (l *Loader) place(key string, hash uint64) (at int, found bool) {
 	mask := len(l.table) - 1
 	for at = int(hash) & mask; ; at = (at + 1) & mask {
@@ -147,7 +144,7 @@ func (l *Loader) place(key string, hash uint64) (at int, found bool) {
 	}
 }
 
-// insert adds a key whose place is known.
+// insert adds an entry at the free position at, and grows the table once it is over half full.
 func (l *Loader) insert(at int, hash uint64, e entry) {
 	l.entries.add(e)
 	l.table[at] = hash<<hashShift | uint64(l.entries.count)
@@ -169,10 +166,9 @@ func (l *Loader) insert(at int, hash uint64, e entry) {
 	}
 }
 
-// State ends the restore. The revision is that of the last change or the
-// compact revision, whichever is higher: compaction may have dropped all that
-// came last. If stored changes are left over from an interrupted compaction,
-// Compacting is true and CompactStep finds them.
+// State finishes the restore. The State's revision is the higher of the last change's revision and
+// the compact revision, because compaction may have dropped the latest changes. If an interrupted
+// compaction left obsolete changes behind, Compacting is true and CompactStep returns them.
 func (l *Loader) State() *State {
 	l.lookUp()
 	s := New()
@@ -184,7 +180,7 @@ func (l *Loader) State() *State {
 		s.freed.swept, s.freed.gone = l.compact, l.compact
 	}
 	l.table = nil
-	for n := range l.entries.count { // in the order in which their histories lie in memory
+	for n := range l.entries.count { // insertion order matches the histories' order in memory
 		if e := l.entries.at(uint32(n)); e.key != "" && !e.slot.Load().last.tombstone() {
 			s.live++
 		}
@@ -196,7 +192,7 @@ func (l *Loader) State() *State {
 	return s
 }
 
-// entries are a list that grows without being moved.
+// entries is a list that grows in blocks, without moving its elements.
 type entries struct {
 	blocks [][]entry
 	count  int
