@@ -5,7 +5,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 func TestReadsAvoidUnhealthyMembers(t *testing.T) {
@@ -27,4 +29,13 @@ func TestReadsAvoidUnhealthyMembers(t *testing.T) {
 	require.Equal(t, "c:1", route(routing.Serializable))
 	table.Nodes[2].Up = false
 	require.Equal(t, "a:1", route(routing.Serializable), "the last member left")
+}
+
+func TestAnUnhealthyMemberDoesNotFollow(t *testing.T) {
+	state, err := cluster.NewState([]string{"http://a:1"}, "").Joined("a:1", &consensusv1.Topology{
+		ClusterId: 0xc, MemberId: 1, Leader: 2, Term: 1, Unhealthy: true,
+		Members: []*consensusv1.Member{{Id: 1, PeerUrls: []string{"http://a:1"}}},
+	})
+	require.NoError(t, err)
+	require.Equal(t, []routing.Node{{ID: 1, Endpoint: "a:1", Up: true, Unhealthy: true}}, routing.NewTable(state, "", nil).Nodes)
 }
