@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -204,9 +205,21 @@ func TestADamagedSnapshotIsRefused(t *testing.T) {
 	require.NoError(t, sender.node.Healthy(t.Context()))
 }
 
+// addLearner starts a learner whose free space the test controls.
+func addLearner(t *testing.T, members []*member3) *member3 {
+	t.Helper()
+	m, _ := joiner(t, members, "n4", true)
+	m.free = &atomic.Int64{}
+	m.free.Store(ampleFreeBytes)
+	m.cfg.diskFree = func() (int64, error) { return m.free.Load(), nil }
+	m.join()
+	await(t, "the learner has joined", m.node.Listed)
+	return m
+}
+
 func TestAMemberLowOnSpaceTakesOnlyItselfOut(t *testing.T) {
 	t.Parallel()
-	for role, pick := range map[string]func(*testing.T, []*member3) *member3{"follower": followerOf, "leader": leaderOf} {
+	for role, pick := range map[string]func(*testing.T, []*member3) *member3{"follower": followerOf, "leader": leaderOf, "learner": addLearner} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
 			members := steadyCluster(t)
@@ -231,7 +244,7 @@ func TestAMemberLowOnSpaceTakesOnlyItselfOut(t *testing.T) {
 			require.ErrorContains(t, saveSnapshot(t, low), "out of date")
 
 			low.free.Store(ampleFreeBytes)
-			equalHashes(t, members, put(t, members, "b"))
+			equalHashes(t, append(without(members, low), low), put(t, members, "b"))
 			await(t, "the member is healthy again", func() bool { return low.node.Healthy(t.Context()) == nil })
 		})
 	}

@@ -190,8 +190,7 @@ func (n *Node) tickCondition() {
 		return
 	}
 	c.leadTicks++
-	n.restrictWrites(n.lacksSpace(n.lowSpace()))
-	n.condition.restrictedIfLow.Store(n.lacksSpace(true))
+	n.updateRestriction()
 	if c.has(n.raw.BasicStatus().LeadTransferee, flagFaulty) {
 		n.raw.TransferLeader(n.cfg.ID) // aborts the transfer, which that member would ignore
 	}
@@ -231,7 +230,10 @@ func (n *Node) lacksSpace(selfLow bool) bool {
 	return low > 0 && spacious <= len(n.loop.voters)/2 || selfLow && healthyPeers == 0
 }
 
-func (n *Node) restrictWrites(restricted bool) {
+// updateRestriction decides whether this leader restricts writes.
+func (n *Node) updateRestriction() {
+	restricted := n.lacksSpace(n.lowSpace())
+	n.condition.restrictedIfLow.Store(n.lacksSpace(true))
 	switch was := n.condition.restricted.Swap(restricted); {
 	case restricted && !was:
 		n.cfg.Logger.Warn("no quorum of members has disk space: writes that need space are refused until it has")

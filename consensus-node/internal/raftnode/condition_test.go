@@ -142,5 +142,12 @@ func TestASingleMemberRestrictsWritesAtOnce(t *testing.T) {
 		require.True(t, node.WritesRestricted())
 		settle()
 		c.mustPut("it still leads")
+
+		m := c.leader()
+		require.NoError(t, m.crash())
+		c.tune = func(cfg *Config) { cfg.Ticks = make(chan time.Time) }
+		m.start(nil)
+		m.node.SetCondition(lowCondition())
+		require.True(t, c.leader().node.WritesRestricted(), "before the first tick")
 	})
 }

@@ -208,6 +208,8 @@ func (n *Node) noteReady(rd *raft.Ready) {
 		if l.state != raft.StateLeader {
 			n.endSends()
 			n.forgetPeerConditions()
+		} else {
+			n.updateRestriction()
 		}
 	}
 	if !raft.IsEmptyHardState(rd.HardState) {
