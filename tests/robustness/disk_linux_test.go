@@ -10,8 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskBytes is room for what a member writes in a few minutes; both lay their logs out 64 MB ahead, twice, and a member of ours counts
-// a disk with less than 128 MiB free as full.
+// diskBytes is room for what a member writes in a few minutes. etcd preallocates two log segments of 64 MB.
 const diskBytes = "512m"
 
 // disk is a small file system that holds one member's data.
@@ -22,8 +21,13 @@ type disk struct {
 // mountDisk mounts one. Without the right to, it says so and gives nil: the disk is then never full.
 func mountDisk(t *testing.T, dir string) *disk {
 	t.Helper()
+	return mountVolume(t, dir, diskBytes)
+}
+
+func mountVolume(t *testing.T, dir, size string) *disk {
+	t.Helper()
 	require.NoError(t, os.MkdirAll(dir, 0o700))
-	if err := unix.Mount("holdfast-test", dir, "tmpfs", 0, "mode=0700,size="+diskBytes); err != nil {
+	if err := unix.Mount("holdfast-test", dir, "tmpfs", 0, "mode=0700,size="+size); err != nil {
 		leftOut(t, "the full disk. A tmpfs cannot be mounted here (%v): run as root", err)
 		return nil
 	}

@@ -2,17 +2,15 @@ package robustness
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/workload"
@@ -25,10 +23,10 @@ const (
 	exitStorage = 2
 )
 
-// fullDisk fills the disk of one member. If it notices in time, the NOSPACE alarm bars writes for all until there is room and
-// somebody disarms it, while reads and deletes go on. With no room at all it ends sooner or later, with the exit code of a storage
-// failure and a line that says why (what a write failed on may be half there); the others go on, and with room again it starts and
-// catches up.
+// fullDisk fills the disk of one member, which takes only itself out: it reports the cause, does not
+// lead, survives a restart on the full disk and catches up when it has space. The others continue,
+// without an alarm. If its log needs a new segment before it notices, it exits with the code of a
+// storage failure and logs why. etcd always exits.
 func fullDisk(t *testing.T, r *run, rng *rand.Rand) {
 	n := r.node(t, r.disk.of)
 	r.disk.fill(t)
@@ -37,15 +35,21 @@ func fullDisk(t *testing.T, r *run, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(t.Context(), fullTimeout)
 	defer cancel()
 	said := len(r.Output(t))
-	for r.runs(n.name) && !noSpace(ctx, c) {
+	for r.runs(n.name) && !n.steppedOut(ctx) {
 		require.NoError(t, ctx.Err(), "%s goes on with a full disk", n.name)
 		r.putLarge(ctx, c)
 		r.last(t, pollPause)
 	}
-	if r.runs(n.name) {
-		r.barred(ctx, t, c, n.name, said)
-	} else if !noSpace(ctx, c) {
-		r.progress(t, "without "+n.name, n.name)
+	r.progress(t, "with a full disk on "+n.name, n.name)
+	require.False(t, noSpace(ctx, c), "one member's disk raises no alarm")
+	if r.runs(n.name) && !r.failing(t, n.name, said) {
+		t.Logf("  kill -9 of %s and restart on the full disk", n.name)
+		r.Kill(t, n.name, syscall.SIGKILL)
+		r.Launch(t, n.name)
+		for !n.steppedOut(ctx) {
+			require.NoError(t, ctx.Err(), "%s does not start on a full disk", n.name)
+			r.last(t, pollPause)
+		}
 	}
 	r.last(t, duration(rng, downShortest, downLongest))
 	r.disk.free(t)
@@ -54,12 +58,22 @@ func fullDisk(t *testing.T, r *run, rng *rand.Rand) {
 		require.NoError(t, ctx.Err(), "%s has failed and does not end", n.name)
 		r.last(t, pollPause)
 	}
-	if !r.runs(n.name) {
+	if r.runs(n.name) {
+		r.AwaitReady(t, n.name)
+	} else {
 		r.endedFull(t, n.name, said)
 		r.Start(t, n.name)
 	}
-	r.disarm(ctx, t, c)
 	r.caughtUpNode(t, n, r.Newest())
+}
+
+// steppedOut reports whether the member says that it is low on disk space, and another one leads.
+func (n *node) steppedOut(ctx context.Context) bool {
+	bounded, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	status, err := n.status(bounded)
+	return err == nil && status.GetLeader() != 0 && status.GetLeader() != n.id &&
+		strings.Contains(strings.Join(status.GetErrors(), "\n"), "low on disk space")
 }
 
 // failing tells whether a member has said that it cannot go on: it ends once it has handed over what it can.
@@ -80,30 +94,6 @@ func noSpace(ctx context.Context, c workload.Client) bool {
 // callTimeout bounds one call, which may meet an election.
 const callTimeout = 10 * time.Second
 
-// barred checks what goes on under the alarm, and what does not. The member may run out of room for good just then, and calls fail while it hands
-// over: that is checked once it has ended.
-func (r *run) barred(ctx context.Context, t *testing.T, c workload.Client, name string, said int) {
-	t.Helper()
-	t.Logf("  the alarm is raised")
-	bounded, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	_, putErr := c.Put(bounded, "barred", "x")
-	require.Error(t, putErr)
-	_, getErr := c.Get(bounded, "large")
-	gone := r.Do(bounded, c, history.Request{Then: []history.Action{{Kind: history.Delete, Key: "large"}}})
-	if !errors.Is(putErr, rpctypes.ErrNoSpace) || getErr != nil || gone.Outcome != history.Done {
-		for until := time.Now().Add(callTimeout); time.Now().Before(until); r.last(t, pollPause) {
-			if !r.runs(name) || r.failing(t, name, said) {
-				t.Logf("  %s cannot go on: %v, %v, %s", name, putErr, getErr, gone.Err)
-				return
-			}
-		}
-	}
-	require.ErrorIs(t, putErr, rpctypes.ErrNoSpace)
-	require.NoError(t, getErr, "reads go on")
-	require.Equal(t, history.Done, gone.Outcome, "deletes go on: %s", gone.Err)
-}
-
 // endedFull checks how a member ended that could not store.
 func (r *run) endedFull(t *testing.T, name string, said int) {
 	t.Helper()
@@ -114,19 +104,6 @@ func (r *run) endedFull(t *testing.T, name string, said int) {
 		require.Equal(t, exitStorage, r.ExitCode(t, name), "exit code of %s", name)
 		require.NotEmpty(t, line, "%s must say what was wrong", name)
 		require.NotContains(t, text, "goroutine ", "no stack trace")
-	}
-}
-
-// disarm clears the alarm, again and again until the member has seen that it has room.
-func (r *run) disarm(ctx context.Context, t *testing.T, c workload.Client) {
-	t.Helper()
-	for noSpace(ctx, c) {
-		require.NoError(t, ctx.Err(), "the alarm comes back")
-		bounded, cancel := context.WithTimeout(ctx, callTimeout)
-		_, err := c.AlarmDisarm(bounded, &clientv3.AlarmMember{})
-		cancel()
-		t.Logf("  disarmed: %v", err)
-		r.last(t, time.Second)
 	}
 }
 
