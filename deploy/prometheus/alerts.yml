@@ -49,6 +49,24 @@ groups:
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised"
           description: Puts are refused until the cause is gone and somebody has ended it with etcdctl alarm disarm.
+      - alert: HoldfastDiskSpaceLow
+        expr: holdfast_disk_space_low > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is low on disk space"
+          description: The member has stopped replicating. It recovers by itself when space is freed.
+      - alert: HoldfastNoQuorumHasDiskSpace
+        expr: max by (job) (holdfast_disk_quorum_space_low) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: No quorum of members has disk space
+          description: Puts and lease grants are refused. They resume by themselves when space is freed.
+      - alert: HoldfastDatabaseDamaged
+        expr: holdfast_store_damaged > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ $labels.instance }} is damaged"
+          description: Remove the member, empty its data directory and add it again.
       - alert: HoldfastPeerBehind
         expr: holdfast_raft_peer_lag_entries > 50000
         for: 5m

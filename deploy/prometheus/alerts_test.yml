@@ -184,3 +184,31 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations: {summary: No proxy is there, description: No client is served.}
+  - interval: 15s
+    input_series:
+      - {series: 'holdfast_disk_space_low{job="holdfast-etcd",instance="a"}', values: "0 1x20"}
+      - {series: 'holdfast_disk_space_low{job="holdfast-etcd",instance="b"}', values: "0x20"}
+      - {series: 'holdfast_disk_quorum_space_low{job="holdfast-etcd",instance="b"}', values: "0 1x20"}
+      - {series: 'holdfast_store_damaged{job="holdfast-etcd",instance="c"}', values: "0 1x20"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastDiskSpaceLow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-etcd, instance: a}
+            exp_annotations:
+              summary: a is low on disk space
+              description: The member has stopped replicating. It recovers by itself when space is freed.
+      - eval_time: 1m
+        alertname: HoldfastNoQuorumHasDiskSpace
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast-etcd}
+            exp_annotations:
+              summary: No quorum of members has disk space
+              description: Puts and lease grants are refused. They resume by themselves when space is freed.
+      - eval_time: 1m
+        alertname: HoldfastDatabaseDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast-etcd, instance: c}
+            exp_annotations:
+              summary: The database of c is damaged
+              description: Remove the member, empty its data directory and add it again.

@@ -21,7 +21,10 @@
 //     At any crash one of the two is there, whole.
 //   - A failed commit or fsync is final: it goes to OnFailure once, and every
 //     later call that writes returns it. Nothing is tried again, since after a
-//     failed fsync the kernel may count lost pages as clean.
+//     failed fsync the kernel may count lost pages as clean. The exception is a
+//     write refused for lack of space, which is retried until there is space.
+//   - Image.Verify and VerifyFile check every page and row. Damage that a
+//     verification or a read finds in the open file is reported by Damage.
 //
 // # What it asks of its caller
 //
