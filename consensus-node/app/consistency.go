@@ -199,10 +199,7 @@ func memberOf(members []member.Member, id uint64) (member.Member, bool) {
 
 // ask has one member hash its key space, over the service that it has for proxies.
 func (p peerHashes) ask(ctx context.Context, m member.Member, revision int64, wait bool) (consistency.Hash, error) {
-	endpoints, err := hostPorts(m.PeerURLs)
-	if err != nil {
-		return consistency.Hash{}, err
-	}
+	endpoints := hostPorts(m.PeerURLs)
 	conn, err := grpcclient.Dial(grpcclient.Config{}, endpoints...)
 	if err != nil {
 		return consistency.Hash{}, err

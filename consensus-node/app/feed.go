@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"sync"
 	"time"
 
@@ -129,16 +128,3 @@ func publishSpan(ctx context.Context, tracer trace.Tracer, subject string, messa
 
 // linksMax bounds the links of one span, as the conventions do.
 const linksMax = 128
-
-// hostPorts gives the "host:port" of URLs.
-func hostPorts(urls []string) ([]string, error) {
-	out := make([]string, 0, len(urls))
-	for _, text := range urls {
-		u, err := url.Parse(text)
-		if err != nil {
-			return nil, fmt.Errorf("a member has the malformed URL %q: %w", text, err)
-		}
-		out = append(out, u.Host)
-	}
-	return out, nil
-}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 )
@@ -147,9 +148,16 @@ func (n *Node) PeerAddresses() []string {
 		view.Release()
 	}
 	self, _ := list.Get(n.memberID)
-	addresses, _ := hostPorts(self.PeerURLs) // what cannot be read is left out
-	told, _ := hostPorts(n.toldPeerURLs(list))
-	return append(addresses, told...)
+	return hostPorts(slices.Concat(self.PeerURLs, n.toldPeerURLs(list)))
+}
+
+// hostPorts returns the host:port of each URL.
+func hostPorts(urls []string) []string {
+	addresses := make([]string, len(urls))
+	for i, url := range urls {
+		addresses[i] = cluster.ParseEndpoint(url).Address
+	}
+	return addresses
 }
 
 // toldPeerURLs are where this node is reached by what it was told at its start, but for what the list gives to another member: that has come to an
@@ -219,10 +227,7 @@ func (n *Node) forward(ctx context.Context, leader uint64, call *consensusv1.Cal
 
 // ask makes a connection to another member for one question.
 func ask(peerURLs []string, question func(consensusv1.ConsensusClient) error) error {
-	endpoints, err := hostPorts(peerURLs)
-	if err != nil {
-		return err
-	}
+	endpoints := hostPorts(peerURLs)
 	if len(endpoints) == 0 {
 		return errors.New("the member to ask is not known")
 	}

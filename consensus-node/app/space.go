@@ -63,10 +63,7 @@ func (n *Node) askLeader(ctx context.Context, method consensusv1.Method, request
 	if !known {
 		return errors.New("no leader to ask")
 	}
-	endpoints, err := hostPorts(leader.PeerURLs)
-	if err != nil {
-		return err
-	}
+	endpoints := hostPorts(leader.PeerURLs)
 	conn, err := grpcclient.Dial(grpcclient.Config{}, endpoints...)
 	if err != nil {
 		return err
