@@ -43,6 +43,7 @@ func (s *settings) processFlags() process.Flags {
 }
 
 func (s *settings) declare(set *config.Set) {
+	set.Command("status", "lists the members and service instances of a cluster")
 	s.node.DeclareMember(set)
 	s.proxy.DeclareClients(set)
 	set.Group("Leases", s.lease.DeclareClock)

@@ -6,6 +6,11 @@ import (
 	"strings"
 )
 
+// Command lists a subcommand in the help text. The program dispatches it before parsing flags.
+func (s *Set) Command(name, summary string) {
+	s.commands = append(s.commands, fmt.Sprintf("       %s %s [flags]   %s\n", s.program, name, summary))
+}
+
 // WriteHelp writes the usage line and all flags by group.
 func (s *Set) WriteHelp(w io.Writer) error {
 	var b strings.Builder
@@ -13,6 +18,7 @@ func (s *Set) WriteHelp(w io.Writer) error {
 	if !strings.Contains(s.program, " ") { // it is no command of a program
 		fmt.Fprintf(&b, "       %s health [flags]   asks a running one for its health: exit code 0 or 1\n", s.program)
 	}
+	b.WriteString(strings.Join(s.commands, ""))
 	for _, g := range s.groups {
 		// The general flags are declared first and matter least.
 		if g != s.groups[0] {

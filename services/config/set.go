@@ -23,10 +23,11 @@ const (
 // Set holds the flags of one program. Declare flags with Group, call Parse once, then read the flag
 // variables.
 type Set struct {
-	program string
-	all     *pflag.FlagSet
-	groups  []*group
-	etcds   *pflag.FlagSet // see standing; the service's own flags take precedence
+	program  string
+	all      *pflag.FlagSet
+	groups   []*group
+	commands []string       // usage lines
+	etcds    *pflag.FlagSet // see standing; the service's own flags take precedence
 
 	configFile    string
 	help, version bool
