@@ -26,7 +26,7 @@ func TestImports(t *testing.T) {
 	}
 	pure := []string{
 		"internal/mvcc", "internal/apply", "internal/lease", "internal/member", "internal/liveness", "internal/quota", "internal/compactor",
-		"internal/unmarshal", "internal/packed",
+		"internal/unmarshal", "internal/packed", "internal/feature",
 	}
 	for _, banned := range []string{"net", "os", "context", "log/slog", "sync", "math/rand", "math/rand/v2"} {
 		rule := deptest.Rule{

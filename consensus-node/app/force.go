@@ -18,7 +18,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -171,7 +170,7 @@ func (d *disk) forcedEntries(cfg *Config, offline *node.Node, commit uint64) ([]
 		// and say so, instead of ending.
 		lineage = max(lineage+1, uint64(time.Now().UnixNano()))
 	}
-	entry := &journalv1.Entry{Version: propose.EntryVersion, Commands: []*journalv1.Command{
+	entry := &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{
 		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: before.GetEpoch(), Lineage: lineage}}},
 	}}
 	data, err := entry.MarshalVT()

@@ -82,6 +82,10 @@ func (n *Node) raftMetrics(gauge func(name, help string, value func() float64)) 
 	gauge("holdfast_raft_term", "The term of raft.", status(func(s raftnode.Status) float64 { return float64(s.Term) }))
 	gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.",
 		func() float64 { return float64(n.packer.Pending()) })
+	gauge("holdfast_feature_level", "Feature level of the stored data. A release that supports only a lower level cannot open it.",
+		func() float64 { inUse, _ := n.featureLevels(); return float64(inUse) })
+	gauge("holdfast_feature_level_usable", "Highest feature level that is in use or that every member supports.",
+		func() float64 { _, usable := n.featureLevels(); return float64(usable) })
 	gauge("holdfast_raft_log_begins_index", "The first index that the log still holds.",
 		func() float64 { return float64(n.raft.LogBegins()) })
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
@@ -151,10 +152,15 @@ func (n *Node) build() error {
 	run := uint64(time.Now().UnixNano())
 	boot, began := clock.Boottime{}, time.Now()
 	const memberShift = 48
-	n.packer = propose.New(proposer{n}, n.memberID<<memberShift^run, limits.RequestTimeout, func() time.Duration { return time.Since(began) })
-	n.packer.HoldWhile(func() bool { return n.raft.Status().Leader == n.memberID }, func() bool { return n.disk.store.Pressure() >= 1 })
 	n.processors = saturation.NewMeter(saturation.OfAllowed)
-	n.packer.GatherWhile(n.processors.Saturated)
+	n.packer = propose.New(propose.Config{
+		Raft: proposer{n}, FirstID: n.memberID<<memberShift ^ run, Timeout: limits.RequestTimeout,
+		Now:         func() time.Duration { return time.Since(began) },
+		Follows:     func() bool { return n.raft.Status().Leader != n.memberID },
+		Full:        func() bool { return n.disk.store.Pressure() >= 1 },
+		Saturated:   n.processors.Saturated,
+		UsableLevel: func() feature.Level { _, usable := n.featureLevels(); return usable },
+	})
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(n.disk.store), Ring: n.ring, Waiting: n.packer, Changed: n.changed,
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep, Busy: n.busy, Full: n.full, Observer: n.metrics,
@@ -215,6 +221,20 @@ func (n *Node) buildRaft(applied, appliedTerm uint64, members *member.List) erro
 	n.transport.Start(n.raft)
 	n.peerServer = transport.NewServer(wire, receiver{n.raft})
 	return n.followMembers()
+}
+
+// featureLevels returns the level of the applied state and the highest level that may be proposed.
+func (n *Node) featureLevels() (inUse, usable feature.Level) {
+	view, err := n.machine.Current()
+	if err != nil { // the node is stopping
+		return 0, 0
+	}
+	defer view.Release()
+	var supported []feature.Level
+	for _, m := range view.Members.Members() {
+		supported = append(supported, n.transport.FeatureLevel(m.ID))
+	}
+	return view.Level, feature.Usable(view.Level, supported)
 }
 
 // logBytesMax bounds what the log holds for a member that gets an image, which may be four times as much for a second one: a quarter of

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
@@ -16,8 +17,8 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// EntryVersion is the version of journal entries that this package applies.
-const EntryVersion = 1
+// EntryVersion is the version of an entry that uses no feature above feature.Base.
+const EntryVersion = uint32(feature.Base)
 
 var (
 	// ErrIndex is returned, wrapped, for an entry that is not the next one.
@@ -43,6 +44,9 @@ type Machine struct {
 	members *member.List
 	alarms  Alarms
 
+	// level is the highest feature level applied, and supported the highest that may be.
+	level, supported feature.Level
+
 	index, term uint64
 	finished    int64 // the compaction up to which everything is dropped
 	view        *View // of the present state, nil if none was asked for since
@@ -56,6 +60,7 @@ type Machine struct {
 func New() *Machine {
 	return &Machine{
 		kv: mvcc.New(), leases: lease.New(), members: member.NewList(nil, nil, member.Version{}), finished: -1,
+		level: feature.Base, supported: feature.Supported,
 	}
 }
 
@@ -65,6 +70,8 @@ type View struct {
 	Leases  *lease.View
 	Members *member.List
 	Alarms  Alarms
+	// Level is the highest feature level of any entry.
+	Level feature.Level
 	// Index and Term are those of the last entry.
 	Index, Term uint64
 }
@@ -74,7 +81,7 @@ func (m *Machine) View() *View {
 	if m.view == nil {
 		m.view = &View{
 			KV: m.kv.View(), Leases: m.leases.View(), Members: m.members, Alarms: m.alarms,
-			Index: m.index, Term: m.term,
+			Level: m.level, Index: m.index, Term: m.term,
 		}
 	}
 	return m.view
@@ -121,10 +128,14 @@ func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values
 	if err := m.checkNext(index, term); err != nil {
 		return Result{}, err
 	}
-	if err := checkEntry(index, e); err != nil {
+	if err := m.checkEntry(index, e); err != nil {
 		return Result{}, err
 	}
 	s := m.begin(index, term, vals)
+	if level := feature.Level(e.GetVersion()); level > m.level {
+		m.level = level
+		s.res.Batch.put(feature.Bucket, []byte(feature.Key), level.Row())
+	}
 	if n := len(e.GetCommands()); n > 0 {
 		// Most commands write one key each.
 		s.res.Outcomes = make([]Outcome, 0, n)
@@ -164,12 +175,13 @@ func (m *Machine) checkNext(index, term uint64) error {
 }
 
 // checkEntry looks at the whole entry before any of it is applied.
-func checkEntry(index uint64, e *journalv1.Entry) error {
+func (m *Machine) checkEntry(index uint64, e *journalv1.Entry) error {
 	if e == nil {
 		return nil
 	}
-	if e.GetVersion() != EntryVersion {
-		return fmt.Errorf("%w: entry %d has version %d", ErrEntry, index, e.GetVersion())
+	if level := feature.Level(e.GetVersion()); level < feature.Base || level > m.supported {
+		return fmt.Errorf("%w: entry %d has feature level %d and this release supports up to %d: upgrade this member",
+			ErrEntry, index, level, m.supported)
 	}
 	for _, c := range e.GetCommands() {
 		if c.GetCommand() == nil {

@@ -206,7 +206,7 @@ func (r *taking) Term() uint64 { return 1 }
 func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &taking{}
-		s := New(Config{Packer: propose.New(log, 0, time.Minute, func() time.Duration { return 0 })})
+		s := New(Config{Packer: propose.New(propose.Config{Raft: log, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long longCalls
 		refused := map[uint64]codes.Code{}
 		a := &arrival{server: s, ctx: t.Context(), long: &long, answer: func(call *consensusv1.Call, answer *consensusv1.Answer) {
@@ -231,7 +231,7 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 // is answered at once.
 func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{Packer: propose.New(&taking{}, 0, time.Minute, func() time.Duration { return 0 })})
+		s := New(Config{Packer: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long longCalls
 		answered := make(chan *consensusv1.Answer, waitingMax+3)
 		a := &arrival{server: s, ctx: t.Context(), long: &long, answer: func(_ *consensusv1.Call, answer *consensusv1.Answer) { answered <- answer }}
@@ -329,7 +329,7 @@ func newNode(t *testing.T, options store.Options, reads func(node.Store) node.St
 	require.NoError(t, err)
 	n, err := node.New(node.Config{
 		Machine: machine, Store: reads(node.Database(database)), Ring: outbox.NewRing(outbox.State{Head: 1}, 0),
-		Waiting: propose.New(&taking{}, 0, time.Minute, func() time.Duration { return 0 }),
+		Waiting: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }}),
 	})
 	require.NoError(t, err)
 	n.UseRaft(confirming{})

@@ -33,8 +33,8 @@ func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.
 	var position Position
 	change, err := build(b.first)
 	if err == nil {
-		bounded, cancel := context.WithTimeout(ctx, p.timeout)
-		position, err = p.raft.ProposeConfChange(bounded, change)
+		bounded, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
+		position, err = p.cfg.Raft.ProposeConfChange(bounded, change)
 		cancel()
 	}
 	p.proposed(b, position, err)
@@ -43,7 +43,7 @@ func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.
 
 // admit makes a pack of one waiter; false once the packer has ended.
 func (p *Packer) admit(done Done) (*pack, bool) {
-	term, now := p.raft.Term(), p.now()
+	term, now := p.cfg.Raft.Term(), p.cfg.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {

@@ -32,11 +32,8 @@ type gathering struct {
 	expected atomic.Int64
 }
 
-// GatherWhile has ordinary writes wait for each other while saturated says so. That must not block. Call it before Run.
-func (p *Packer) GatherWhile(saturated func() bool) { p.gathering.saturated = saturated }
-
 // Expects tells whether writers are waiting for each other, or did a moment ago: another entry is likely within GatherMax. It never blocks.
-func (p *Packer) Expects() bool { return p.now() < time.Duration(p.gathering.expected.Load()) }
+func (p *Packer) Expects() bool { return p.cfg.Now() < time.Duration(p.gathering.expected.Load()) }
 
 // active tells whether writes wait for each other.
 func (g *gathering) active() bool {
@@ -70,7 +67,7 @@ func (p *Packer) gathers() bool {
 	if !g.active() || q.writes[0].alone() || 100*len(q.writes) >= gatherPercent*g.writers {
 		return false
 	}
-	left := q.writes[0].at + min(time.Duration(g.writers)*GatherPerWriter, GatherMax) - p.now()
+	left := q.writes[0].at + min(time.Duration(g.writers)*GatherPerWriter, GatherMax) - p.cfg.Now()
 	switch {
 	case left <= 0:
 		return false

@@ -24,9 +24,10 @@ type crowd struct {
 func newCrowd(t *testing.T, writers int) *crowd {
 	t.Helper()
 	c, began := &crowd{}, time.Now()
-	c.packer = propose.New(&c.raft, 1<<32, timeout, func() time.Duration { return time.Since(began) })
-	c.packer.HoldWhile(func() bool { return !c.following.Load() }, func() bool { return false })
-	c.packer.GatherWhile(func() bool { return !c.spare.Load() })
+	c.packer = propose.New(propose.Config{
+		Raft: &c.raft, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) },
+		Follows: c.following.Load, Saturated: func() bool { return !c.spare.Load() },
+	})
 	for range writers {
 		c.submit(propose.Write{Command: put(10)})
 	}

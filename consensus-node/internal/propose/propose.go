@@ -21,7 +21,7 @@
 //
 // An entry costs every member a sync and some messages, as much processor time as dozens of puts in it. Where time is short, to propose
 // at once keeps entries small, and all writers wait longer than if they had waited for each other. So while processors are saturated
-// (GatherWhile), ordinary writes wait until four fifths as many have queued as were under way at a time lately: clients that
+// (Config.Saturated), ordinary writes wait until four fifths as many have queued as were under way at a time lately: clients that
 // were answered together come again together. They wait for GatherPerWriter for each of those and GatherMax at most, and not at all where they
 // were few, where the entry is full, and with an urgent write. Writes that come at a steady rate, whatever was answered, pay for the
 // time that is saved with that wait. With processors to spare it would gain nothing, and there is none.
@@ -45,8 +45,11 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -60,8 +63,6 @@ const (
 	// InFlightBytesMax bounds the packs that await their outcome; past it ordinary writes wait. What is in flight cannot be given up, so a log that
 	// takes 5 MB/s must be through with it before those who wait for it lose patience. It fills 80 ms of a network that carries 100 MB/s.
 	InFlightBytesMax = 8 << 20
-	// EntryVersion is the format version of the entries.
-	EntryVersion = 1
 )
 
 // Outcome is what came of one write.
@@ -95,6 +96,9 @@ var (
 	ErrLost = errors.New("propose: lost to the log of another leader")
 	// ErrTerm is the error of a write for another term than the present one; it comes with NotProposed.
 	ErrTerm = errors.New("propose: the term that the write was decided in is over")
+	// ErrFeatureLevel refuses a command that some member may not understand; it comes with NotProposed.
+	ErrFeatureLevel = status.Error(codes.FailedPrecondition,
+		"holdfast: this request needs every member to be connected and to run a release that supports it")
 	// ErrElsewhere marks the error of a Raft that does not lead: another node may be asked, and nothing has failed.
 	ErrElsewhere = errors.New("propose: another node leads")
 )
@@ -111,9 +115,7 @@ type Raft interface {
 
 // Packer is the queue and the waiting room. Methods may be called from any goroutine.
 type Packer struct {
-	raft    Raft
-	timeout time.Duration
-	now     func() time.Duration
+	cfg Config
 
 	mu            sync.Mutex
 	backlog       backlog
@@ -131,8 +133,6 @@ type Packer struct {
 	term, jumped uint64
 	wake         chan struct{}
 	failed       atomic.Uint64
-	// leads tells whether this node leads, full whether apply would have to wait, and reads with it.
-	leads, full func() bool
 }
 
 type waiter struct {
@@ -152,25 +152,57 @@ type pack struct {
 	position Position // zero until raft has said it
 }
 
-// New makes a packer. firstID must differ between nodes and between runs of one node in its upper 32 bits. A write without an
-// outcome after timeout fails with etcd's time-out errors; now reads a monotonic clock.
-func New(raft Raft, firstID uint64, timeout time.Duration, now func() time.Duration) *Packer {
-	return &Packer{
-		raft: raft, timeout: timeout, now: now, nextID: firstID,
-		waiting: map[uint64]*waiter{}, packs: map[*pack]struct{}{}, wake: make(chan struct{}, 1),
-		leads: func() bool { return true }, full: func() bool { return false },
-	}
+// Config holds the dependencies of a Packer. None of its functions may block.
+type Config struct {
+	Raft Raft
+	// FirstID must differ, in its upper 32 bits, between nodes and between runs of one node.
+	FirstID uint64
+	// Timeout is when a write without an outcome fails with one of etcd's timeout errors.
+	Timeout time.Duration
+	// Now reads a monotonic clock.
+	Now func() time.Duration
+	// Follows reports that this node is not the leader. No write waits then, because Raft refuses it.
+	// Full reports that apply would have to wait for the disk; ordinary writes wait meanwhile. Call
+	// Resume when either may have changed. Nil means never.
+	Follows, Full func() bool
+	// Saturated reports that the CPUs are saturated; see the package comment. Nil means never.
+	Saturated func() bool
+	// LevelOf returns the feature level of a command; nil means feature.Of. UsableLevel returns the
+	// highest level that may be proposed; nil means feature.Base.
+	LevelOf     func(*journalv1.Command) feature.Level
+	UsableLevel func() feature.Level
 }
 
-// HoldWhile has ordinary writes wait while full says so. Where leads does not say that this node leads, no write waits for anything: raft refuses
-// it. Resume tells when either may have changed. Call it before Run.
-func (p *Packer) HoldWhile(leads, full func() bool) { p.leads, p.full = leads, full }
+// New returns a Packer. Call Run to start it.
+func New(cfg Config) *Packer {
+	never := func() bool { return false }
+	if cfg.Follows == nil {
+		cfg.Follows = never
+	}
+	if cfg.Full == nil {
+		cfg.Full = never
+	}
+	if cfg.LevelOf == nil {
+		cfg.LevelOf = feature.Of
+	}
+	if cfg.UsableLevel == nil {
+		cfg.UsableLevel = func() feature.Level { return feature.Base }
+	}
+	return &Packer{
+		cfg: cfg, nextID: cfg.FirstID, gathering: gathering{saturated: cfg.Saturated},
+		waiting: map[uint64]*waiter{}, packs: map[*pack]struct{}{}, wake: make(chan struct{}, 1),
+	}
+}
 
 // Resume looks at what waits again.
 func (p *Packer) Resume() { p.signal() }
 
 // Submit queues a write. Past the bound, or after the end of Run, done is called at once with NotProposed.
 func (p *Packer) Submit(w Write) {
+	if level := p.cfg.LevelOf(w.Command); level > feature.Base && level > p.cfg.UsableLevel() {
+		w.Done(Outcome{Outcome: apply.Outcome{Err: ErrFeatureLevel}, NotProposed: true})
+		return
+	}
 	size := w.Command.SizeVT() + 16
 	p.mu.Lock()
 	queue, bytesMax := p.backlog.of(w.Command)
@@ -186,7 +218,7 @@ func (p *Packer) Submit(w Write) {
 		w.Done(Outcome{Outcome: apply.Outcome{Err: refusal}, NotProposed: true})
 		return
 	}
-	now := p.now()
+	now := p.cfg.Now()
 	queue.push(queued{Write: w, size: size, at: now})
 	p.gathering.came(p.underWay(), now)
 	p.mu.Unlock()
@@ -212,7 +244,7 @@ func (p *Packer) Run(ctx context.Context) error {
 
 // runSweep is a goroutine of its own, since raft may hold up a proposal for as long as its disk hangs.
 func (p *Packer) runSweep(ctx context.Context) {
-	ticker := clock.Boottime{}.NewTicker(p.timeout / 10)
+	ticker := clock.Boottime{}.NewTicker(p.cfg.Timeout / 10)
 	defer ticker.Stop()
 	for {
 		select {
@@ -238,14 +270,17 @@ func (p *Packer) proposeNext(ctx context.Context) bool {
 		p.refuse(batch, ErrTerm)
 		return true
 	}
-	entry := journalv1.Entry{Version: EntryVersion, Commands: commands}
+	entry := journalv1.Entry{Commands: commands}
+	for _, c := range commands {
+		entry.Version = max(entry.Version, uint32(p.cfg.LevelOf(c)))
+	}
 	data, err := entry.MarshalVT()
 	if err != nil {
 		p.refuse(batch, err)
 		return true
 	}
-	bounded, cancel := context.WithTimeout(ctx, p.timeout)
-	position, err := p.raft.Propose(bounded, data)
+	bounded, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
+	position, err := p.cfg.Raft.Propose(bounded, data)
 	cancel()
 	if err != nil && ctx.Err() != nil {
 		err = rpctypes.ErrGRPCStopped
@@ -280,11 +315,11 @@ func (p *Packer) proposed(b *pack, position Position, err error) {
 func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	leads := p.leads()
+	leads := !p.cfg.Follows()
 	if leads && p.inFlight >= PacksInFlightMax {
 		return nil, nil, 0
 	}
-	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.full()))
+	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.cfg.Full()))
 	n := urgents + ordinaries
 	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // if it waits
 	if n == 0 || grows && (p.inFlight >= PacksInFlight || urgents == 0 && p.gathers()) {
@@ -297,7 +332,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	p.packs[batch] = struct{}{}
 	p.inFlight++
 	p.inFlightBytes += bytes
-	term := p.raft.Term()
+	term := p.cfg.Raft.Term()
 	for i, q := range writes {
 		p.nextID++
 		q.Command.Id = p.nextID
@@ -360,7 +395,7 @@ func (p *Packer) forget(w *waiter) {
 
 // sweep ends the wait of writes that are too old, proposed or still queued.
 func (p *Packer) sweep() {
-	now, term := p.now(), p.raft.Term()
+	now, term := p.cfg.Now(), p.cfg.Raft.Term()
 	var late []*waiter
 	p.mu.Lock()
 	keep := p.order[:0]
@@ -368,7 +403,7 @@ func (p *Packer) sweep() {
 		if _, open := p.waiting[w.id]; !open {
 			continue
 		}
-		if now-w.at > p.timeout {
+		if now-w.at > p.cfg.Timeout {
 			p.forget(w)
 			late = append(late, w)
 			continue
@@ -377,7 +412,7 @@ func (p *Packer) sweep() {
 	}
 	clear(p.order[len(keep):])
 	p.order = keep
-	queuedLate := p.backlog.takeOlder(now - p.timeout)
+	queuedLate := p.backlog.takeOlder(now - p.cfg.Timeout)
 	p.mu.Unlock()
 	p.failed.Add(uint64(len(late) + len(queuedLate)))
 	for _, w := range late {

@@ -88,7 +88,7 @@ const timeout = 7 * time.Second
 func start(t *testing.T, r *raft) (*propose.Packer, func(bytes int, exclusive bool), func() []propose.Outcome, context.CancelFunc) {
 	t.Helper()
 	began := time.Now()
-	packer := propose.New(r, 1<<32, timeout, func() time.Duration { return time.Since(began) })
+	packer := propose.New(propose.Config{Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) }})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { _ = packer.Run(ctx) }()
 	var mu sync.Mutex
@@ -223,7 +223,7 @@ func TestTheEndAnswersEveryone(t *testing.T) {
 
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		packer := propose.New(&raft{}, 0, timeout, func() time.Duration { return 0 }) // nobody runs it
+		packer := propose.New(propose.Config{Raft: &raft{}, Timeout: timeout, Now: func() time.Duration { return 0 }}) // nobody runs it
 		refused := 0
 		for range propose.QueueBytesMax/(1<<20) + 3 {
 			packer.Submit(propose.Write{

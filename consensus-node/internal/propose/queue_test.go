@@ -108,10 +108,12 @@ func always() bool { return true }
 func TestPutsWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, began := &raft{}, time.Now()
-		packer := propose.New(r, 1<<32, timeout, func() time.Duration { return time.Since(began) })
 		var full atomic.Bool
 		full.Store(true)
-		packer.HoldWhile(always, full.Load)
+		packer := propose.New(propose.Config{
+			Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) },
+			Full: full.Load,
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = packer.Run(ctx) }()
@@ -135,8 +137,10 @@ func TestPutsWaitForTheDisk(t *testing.T) {
 func TestEntriesInFlightAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, began := &raft{}, time.Now()
-		packer := propose.New(r, 1<<32, timeout, func() time.Duration { return time.Since(began) })
-		packer.HoldWhile(always, always)
+		packer := propose.New(propose.Config{
+			Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) },
+			Full: always,
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = packer.Run(ctx) }()
@@ -167,10 +171,12 @@ func TestNothingWaitsWhereAnotherNodeLeads(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r, began := &raft{}, time.Now()
-				packer := propose.New(r, 1<<32, timeout, func() time.Duration { return time.Since(began) })
 				var leads atomic.Bool
 				leads.Store(true)
-				packer.HoldWhile(leads.Load, func() bool { return inFlight.full })
+				packer := propose.New(propose.Config{
+					Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) },
+					Full: func() bool { return inFlight.full }, Follows: func() bool { return !leads.Load() },
+				})
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				go func() { _ = packer.Run(ctx) }()
@@ -201,7 +207,7 @@ func TestNothingWaitsWhereAnotherNodeLeads(t *testing.T) {
 func queueAll(t *testing.T, r *raft, writes ...propose.Write) []string {
 	t.Helper()
 	began := time.Now()
-	packer := propose.New(r, 1<<32, timeout, func() time.Duration { return time.Since(began) })
+	packer := propose.New(propose.Config{Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) }})
 	for _, w := range writes {
 		w.Done = func(propose.Outcome) {}
 		packer.Submit(w)
@@ -249,7 +255,7 @@ func TestUrgentWritesShareAnEntry(t *testing.T) {
 
 // The queue of urgent writes is bounded too.
 func TestUrgentQueueIsBounded(t *testing.T) {
-	packer := propose.New(&raft{}, 0, timeout, func() time.Duration { return 0 }) // nobody runs it
+	packer := propose.New(propose.Config{Raft: &raft{}, Timeout: timeout, Now: func() time.Duration { return 0 }}) // nobody runs it
 	refused := 0
 	for range propose.UrgentBytesMax/(1<<20) + 3 {
 		packer.Submit(propose.Write{
@@ -317,7 +323,7 @@ func TestASlowLogWorksForThoseWhoWait(t *testing.T) {
 		const perSecond, lasts = 8, 10
 		r := &counting{}
 		began := time.Now()
-		packer := propose.New(r, 0, timeout, func() time.Duration { return time.Since(began) })
+		packer := propose.New(propose.Config{Raft: r, Timeout: timeout, Now: func() time.Duration { return time.Since(began) }})
 		ctx, stop := context.WithCancel(t.Context())
 		go func() { _ = packer.Run(ctx) }()
 		value := make([]byte, 1<<20)

@@ -81,7 +81,7 @@ func (r *raftLate) Propose(ctx context.Context, data []byte) (propose.Position, 
 func TestALossIsSeenThoughThePositionComesLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &raftLate{raft: raft{term: 3}}
-		r.packer = propose.New(r, 1<<32, timeout, func() time.Duration { return 0 })
+		r.packer = propose.New(propose.Config{Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return 0 }})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = r.packer.Run(ctx) }()

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
@@ -92,6 +93,13 @@ func checkContent(path string, source *store.Foreign) error {
 	case len(enabled) == 1 && enabled[0] == 1:
 		return refuse("snapshot %s has authentication enabled, which Holdfast does not enforce yet, so that its keys would lie open: "+
 			"disable it (\"etcdctl auth disable\") and save the snapshot again", path)
+	}
+	level, err := source.Get(feature.Bucket, feature.Key) // etcd's snapshots have none
+	if err != nil {
+		return unreadable(path, err)
+	}
+	if _, err := feature.Parse(level, feature.Supported); level != nil && err != nil {
+		return refuse("snapshot %s cannot be restored: %s", path, err)
 	}
 	version, err := source.Get(store.BucketMeta, storageVersionKey)
 	if err != nil {

@@ -150,7 +150,7 @@ func (m *machine) open() error {
 	view := machine.View()
 	m.stored = view.Index
 	ring := outbox.NewRing(outbox.State{Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence()}, 1<<16)
-	m.packer = propose.New(proposer{m}, m.id<<48^m.run<<32, proposalTimeout, m.clock)
+	m.packer = propose.New(propose.Config{Raft: proposer{m}, FirstID: m.id<<48 ^ m.run<<32, Timeout: proposalTimeout, Now: m.clock})
 	if m.node, err = node.New(node.Config{Machine: machine, Store: m.db, Ring: ring, Waiting: m.packer}); err != nil {
 		return err
 	}

@@ -2,10 +2,12 @@ package store
 
 import (
 	"fmt"
+	"math"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -66,6 +68,24 @@ func (b *Batch) check(applied uint64, last mvcc.Revision) error {
 		r := &b.Rows[i]
 		if len(r.Key) == 0 || len(r.Key) > bbolt.MaxKeySize || !writable(r.Bucket, r.Key) {
 			return fmt.Errorf("%w: key %q of bucket %q", ErrBatch, r.Key, r.Bucket)
+		}
+	}
+	return checkLevel(b.Rows)
+}
+
+// checkLevel keeps rows from a database that an older release would open and misread. The first
+// release does not look at the auth buckets, so only a higher level keeps it from serving them.
+func checkLevel(rows []Row) error {
+	raised := false
+	for i := range rows {
+		switch r := &rows[i]; {
+		case r.Bucket == markBucket:
+			level, err := feature.Parse(r.Value, math.MaxUint32)
+			if raised = err == nil && level > feature.Base && !r.Delete; !raised {
+				return fmt.Errorf("%w: the feature level can only be raised", ErrBatch)
+			}
+		case r.Bucket == BucketAuth && string(r.Key) == keyAuthEnabled && isAuthEnabled(r.Value) && !raised:
+			return fmt.Errorf("%w: enabling authentication must write a feature level above %d first", ErrBatch, feature.Base)
 		}
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 )
 
 // newSuffix names a file that is being made. One that a crash left behind is
@@ -50,7 +52,7 @@ func initialize(tx *bbolt.Tx) error {
 	}
 	return errors.Join(
 		tx.Bucket([]byte(BucketMeta)).Put([]byte(keyStorageVersion), []byte(storageVersion)),
-		tx.Bucket([]byte(markBucket)).Put([]byte(markFormat), []byte(formatVersion)),
+		tx.Bucket([]byte(markBucket)).Put([]byte(markFormat), feature.Base.Row()),
 	)
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 )
 
 // file is an open database file. The Store and every base hold a reference;
@@ -216,13 +218,16 @@ func checkMark(path string, tx *bbolt.Tx) error {
 	if mark == nil {
 		return fmt.Errorf("%s: %w", path, ErrForeign)
 	}
-	if v := mark.Get([]byte(markFormat)); string(v) != formatVersion {
-		return fmt.Errorf("%s: %w: %q, not %q", path, ErrFormat, v, formatVersion)
+	if _, err := feature.Parse(mark.Get([]byte(markFormat)), feature.Supported); err != nil {
+		return fmt.Errorf("%s: %w: %w", path, ErrFormat, err)
 	}
 	for _, name := range etcdBuckets() {
 		if tx.Bucket([]byte(name)) == nil {
 			return damaged(path, fmt.Errorf("there is no bucket %q", name))
 		}
+	}
+	if isAuthEnabled(tx.Bucket([]byte(BucketAuth)).Get([]byte(keyAuthEnabled))) {
+		return fmt.Errorf("%s: %w: authentication is enabled in it, which this release does not enforce", path, ErrFormat)
 	}
 	return nil
 }

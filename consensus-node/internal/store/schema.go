@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -29,12 +30,16 @@ const (
 // OwnPrefix begins the names of the buckets that etcd does not know.
 const OwnPrefix = "holdfast_"
 
-// markBucket marks a database as ours. Only this package writes it.
+// markBucket marks a database as ours, and its markFormat row holds the feature level.
 const (
-	markBucket    = OwnPrefix + "meta"
-	markFormat    = "format"
-	formatVersion = "1"
+	markBucket = feature.Bucket
+	markFormat = feature.Key
 )
+
+// keyAuthEnabled is etcd's row, in BucketAuth, that is 1 while authentication is on.
+const keyAuthEnabled = "authEnabled"
+
+func isAuthEnabled(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 
 // storageVersion tells etcd which schema the file has.
 const storageVersion = "3.7.0"
@@ -66,8 +71,10 @@ func writable(bucket string, key []byte) bool {
 	case BucketLease, BucketAlarm, BucketCluster, BucketMembers, BucketMembersRemoved,
 		BucketAuth, BucketAuthUsers, BucketAuthRoles:
 		return true
+	case markBucket:
+		return string(key) == markFormat
 	default:
-		return strings.HasPrefix(bucket, OwnPrefix) && bucket != markBucket
+		return strings.HasPrefix(bucket, OwnPrefix)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -58,8 +59,10 @@ func TestActiveSince(t *testing.T) {
 	require.Eventually(t, func() bool { return !p.out.ActiveSince(2).IsZero() }, settleMax, settleLook)
 	since := p.out.ActiveSince(2)
 	require.True(t, since.After(before) && since.Before(time.Now()))
+	require.Equal(t, feature.Supported, p.out.FeatureLevel(2))
 	p.stop()
 	require.Eventually(t, func() bool { return p.out.ActiveSince(2).IsZero() }, settleMax, settleLook)
+	require.Zero(t, p.out.FeatureLevel(2), "it may come back with another release")
 }
 
 // A receiver learns from the hello where the sender listens: its own list may not say it yet.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -42,7 +43,8 @@ type peer struct {
 	targets []target
 	turn    int // which target to try next
 	moved   context.CancelFunc
-	active  time.Time // connected without a break since then; zero while it is not
+	active  time.Time     // connected without a break since then; zero while it is not
+	level   feature.Level // supported by the member when it last identified itself
 
 	refusals int    // sessions in a row that ended by one
 	reason   string // why it was unreachable last, as logged
@@ -196,6 +198,9 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 	case who.GetVersion() != Version:
 		return fmt.Errorf("%s speaks peer protocol version %d, not %d", to.url, who.GetVersion(), Version)
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.level = max(feature.Level(who.GetFeatureLevel()), feature.Base)
 	return nil
 }
 

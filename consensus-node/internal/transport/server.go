@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -35,7 +36,7 @@ func NewServer(cfg Config, n Node) *Server { return &Server{cfg: cfg.withDefault
 // Identify implements peerv1.PeerServer.
 func (s *Server) Identify(context.Context, *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
 	return &peerv1.IdentifyResponse{
-		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name,
+		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name, FeatureLevel: uint32(feature.Supported),
 	}, nil
 }
 

@@ -28,7 +28,7 @@ const (
 // revision.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Format version; 1. A node that does not know it stops rather than guess.
+	// Highest feature level of the commands, at least 1. A node that does not support it stops.
 	Version       uint32     `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Commands      []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -1,0 +1,81 @@
+package upgrade
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func setRow(t *testing.T, database, bucket, key, value string) {
+	t.Helper()
+	db, err := bbolt.Open(database, 0o600, nil)
+	require.NoError(t, err)
+	require.NoError(t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte(value)) }))
+	require.NoError(t, db.Close())
+}
+
+// stopped returns a stopped member and the path of its database.
+func stopped(t *testing.T, released bool) (*framework.Cluster, string) {
+	t.Helper()
+	c := framework.Standalone(t, framework.Options{Released: released})
+	c.Kill(t, "s1", syscall.SIGTERM)
+	c.Wait(t, "s1")
+	return c, filepath.Join(c.Data, "s1", "member", "snap", "db")
+}
+
+func TestCurrentBuildRefusesWhatItDoesNotUnderstand(t *testing.T) {
+	t.Parallel()
+	for want, row := range map[string][3]string{
+		"use a newer release": {"holdfast_meta", "format", "99"},
+		"authentication":      {"auth", "authEnabled", "\x01"},
+	} {
+		c, database := stopped(t, false)
+		setRow(t, database, row[0], row[1], row[2])
+		before, err := os.ReadFile(database)
+		require.NoError(t, err)
+		code, stderr := c.Exits(t, "s1")
+		require.NotZero(t, code)
+		require.Contains(t, stderr, want)
+		after, err := os.ReadFile(database)
+		require.NoError(t, err)
+		require.Equal(t, before, after)
+
+		output, err := run(t, framework.Program(t, "holdfast"), "snapshot", "restore", database, "--skip-hash-check", "--data-dir", t.TempDir())
+		require.Error(t, err)
+		require.Contains(t, output, want)
+	}
+}
+
+// The store writes authEnabled only together with a higher feature level. The released build does not
+// know the former, so it must stop at the latter.
+func TestReleasedBuildCannotServeAnAuthEnabledDatabase(t *testing.T) {
+	t.Parallel()
+	c, database := stopped(t, true)
+	setRow(t, database, "holdfast_meta", "format", "2")
+	setRow(t, database, "auth", "authEnabled", "\x01")
+	code, stderr := c.Exits(t, "s1")
+	require.NotZero(t, code)
+	require.Contains(t, stderr, "format")
+
+	output, err := run(t, framework.Released(t, "holdfast"), "snapshot", "restore", database, "--skip-hash-check", "--data-dir", t.TempDir())
+	require.Error(t, err)
+	require.Contains(t, output, "authentication enabled")
+}
+
+// A member of the released build reports no level, and one that is down may come back with any.
+func TestMixedClusterStaysAtTheBaseLevel(t *testing.T) {
+	t.Parallel()
+	c := framework.StandaloneCluster(t, framework.Options{Released: true})
+	c.Kill(t, "s1", syscall.SIGKILL)
+	c.UseBuild(t, "s1", framework.Program)
+	c.Start(t, "s1")
+	_, metrics := framework.Get(t, c.ClientURL("s1")+"/metrics")
+	require.Contains(t, metrics, "\nholdfast_feature_level 1\n")
+	require.Contains(t, metrics, "\nholdfast_feature_level_usable 1\n")
+}
