@@ -15,12 +15,12 @@ func (s *Set) Command(name, summary string) {
 func (s *Set) WriteHelp(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Usage: %s [flags]\n", s.program)
-	if !strings.Contains(s.program, " ") { // it is no command of a program
+	if !strings.Contains(s.program, " ") { // not a subcommand
 		fmt.Fprintf(&b, "       %s health [flags]   asks a running one for its health: exit code 0 or 1\n", s.program)
 	}
 	b.WriteString(strings.Join(s.commands, ""))
 	for _, g := range s.groups {
-		// The general flags are declared first and matter least.
+		// The general flags are declared first but printed last.
 		if g != s.groups[0] {
 			fmt.Fprintf(&b, "\n%s:\n%s", g.title, g.flags.FlagUsagesWrapped(helpColumns))
 		}
