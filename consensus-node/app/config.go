@@ -250,15 +250,6 @@ func (c *Config) logDir() string       { return filepath.Join(c.DataDir, "member
 func (c *Config) snapDir() string      { return filepath.Join(c.DataDir, "member", "snap") }
 func (c *Config) databasePath() string { return filepath.Join(c.snapDir(), "db") }
 
-// databaseBytes is the size of the database's file, 0 if there is none.
-func (c *Config) databaseBytes() int64 {
-	info, err := os.Stat(c.databasePath())
-	if err != nil {
-		return 0
-	}
-	return info.Size()
-}
-
 // checkDataDir refuses a directory that cannot be used, before anything is written.
 func (c *Config) checkDataDir() error {
 	info, err := os.Stat(c.DataDir)

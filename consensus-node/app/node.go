@@ -33,7 +33,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
@@ -95,7 +94,6 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 		cfg: cfg, deps: deps, failed: make(chan error, 1), members: make(chan struct{}, 1), gone: make(chan struct{}, 1),
 		registry: edge.NewRegistry(), metrics: newMetrics(),
 	}
-	defer collector.Filling(cfg.databaseBytes())() // the index takes about as much
 	damageFound := make(chan struct{}, 1)
 	var err error
 	n.disk, err = openDisk(cfg, store.Options{

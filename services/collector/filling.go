@@ -20,6 +20,9 @@ const (
 // that would repeatedly scan the growing heap and free nothing. New allocations also use huge pages
 // where available, because faulting in small pages takes as long as reading the data. Filling does
 // nothing if a memory limit (GOMEMLIMIT) is set.
+//
+// Deprecated: Holdfast no longer calls Filling. It depends on where the Go allocator places memory,
+// for a gain that comes once per start.
 func Filling(bytes int64) (done func()) {
 	if bytes < fillingMin || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return func() {}

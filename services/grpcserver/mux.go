@@ -95,7 +95,7 @@ func (m *mux) admit(c net.Conn) {
 		}
 		to := m.http1
 		if http2 {
-			to, conn = m.http2, &pongs{Conn: conn}
+			to = m.http2
 		}
 		to.give(conn)
 	})
