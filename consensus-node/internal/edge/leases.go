@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/liveness"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -31,6 +32,7 @@ type Leases struct {
 	opened uint64
 	// changing holds a token from the decision on a change of view to the end of its proposal, whoever still waits for that.
 	changing chan struct{}
+	timeline liveness.Timeline
 }
 
 // NewLeases makes it; now reads a clock that goes on while the machine sleeps.
@@ -56,6 +58,46 @@ func (l *Leases) at(term uint64, f func(keeper *liveness.Keeper, now time.Durati
 		}
 	}
 	f(l.keeper, now)
+}
+
+// observe adds a state that the node has applied to the timeline.
+func (l *Leases) observe(table *lease.View, hasLeader bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.timeline.Observe(l.now(), table.Sequence(), table.Cluster(), hasLeader)
+}
+
+// observeCurrent adds the node's current state to the timeline.
+func (l *Leases) observeCurrent(n *node.Node, hasLeader bool) {
+	if view, err := n.Current(); err == nil {
+		l.observe(view.Leases, hasLeader)
+		view.Release()
+	}
+}
+
+// page returns a page of an observed lease table, with the ages of its checkpoints.
+func (l *Leases) page(table *lease.View, after int64, limit int) *consensusv1.LeaseTableResponse {
+	leases, more := table.Page(after, limit)
+	response := &consensusv1.LeaseTableResponse{
+		Sequence: table.Sequence(), View: table.Cluster(), More: more, Leases: make([]*consensusv1.LeaseEntry, len(leases)),
+	}
+	for i, row := range leases {
+		response.Leases[i] = &consensusv1.LeaseEntry{
+			Id: row.ID, TtlS: row.TTLS, RemainingTtlS: row.RemainingTTLS, GrantedSequence: row.GrantedSequence,
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.now()
+	// Milliseconds truncates, so both values get one more on the safe side.
+	response.SettledInMs = new(uint32(l.timeline.SettledIn(now).Milliseconds() + 1))
+	for i, row := range leases {
+		if row.RemainingTTLS > 0 {
+			age := l.timeline.Age(now, row.CheckpointSequence, row.RemainingTTLS >= row.TTLS)
+			response.Leases[i].CheckpointAgeMs = new(age.Milliseconds() - 1)
+		}
+	}
+	return response
 }
 
 // due gives the change of view to propose in a term, if any. One whose outcome is open is due again, whatever was heard since, until the
@@ -101,6 +143,7 @@ func (s *Server) RunLeases(ctx context.Context) error {
 	for {
 		_, changed := s.cfg.Raft.Leadership()
 		term := s.ledTerm()
+		s.cfg.Leases.observeCurrent(s.cfg.Node, s.cfg.Raft.Status().Leader != 0)
 		leading.follow(ctx, term, s.inherit)
 		if term != 0 {
 			_ = s.changeView(ctx, term) // the next tick tries again
@@ -243,6 +286,7 @@ func (s *Server) LeaseHeartbeat(
 	if s.ledTerm() != term {
 		return nil, s.errNotLeader()
 	}
+	s.cfg.Leases.observe(view.Leases, true)
 	return &consensusv1.LeaseHeartbeatResponse{
 		Sequence: view.Leases.Sequence(), View: view.Leases.Cluster(), RemovalMs: uint32(liveness.Removal.Milliseconds()),
 	}, nil
@@ -311,7 +355,7 @@ func (s *Server) expireLeases(
 	return response, nil
 }
 
-// CheckpointLeases records or clears the rest of long leases.
+// CheckpointLeases records or clears the remaining TTL of leases.
 func (s *Server) CheckpointLeases(
 	ctx context.Context, request *consensusv1.CheckpointLeasesRequest,
 ) (*consensusv1.CheckpointLeasesResponse, error) {
@@ -328,6 +372,7 @@ func (s *Server) CheckpointLeases(
 	if !ok {
 		return nil, status.Error(codes.Internal, "apply gave no outcome of the checkpoint")
 	}
+	s.cfg.Leases.observeCurrent(s.cfg.Node, true)
 	return response, nil
 }
 
@@ -368,6 +413,9 @@ const leasePageMax = 10_000
 
 // LeaseTable reads the lease table in pages.
 func (s *Server) LeaseTable(ctx context.Context, request *consensusv1.LeaseTableRequest) (*consensusv1.LeaseTableResponse, error) {
+	if request.GetLeaderOnly() && !s.leads() {
+		return nil, s.errNotLeader()
+	}
 	view, err := s.cfg.Node.AtLeaseSequence(ctx, request.GetMinSequence())
 	if err != nil {
 		return nil, s.mapped(ctx, "LeaseTable", err)
@@ -377,16 +425,8 @@ func (s *Server) LeaseTable(ctx context.Context, request *consensusv1.LeaseTable
 	if limit <= 0 {
 		limit = leasePageMax
 	}
-	leases, more := view.Leases.Page(request.GetAfterId(), limit)
-	response := &consensusv1.LeaseTableResponse{
-		Sequence: view.Leases.Sequence(), View: view.Leases.Cluster(), More: more, Leases: make([]*consensusv1.LeaseEntry, len(leases)),
-	}
-	for i, lease := range leases {
-		response.Leases[i] = &consensusv1.LeaseEntry{
-			Id: lease.ID, TtlS: lease.TTLS, RemainingTtlS: lease.RemainingTTLS, GrantedSequence: lease.GrantedSequence,
-		}
-	}
-	return response, nil
+	s.cfg.Leases.observe(view.Leases, s.cfg.Raft.Status().Leader != 0)
+	return s.cfg.Leases.page(view.Leases, request.GetAfterId(), limit), nil
 }
 
 // SetMember records a member's name and client URLs.
