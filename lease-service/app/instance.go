@@ -101,6 +101,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 // Register puts the service for proxies on a server, such as a direct binding. Proxies call it under the advertised address.
 func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 	leasev1.RegisterKeeperServer(registrar, i.service)
+	leasev1.RegisterHandoverServer(registrar, i.service)
 }
 
 // Parts are the instance's work in the order of its start. serving, which may have none, are the parts that serve what Register

@@ -95,12 +95,12 @@ func TestUnknownLeasesAreProved(t *testing.T) {
 	})
 }
 
-// A new start is a new incarnation and gives every lease its full TTL; the old start's right is waited out.
+// A new start is a new incarnation and gives a lease without a checkpoint its full TTL; the old start's right is waited out.
 func TestRestart(t *testing.T) {
 	overBoth(t, func(t *testing.T, r *rig) {
 		old := r.start("a")
 		r.node.grant(7, 5)
-		time.Sleep(4 * time.Second)
+		time.Sleep(2 * time.Second)
 		old.cut.Store(true) // it dies without a word
 		epoch := r.node.epoch()
 		began := time.Now()

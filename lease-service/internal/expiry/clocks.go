@@ -39,6 +39,16 @@ type Lease struct {
 	Recording bool
 	// Deadline counts in Live, Stopped and Deciding.
 	Deadline time.Duration
+	// Limit is when the checkpoint runs out. It counts in every state, while RemainingS is not 0.
+	Limit time.Duration
+}
+
+// end returns the earliest time at which a running lease is known to have run out.
+func (l Lease) end() time.Duration {
+	if l.RemainingS > 0 {
+		return min(l.Deadline, l.Limit)
+	}
+	return l.Deadline
 }
 
 // RestS is how long the lease has when its last renewal is not known, in seconds: the checkpointed rest, else the TTL.
@@ -52,12 +62,15 @@ func (l Lease) RestS() int64 {
 // secondsMax is the longest time in whole seconds.
 const secondsMax = math.MaxInt64 / int64(time.Second)
 
+// seconds converts to a duration without overflow.
+func seconds(n int64) time.Duration { return time.Duration(min(n, secondsMax)) * time.Second }
+
 // Deadline is base and so many seconds, at most the end of time.
-func Deadline(base time.Duration, seconds int64) time.Duration {
-	if seconds >= secondsMax || time.Duration(seconds)*time.Second > math.MaxInt64-base {
-		return math.MaxInt64
+func Deadline(base time.Duration, n int64) time.Duration {
+	if n >= secondsMax || base > never-seconds(n) {
+		return never
 	}
-	return base + time.Duration(seconds)*time.Second
+	return base + seconds(n)
 }
 
 // slot is a lease in memory.
@@ -67,8 +80,11 @@ type slot struct {
 	key time.Duration
 	// pos is the place in the heap, -1 if not there.
 	pos int32
-	// round is the load that last named the lease.
-	round uint32
+	// loaded is the value of Clocks.round at the last Put.
+	loaded  bool
+	urgency Urgency
+	// queued is set while the lease is in Clocks.queue.
+	queued bool
 }
 
 // Clocks holds all leases. Make one with New.
@@ -78,16 +94,21 @@ type Clocks struct {
 	index   map[int64]int32
 	last    int32 // the slot that find gave, or Each, which is often asked for again
 	heap    pages[int32]
-	round   uint32
+	round   bool // flips with each load
 	running int
-	// every is how far the table's rest may lie above the true one before the lease is listed in rests.
+	// every is the longest interval between two checkpoints of a lease.
 	every time.Duration
-	rests []int64
+	// queue holds the leases whose checkpoint is due.
+	queue []int64
+	// leaving counts the leases whose urgency is Leaving.
+	leaving int
+	// lastMove is when a lease was last raised to Moved or Leaving.
+	lastMove time.Duration
 	// listed are leases that were overdue, for Due to decide upon, in the order of the consensus tier's table.
 	listed []uint64
 }
 
-// New makes an empty Clocks, which lists leases for a checkpoint when so much has passed of what the table says; 0 never does.
+// New makes an empty Clocks, with the longest interval between two checkpoints of a lease; 0 disables checkpoints.
 func New(every time.Duration) *Clocks { return &Clocks{index: map[int64]int32{}, every: every} }
 
 func (c *Clocks) slot(i int32) *slot { return c.slots.at(int(i)) }
@@ -155,7 +176,7 @@ func (c *Clocks) Put(id int64, granted uint64, ttlS, remainingS int64) {
 		c.index[id] = i
 	}
 	s := c.slot(i)
-	s.TTLS, s.RemainingS, s.round = ttlS, remainingS, c.round
+	s.TTLS, s.RemainingS, s.loaded = ttlS, remainingS, c.round
 }
 
 // take gives a free slot.
@@ -192,12 +213,12 @@ func (c *Clocks) Each(fn func(Lease)) {
 }
 
 // BeginLoad begins a round of Put that names every lease; Sweep ends it.
-func (c *Clocks) BeginLoad() { c.round++ }
+func (c *Clocks) BeginLoad() { c.round = !c.round }
 
 // Sweep forgets the leases that were not put since BeginLoad.
 func (c *Clocks) Sweep() {
 	for i := range int32(c.slots.len) {
-		if s := c.slot(i); s.ID != 0 && s.round != c.round {
+		if s := c.slot(i); s.ID != 0 && s.loaded != c.round {
 			c.last = i
 			c.Remove(s.ID)
 		}

@@ -1,7 +1,7 @@
 // Package expiry holds the clocks of leases: which lease runs out when, and what is being done about it.
 //
 // It is a pure core: time comes in as an argument and nothing goes out but data. It knows every lease of the table, those
-// that others own too, so that a lease whose owner goes away is taken over without asking anybody. A lease takes about 100
+// that others own too, so that a lease whose owner goes away is taken over without asking anybody. A lease takes about 110
 // bytes.
 //
 // # States
@@ -21,7 +21,8 @@
 //     another inherits nothing of it.
 //   - Due never gives a lease whose deadline has not passed. Many that are overdue it gives in the order of the consensus tier's table.
 //   - Renewing costs O(1): the heap is put in order when an old deadline comes up, not when it moves.
-//   - Rests gives a lease whose true rest has fallen below the table's by a checkpoint's worth, soon after that.
+//   - TakeCheckpoints returns a lease soon after its checkpoint is due (see Urgency), and never one that is renewed every third of
+//     its TTL.
 //
 // # What it asks of its caller
 //

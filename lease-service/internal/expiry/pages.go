@@ -1,7 +1,7 @@
 package expiry
 
-// pageLen is how many elements a page has.
-const pageLen = 512
+// pageLen is how many elements a page has. With 1024, a page of slots fills whole pages of the Go heap.
+const pageLen = 1024
 
 // pages is a slice in pages. A slice that grows copies all that it has, which for a million leases keeps everyone waiting for half a
 // second; here no element ever moves. It never gives memory back.

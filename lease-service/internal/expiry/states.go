@@ -17,10 +17,13 @@ func (c *Clocks) become(i int32, state State) {
 	s.State = state
 	switch {
 	case state.runs() && s.pos < 0:
-		s.key = min(s.Deadline, c.outdated(s.Lease))
+		s.key = min(s.Deadline, c.checkpointAt(c.lastMove, s)) // a time in the past at worst has it examined early
 		c.push(i)
 	case !state.runs() && s.pos >= 0:
 		c.cut(s.pos)
+	}
+	if state == Foreign || state == Gone {
+		c.setUrgency(s, Renewed)
 	}
 }
 
@@ -35,6 +38,7 @@ func (c *Clocks) Start(id int64, deadline time.Duration) {
 	switch s.State {
 	case Foreign:
 		s.Deadline = deadline
+		c.setUrgency(s, Granted)
 		c.become(i, Live)
 	case Live, Stopped:
 		s.Deadline = max(s.Deadline, deadline)
@@ -50,6 +54,7 @@ func (c *Clocks) Renew(id int64, deadline time.Duration) bool {
 	}
 	s := c.slot(i)
 	s.Deadline = max(s.Deadline, deadline)
+	c.setUrgency(s, Renewed)
 	return true
 }
 

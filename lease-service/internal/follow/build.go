@@ -12,12 +12,16 @@ type Table struct {
 	Sequence uint64
 	View     *feedv1.View
 	Leases   []*consensusv1.LeaseEntry
+	// SettledInMs is the field of that name in LeaseTableResponse, for View; nil if unknown.
+	SettledInMs *uint32
 }
 
 // Build is a table being read in pages.
 type Build struct {
 	pages []page
-	view  *feedv1.View
+	// view and settledInMs come from the first page.
+	view        *feedv1.View
+	settledInMs *uint32
 	// leases is empty for a table of one page.
 	leases []*consensusv1.LeaseEntry
 	more   bool
@@ -52,7 +56,7 @@ func (b *Build) After() int64 {
 // Add takes in the next page.
 func (b *Build) Add(response *consensusv1.LeaseTableResponse) {
 	if len(b.pages) == 0 {
-		b.view = response.GetView()
+		b.view, b.settledInMs = response.GetView(), response.SettledInMs
 	}
 	next := page{last: ^uint64(0), sequence: response.GetSequence()}
 	if n := len(response.GetLeases()); response.GetMore() && n > 0 {
@@ -101,7 +105,7 @@ func (f *Follower) Finish(out []*feedv1.LeaseChange) (table *Table, changes []*f
 // compose brings all pages to the sequence of the newest.
 func (f *Follower) compose(b *Build) (*Table, bool) {
 	first, last := b.Span()
-	table := &Table{Sequence: last, View: b.view, Leases: b.leases}
+	table := &Table{Sequence: last, View: b.view, Leases: b.leases, SettledInMs: b.settledInMs}
 	if first == last {
 		return table, true
 	}
@@ -117,7 +121,7 @@ func (f *Follower) compose(b *Build) (*Table, bool) {
 			return nil, false
 		}
 		if change.GetView() != nil && sequence > viewAt {
-			table.View = change.GetView()
+			table.View, table.SettledInMs = change.GetView(), nil
 		}
 		b.replay(change, leases)
 	}

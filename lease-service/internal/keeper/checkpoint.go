@@ -8,12 +8,11 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// checkpointEvery is how much of a lease that nobody renews may pass until the consensus tier is told what is left: after a takeover it
-// lives longer by no more than that, and by the removal time. It is etcd's.
+// checkpointEvery is the longest interval between two checkpoints of a lease that is not renewed. It is etcd's.
 const checkpointEvery = 5 * time.Minute
 
 // checkpointsMax bounds the leases of one call, which go into one entry.
-const checkpointsMax = 512
+const checkpointsMax = 1024
 
 // checkpointsLocked begins the recording of rests and the clearing of those that keepalives wait for, one call of each at a time.
 // The caller holds the lock.
@@ -29,10 +28,10 @@ func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 		}
 	}
 	if !s.recording {
-		if epoch, sequence, rests := s.core.Rests(now, checkpointsMax); len(rests) > 0 {
+		if epoch, sequence, due := s.core.Checkpoints(now, checkpointsMax); len(due) > 0 {
 			s.recording = true
 			request := s.checkpoints(epoch)
-			request.Checkpoints, request.DecidedSequence = rests, sequence
+			request.Checkpoints, request.DecidedSequence = due, sequence
 			s.work.Go(func() { s.checkpoint(ctx, request, "recorded", &s.recording) })
 		}
 	}
@@ -59,6 +58,9 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	*underWay = false
 	s.follower.Told(sequence)
 	s.followedLocked(now)
+	if err == nil && len(request.GetCheckpoints()) == checkpointsMax {
+		signal(s.tickNow) // more are probably waiting
+	}
 }
 
 func (s *Service) checkpointOnce(ctx context.Context, request *consensusv1.CheckpointLeasesRequest) (sequence uint64, err error) {

@@ -32,6 +32,7 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	}
+	s.prepareJoin(ctx)
 	answers := make(chan ownership.Confirmation, 1)
 	var confirming sync.WaitGroup
 	confirming.Go(func() {
@@ -119,11 +120,12 @@ func (s *Service) blame(ctx context.Context, node tier.Node) {
 	}
 }
 
-// leave stops acknowledging and then tells the consensus tier so, which gives the leases to others at once. If it cannot be
+// leave checkpoints the leases, stops acknowledging and then tells the consensus tier so, which gives the leases to others at once. If it cannot be
 // reached in time, the others wait out the removal time.
 func (s *Service) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveMax)
 	defer cancel()
+	s.prepareLeave(ctx)
 	s.mu.Lock()
 	s.left.Store(true)
 	s.core.Leave()

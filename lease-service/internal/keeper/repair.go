@@ -118,7 +118,7 @@ func (s *Service) take(now time.Duration, table *follow.Table) {
 		close(s.loaded)
 	}
 	epoch := s.core.Epoch()
-	events := s.core.Load(now, table.Sequence, table.View, table.Leases, nil)
+	events := s.core.Load(now, table, nil)
 	s.announceLocked(events)
 	if s.core.Epoch() != epoch {
 		signal(s.beatNow)
@@ -135,7 +135,7 @@ func (s *Service) readPage(ctx context.Context, after int64, least uint64) (*con
 	}
 	bounded, cancel := s.cfg.Tier.Ask(ctx, node, pageTimeout)
 	defer cancel()
-	page, err := node.LeaseTable(bounded, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least})
+	page, err := node.LeaseTable(bounded, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least, LeaderOnly: true})
 	if err != nil {
 		s.blame(ctx, node)
 		return nil, fmt.Errorf("keeper: read the lease table at %s: %w", node.Address, err)

@@ -40,9 +40,10 @@ type Config struct {
 	Metrics *Metrics
 }
 
-// Service serves Keeper. Make one with New.
+// Service serves Keeper and Handover. Make one with New.
 type Service struct {
 	leasev1.UnimplementedKeeperServer
+	leasev1.UnimplementedHandoverServer
 	cfg Config
 
 	mu       sync.Mutex

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
+	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
 	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -35,16 +36,17 @@ type Core struct {
 	stops    map[int64][]stop
 	stopping int
 	// clears holds the leases whose checkpoint must be cleared before a keepalive is acknowledged.
-	clears map[int64]bool
+	clears   map[int64]bool
+	handover handover
 }
 
-// New makes the core of one start of an instance. checkpoint is how far the rest that the table has of a lease may lie above the true
-// one before it is to be recorded; 0 records none. drift is what is given up of the right for clocks whose rates differ.
+// New makes the core of one start of an instance. checkpoint is the longest interval between two checkpoints of a lease;
+// 0 disables them. drift is what is given up of the right for clocks whose rates differ.
 func New(self *feedv1.Instance, checkpoint time.Duration, drift ownership.Drift) *Core {
 	identity := ownership.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	return &Core{
 		self: identity, history: ownership.NewHistory(identity, RemovalDefault), right: ownership.NewRight(drift), clocks: expiry.New(checkpoint),
-		stops: map[int64][]stop{}, clears: map[int64]bool{},
+		stops: map[int64][]stop{}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
 
@@ -83,6 +85,9 @@ func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.
 // Confirmed takes in the answer to a heartbeat at now.
 func (c *Core) Confirmed(now time.Duration, confirmation ownership.Confirmation) {
 	if c.history.Lengthen(now, confirmation.Removal) {
+		c.clocks.Each(func(lease expiry.Lease) {
+			c.clocks.SetLimit(lease.ID, c.limit(now, lease.ID, lease.TTLS, lease.RemainingS))
+		})
 		c.retake(now)
 	}
 	c.outages(now) // the right may have ended meanwhile
@@ -110,9 +115,8 @@ func (c *Core) Leave() { c.right.End() }
 // Load takes in a table read at one lease sequence. One that is not newer than what is known is ignored. After a gap it appends to
 // events what is to be announced of the changes that were missed: which leases this instance owned and are gone, and which it owns
 // now and were granted. The sequence of those that are gone is the table's, for theirs is not known.
-func (c *Core) Load(
-	now time.Duration, sequence uint64, view *feedv1.View, leases []*consensusv1.LeaseEntry, events []Event,
-) []Event {
+func (c *Core) Load(now time.Duration, table *follow.Table, events []Event) []Event {
+	sequence, view, leases := table.Sequence, table.View, table.Leases
 	if c.loaded && sequence <= c.sequence {
 		return events
 	}
@@ -126,10 +130,14 @@ func (c *Core) Load(
 	if news {
 		c.fence()
 	}
+	if table.SettledInMs != nil {
+		c.history.SettledBy(now + time.Duration(*table.SettledInMs)*time.Millisecond)
+	}
 	c.clocks.BeginLoad()
 	for _, entry := range leases {
 		// One that was granted anew since is newly taken below, whatever was known of the id.
 		c.clocks.Put(entry.GetId(), entry.GetGrantedSequence(), entry.GetTtlS(), entry.GetRemainingTtlS())
+		c.loadLimit(now, entry)
 	}
 	c.clocks.Sweep()
 	c.loadedStops()
@@ -140,6 +148,7 @@ func (c *Core) Load(
 		// Between the two views others may have owned any of them.
 		c.retake(now)
 	}
+	c.planCheckpoints(now)
 	if gap {
 		events = c.found(missed, leases, events)
 	}
@@ -199,7 +208,7 @@ func (c *Core) Apply(now time.Duration, change *feedv1.LeaseChange, events []Eve
 	case change.GetView() != nil:
 		events = c.viewed(now, change.GetView(), events)
 	case change.GetCheckpoint() != nil:
-		c.checkpointed(change.GetCheckpoint())
+		c.checkpointed(now, change.GetCheckpoint())
 	}
 	return events, nil
 }
@@ -241,11 +250,6 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 	return events
 }
 
-func (c *Core) checkpointed(checkpoint *feedv1.LeaseCheckpoint) {
-	c.clocks.Checkpoint(checkpoint.GetId(), checkpoint.GetRemainingTtlS())
-	delete(c.clears, checkpoint.GetId())
-}
-
 // adopt is that of the history; leases is how many there are. If there are none, and the sequence has numbered nothing but views, there never
 // was one: the instances of a new cluster, which come one after the other, need not wait for each other.
 func (c *Core) adopt(now time.Duration, view *feedv1.View, leases int) (news, contiguous bool) {
@@ -269,6 +273,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	} else {
 		c.retake(now)
 	}
+	c.planCheckpoints(now)
 	return c.inherited(now, view, events)
 }
 
@@ -301,13 +306,20 @@ func (c *Core) fence() {
 // the lease begins anew. What ran out before the outage stays so.
 func (c *Core) restore(now, since time.Duration) {
 	c.clocks.Each(func(lease expiry.Lease) {
-		anew := expiry.Deadline(c.base(now, lease.ID), lease.RestS())
-		switch {
-		case lease.State == expiry.Foreign:
-		case now >= expiry.Deadline(since, lease.TTLS):
-			c.clocks.Start(lease.ID, anew)
-		case lease.Deadline > since: // it was granted in the outage if it has more than all of its time
-			c.clocks.Start(lease.ID, min(lease.Deadline+now-since, anew))
+		full := expiry.Deadline(c.base(now, lease.ID), lease.RestS())
+		extend := func(end time.Duration) time.Duration {
+			switch {
+			case now >= expiry.Deadline(since, lease.TTLS):
+				return max(end, full)
+			case end > since && end < full: // a lease granted during the outage gets no more than its TTL
+				return end + min(now-since, full-end)
+			}
+			return end
+		}
+		// Limits of other owners' leases move too: those owners may not have survived the outage.
+		c.clocks.SetLimit(lease.ID, extend(lease.Limit))
+		if lease.State != expiry.Foreign {
+			c.clocks.Start(lease.ID, extend(lease.Deadline))
 		}
 	})
 }
@@ -324,7 +336,8 @@ func (c *Core) retake(now time.Duration) {
 }
 
 func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
-	c.clocks.Start(lease.ID, expiry.Deadline(c.base(now, lease.ID), lease.RestS()))
+	c.clocks.Start(lease.ID, c.takeOverDeadline(now, lease))
+	c.clocks.Raise(now, lease.ID, expiry.Moved)
 	c.stopAgain(lease.ID)
 }
 

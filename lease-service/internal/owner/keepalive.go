@@ -1,11 +1,9 @@
 package owner
 
 import (
-	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
-	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
 // Verdict is what to answer about a lease now.
@@ -32,9 +30,13 @@ func (c *Core) KeepAlive(now time.Duration, id int64) (Verdict, int64) {
 	if lease.State != expiry.Live {
 		return Wait, 0
 	}
-	if lease.RemainingS > 0 || lease.Recording {
-		// Before a keepalive is acknowledged the checkpoint that shortened the rest is cleared: an owner to come would go by it.
-		c.clears[id] = true
+	if held := c.handover.awaitsJoiner(now, id); held || lease.RemainingS > 0 || lease.Recording {
+		// A checkpoint is cleared before a keepalive is acknowledged, because the next owner would rely on it. The lease must not run
+		// out while its keepalive waits here.
+		if !held {
+			c.clears[id] = true
+		}
+		c.clocks.Start(id, now+retryGrace)
 		return Wait, 0
 	}
 	c.clocks.Renew(id, expiry.Deadline(now, lease.TTLS))
@@ -82,32 +84,3 @@ func (c *Core) behind() bool { return c.sequence < c.right.Sequence() }
 
 // Current tells whether the instance has the right to acknowledge and a table that is not behind it.
 func (c *Core) Current(now time.Duration) bool { return c.Holds(now) && !c.behind() }
-
-// Clearing tells whether there are checkpoints to clear.
-func (c *Core) Clearing() bool { return len(c.clears) > 0 }
-
-// Clears lists up to limit leases whose checkpoints must be cleared, with the epoch to sign that with.
-func (c *Core) Clears(limit int) (epoch uint64, ids []int64) {
-	for id := range c.clears {
-		if len(ids) < limit {
-			ids = append(ids, id)
-		}
-	}
-	slices.Sort(ids)
-	return c.Epoch(), ids
-}
-
-// Rests takes up to limit leases whose rests are to be recorded at now, signed with the epoch and the sequence of the table by which they
-// were reckoned. Until the table tells of it, or of a clearing, no keepalive of theirs is acknowledged: whoever owned them next would
-// go by the rest.
-func (c *Core) Rests(now time.Duration, limit int) (epoch, sequence uint64, rests []*feedv1.LeaseCheckpoint) {
-	if !c.loaded || !c.Holds(now) {
-		return 0, 0, nil
-	}
-	c.clocks.Rests(now, limit, func(lease expiry.Lease) {
-		// Rounded up: the rest may be told too long, never too short.
-		rest := int64((lease.Deadline - now + time.Second - 1) / time.Second)
-		rests = append(rests, &feedv1.LeaseCheckpoint{Id: lease.ID, RemainingTtlS: min(rest, lease.TTLS)})
-	})
-	return c.Epoch(), c.sequence, rests
-}

@@ -197,7 +197,7 @@ func (w *world) plague() {
 
 func (w *world) failf(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("-seed %d at %v: %s", w.seed, w.now, fmt.Sprintf(format, args...))
+	w.t.Fatalf("-seed %d %s at %v: %s", w.seed, w.scenario, w.now, fmt.Sprintf(format, args...))
 }
 
 // explain prints what the processes know of the leases that are left.

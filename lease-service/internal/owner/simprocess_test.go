@@ -1,6 +1,7 @@
 package owner_test
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
@@ -28,6 +29,10 @@ type process struct {
 	rate   float64
 	offset time.Duration
 
+	startedAt time.Duration
+	// joining is set once the handover before the first heartbeat has begun, joined once it has ended.
+	joining, joined, leaving bool
+
 	deciding  int
 	recording bool
 	clearing  bool
@@ -46,10 +51,12 @@ func (p *process) start() {
 	p.starts++
 	p.up, p.reading, p.deciding, p.behind = true, false, 0, -1
 	p.recording, p.clearing = false, false
+	p.startedAt, p.joining, p.joined, p.leaving = w.now, false, false, false
 	p.rate = 1 + rateOff*(2*w.rand.Float64()-1)
 	p.offset = w.between(time.Hour, 100*time.Hour)
 	p.instance = &feedv1.Instance{Name: p.name, Incarnation: w.incarnation(p)}
-	p.core, p.follower = owner.New(p.instance, checkpointEvery, ownership.DriftDefault), follow.Follower{}
+	p.core, p.follower = owner.New(p.instance, w.checkpointEvery, ownership.DriftDefault), follow.Follower{}
+	p.read()
 	p.every(0, 500*time.Millisecond, p.beat)
 	p.every(w.between(0, 100*time.Millisecond), owner.TickEvery-5*time.Millisecond, p.tick)
 }
@@ -95,18 +102,76 @@ func (p *process) crash(down time.Duration) {
 	p.world.after(down, p.start)
 }
 
-// leave gives the leases up, tells so once, and starts anew later.
+// leave hands the leases over, reports that once, and starts again later.
 func (p *process) leave(down time.Duration) {
 	p.when(func() {
-		p.core.Leave()
-		instance := p.instance
-		p.toTier(func() {
-			if p.world.majority {
-				p.world.heard[instance.GetIncarnation()] = heard{instance, p.world.now, true}
-			}
+		if p.leaving {
+			return
+		}
+		p.leaving = true
+		p.core.PrepareLeave(p.clock())
+		p.awaitHandover(p.world.now+900*time.Millisecond, func() {
+			p.core.Leave()
+			instance := p.instance
+			p.toTier(func() {
+				if p.world.majority {
+					p.world.heard[instance.GetIncarnation()] = heard{instance, p.world.now, true}
+					p.world.decideView()
+				}
+			})
+			p.crash(down)
 		})
-		p.crash(down)
 	})
+}
+
+// awaitHandover calls done when the checkpoints of a handover are committed, or at a deadline.
+func (p *process) awaitHandover(deadline time.Duration, done func()) {
+	if p.core.HandoverPending() == 0 || p.world.now >= deadline {
+		done()
+		return
+	}
+	p.tick()
+	start := p.starts
+	p.world.after(10*time.Millisecond, func() {
+		if p.starts == start {
+			p.when(func() { p.awaitHandover(deadline, done) })
+		}
+	})
+}
+
+// join asks the instances of the view for a handover, and then sends the first heartbeat.
+func (p *process) join() {
+	w, start, peers := p.world, p.starts, p.core.View().GetInstances()
+	p.joining = true
+	done := func() {
+		if p.starts == start && !p.joined {
+			p.joined = true
+			p.when(p.beat)
+		}
+	}
+	waiting := len(peers)
+	if waiting == 0 || slices.ContainsFunc(peers, func(i *feedv1.Instance) bool { return i.GetName() == p.name }) {
+		done()
+		return
+	}
+	deadline := w.now + 650*time.Millisecond
+	w.after(deadline-w.now, done)
+	answered := func() {
+		if waiting--; waiting == 0 {
+			done()
+		}
+	}
+	for _, instance := range peers {
+		peer := w.named(instance.GetName())
+		if !peer.up {
+			answered() // connection refused
+			continue
+		}
+		w.toStart(peer, peer.starts, func() {
+			peer.core.PrepareJoin(peer.clock(), p.name)
+			peer.awaitHandover(deadline, func() { w.toStart(p, start, answered) })
+		})
+	}
 }
 
 // toTier and toProcess are the network.
@@ -137,6 +202,9 @@ func (w *world) toStart(p *process, start uint64, do func()) {
 }
 
 func (p *process) beat() {
+	if !p.joined {
+		return
+	}
 	w, sent, instance, start := p.world, p.clock(), p.instance, p.starts
 	p.toTier(func() {
 		if h := w.heard[instance.GetIncarnation()]; h.leaving || !w.majority {
@@ -159,10 +227,10 @@ func (p *process) beat() {
 }
 
 func (p *process) tick() {
-	w, now := p.world, p.clock()
+	now := p.clock()
 	p.core.Tick(now)
 	if p.deciding < 2 {
-		if d := p.core.Decide(now, 5); len(d.IDs) > 0 {
+		if d := p.core.Decide(now, p.batchMax()); len(d.IDs) > 0 {
 			p.deciding++
 			p.propose(p.starts, d)
 		}
@@ -172,26 +240,40 @@ func (p *process) tick() {
 		p.settle(id)
 	}
 	switch {
-	case !p.follower.Behind():
+	case !p.follower.Behind() && p.joining:
 		p.behind = -1
 	case p.behind < 0:
 		p.behind = now
 	case now-p.behind > 150*time.Millisecond && !p.reading:
-		p.reading = true
-		p.page(p.follower.Begin(), p.follower.Head())
-		start := p.starts
-		w.after(time.Second, func() {
-			if p.starts == start {
-				p.reading = false
-			}
-		})
+		p.read()
 	}
+}
+
+// batchMax limits the leases of one call. With faults it is small, so that calls overlap.
+func (p *process) batchMax() int {
+	if p.world.faults {
+		return 5
+	}
+	return 128
+}
+
+// read begins a read of the table.
+func (p *process) read() {
+	p.reading = true
+	p.page(p.follower.Begin(), p.follower.Head())
+	start := p.starts
+	p.world.after(time.Second, func() {
+		if p.starts == start {
+			p.reading = false
+		}
+	})
 }
 
 // checkpoints has rests recorded and cleared, one call of each at a time, which is given up after a while: what it proposed may come late
 // or twice.
 func (p *process) checkpoints(now time.Duration) {
-	if epoch, ids := p.core.Clears(5); len(ids) > 0 && !p.clearing {
+	limit := p.batchMax()
+	if epoch, ids := p.core.Clears(limit); len(ids) > 0 && !p.clearing {
 		p.clearing = true
 		var rests []*feedv1.LeaseCheckpoint
 		for _, id := range ids {
@@ -202,7 +284,7 @@ func (p *process) checkpoints(now time.Duration) {
 	if p.recording {
 		return
 	}
-	if epoch, sequence, rests := p.core.Rests(now, 5); len(rests) > 0 {
+	if epoch, sequence, rests := p.core.Checkpoints(now, limit); len(rests) > 0 {
 		p.recording = true
 		p.checkpoint(epoch, sequence, rests, &p.recording)
 	}
@@ -219,7 +301,11 @@ func (p *process) checkpoint(epoch, sequence uint64, rests []*feedv1.LeaseCheckp
 	if w.faults && w.chance(30) {
 		w.after(w.between(0, 5*time.Second), apply)
 	}
-	w.after(w.between(50*time.Millisecond, time.Second), func() {
+	took := 50 * time.Millisecond
+	if w.faults {
+		took = w.between(took, time.Second)
+	}
+	w.after(took, func() {
 		if p.starts == start {
 			*underWay = false
 		}
@@ -274,10 +360,14 @@ func (p *process) hear(change *feedv1.LeaseChange) {
 }
 
 func (p *process) apply(changes []*feedv1.LeaseChange) {
+	epoch := p.core.Epoch()
 	for _, change := range changes {
 		if _, err := p.core.Apply(p.clock(), change, nil); err != nil {
 			p.world.failf("%v", err)
 		}
+	}
+	if p.core.Epoch() != epoch {
+		p.beat()
 	}
 }
 
@@ -288,15 +378,20 @@ func (p *process) page(build *follow.Build, least uint64) {
 		if w.sequence() < least {
 			return
 		}
-		const limit = 10
+		limit := 24
+		if w.faults {
+			limit = 10
+		}
+		withAges := !w.faults || w.chance(70) // an older node reports none
 		response := &consensusv1.LeaseTableResponse{Sequence: w.sequence(), View: w.view}
+		if withAges {
+			response.SettledInMs = new(uint32(max(max(w.settled, w.nodeStarted+removal)-w.now, 0).Milliseconds() + 1))
+		}
 		for id := build.After() + 1; id <= 24; id++ {
 			if r := w.leases[id]; r != nil && len(response.Leases) == limit {
 				response.More = true
 			} else if r != nil {
-				response.Leases = append(response.Leases, &consensusv1.LeaseEntry{
-					Id: id, TtlS: int64(r.ttl / time.Second), RemainingTtlS: r.rest, GrantedSequence: r.sequence,
-				})
+				response.Leases = append(response.Leases, w.entry(id, r, withAges))
 			}
 		}
 		if p.deaf {
@@ -310,10 +405,13 @@ func (p *process) page(build *follow.Build, least uint64) {
 			}
 			table, changes, _ := p.follower.Finish(nil)
 			if table != nil {
-				p.core.Load(p.clock(), table.Sequence, table.View, table.Leases, nil)
+				p.core.Load(p.clock(), table, nil)
 			}
 			p.apply(changes)
 			p.reading = false
+			if table != nil && !p.joining {
+				p.join()
+			}
 		})
 	})
 }

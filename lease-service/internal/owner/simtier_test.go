@@ -45,6 +45,10 @@ type world struct {
 	// What the leader alone knows.
 	heard map[uint64]heard
 	led   time.Duration
+	// nodeStarted is when the leader's process started: it knows nothing of earlier times.
+	nodeStarted time.Duration
+	// settled is when no owner under an earlier view can acknowledge any more.
+	settled time.Duration
 
 	// refused counts decisions that met a lease granted after them.
 	expired, refused, acknowledged int
@@ -57,6 +61,11 @@ type world struct {
 	incarnations map[uint64]bool
 	// punctual has each expiry held against the bound that counts while nothing fails.
 	punctual bool
+	// lifetimeMax, if set, is how long any lease may exist after its last renewal.
+	lifetimeMax time.Duration
+	// scenario is printed with a failure.
+	scenario        string
+	checkpointEvery time.Duration
 }
 
 // record is a lease with what the checks know of it.
@@ -72,6 +81,8 @@ type record struct {
 	// rest is what the table says of it, and marked the sequence of that.
 	rest   int64
 	marked uint64
+	// markedAt is when the checkpoint was committed, and markedSettled what world.settled was then.
+	markedAt, markedSettled time.Duration
 	// stopped is who had stopped it, and under which epoch, when a client revoked it.
 	stopped *feedv1.Instance
 	epoch   uint64
@@ -94,23 +105,33 @@ var names = []string{"a", "b", "c", "d"}
 
 func newWorld(t *testing.T, seed uint64, faults bool) *world {
 	t.Helper()
-	w := &world{
-		scheduler: scheduler{rand: rand.New(rand.NewPCG(seed, 1))}, t: t, seed: seed,
-		faults: faults, clients: true, majority: true,
-		leases: map[int64]*record{}, last: map[int64]*record{}, view: &feedv1.View{}, heard: map[uint64]heard{}, incarnations: map[uint64]bool{},
-	}
-	for _, name := range names {
-		p := &process{world: w, name: name}
-		w.processes = append(w.processes, p)
-		p.start()
-	}
+	w := newEmptyWorld(t, seed, faults, names, checkpointEvery)
 	for id := int64(1); id <= 24; id++ {
 		w.after(w.between(0, 5*time.Second), func() { w.grant(id) })
 	}
-	w.look()
-	w.speak()
 	w.after(3*time.Second, w.plague)
 	return w
+}
+
+func newEmptyWorld(t *testing.T, seed uint64, faults bool, names []string, checkpointEvery time.Duration) *world {
+	t.Helper()
+	w := &world{
+		scheduler: scheduler{rand: rand.New(rand.NewPCG(seed, 1))}, t: t, seed: seed,
+		faults: faults, clients: true, majority: true, checkpointEvery: checkpointEvery,
+		leases: map[int64]*record{}, last: map[int64]*record{}, view: &feedv1.View{}, heard: map[uint64]heard{}, incarnations: map[uint64]bool{},
+	}
+	for _, name := range names {
+		w.addProcess(name)
+	}
+	w.look()
+	w.speak()
+	return w
+}
+
+func (w *world) addProcess(name string) {
+	p := &process{world: w, name: name}
+	w.processes = append(w.processes, p)
+	p.start()
 }
 
 func (w *world) sequence() uint64 { return uint64(len(w.changes)) }
@@ -142,11 +163,33 @@ func (w *world) grant(id int64) {
 		return
 	}
 	seconds := 2 + w.rand.Int64N(int64(ttlMax/time.Second)-1)
-	r := &record{ttl: time.Duration(seconds) * time.Second, sequence: w.sequence() + 1, alive: true, sent: w.now, renewed: w.now}
-	w.leases[id], w.last[id] = r, r
-	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Granted{Granted: &feedv1.LeaseGranted{Id: id, TtlS: seconds}}})
+	r := w.add(id, time.Duration(seconds)*time.Second)
 	r.every = w.between(100*time.Millisecond, r.ttl/3)
 	w.after(r.every, func() { w.keepAlive(id, r) })
+}
+
+// add commits the grant of a lease.
+func (w *world) add(id int64, ttl time.Duration) *record {
+	r := &record{ttl: ttl, sequence: w.sequence() + 1, alive: true, sent: w.now, renewed: w.now}
+	w.leases[id], w.last[id] = r, r
+	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Granted{Granted: &feedv1.LeaseGranted{Id: id, TtlS: int64(ttl / time.Second)}}})
+	return r
+}
+
+// entry returns a row of the table. Like a node, it notices a checkpoint up to 50 ms late.
+func (w *world) entry(id int64, r *record, withAge bool) *consensusv1.LeaseEntry {
+	entry := &consensusv1.LeaseEntry{Id: id, TtlS: int64(r.ttl / time.Second), RemainingTtlS: r.rest, GrantedSequence: r.sequence}
+	if r.rest > 0 && withAge {
+		at, settled := r.markedAt+50*time.Millisecond, r.markedSettled
+		if r.markedAt < w.nodeStarted {
+			at, settled = w.nodeStarted, w.nodeStarted+removal
+		}
+		if r.rest == entry.GetTtlS() {
+			at = max(at, settled)
+		}
+		entry.CheckpointAgeMs = new((w.now - at).Milliseconds() - 1)
+	}
+	return entry
 }
 
 // remove revokes a lease. Some client grants the id anew soon, often sooner than messages about the lease have arrived.
@@ -242,6 +285,12 @@ func (w *world) expire(p *feedv1.Instance, d owner.Decision) []consensusv1.Expir
 // look changes the view where that is due, as a leader does.
 func (w *world) look() {
 	w.decideView()
+	for id, r := range w.leases {
+		if w.lifetimeMax > 0 && w.now-r.renewed > w.lifetimeMax {
+			w.explain()
+			w.failf("lease %d of %v still exists %v after its last renewal", id, r.ttl, w.now-r.renewed)
+		}
+	}
 	w.after(100*time.Millisecond, w.look)
 }
 
@@ -276,6 +325,9 @@ func (w *world) decideView() {
 		return
 	}
 	slices.SortFunc(next.Instances, func(a, b *feedv1.Instance) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	if joined > 0 && len(present) > 0 || slices.ContainsFunc(next.GetDeparted(), func(d *feedv1.Departed) bool { return !d.GetReleased() }) {
+		w.settled = w.now + removal
+	}
 	w.view = next
 	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_View{View: next}})
 }
@@ -320,6 +372,7 @@ func (w *world) checkpoint(p *feedv1.Instance, epoch, decided uint64, rests []*f
 			w.cleared++
 		}
 		r.rest, r.marked = rest.GetRemainingTtlS(), w.sequence()+1
+		r.markedAt, r.markedSettled = w.now, w.settled
 		w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Checkpoint{Checkpoint: rest}})
 	}
 }

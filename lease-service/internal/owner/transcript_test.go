@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
+	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
 	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
 	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -143,7 +144,7 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 	sequence := a.number("seq")
 	switch command {
 	case "load":
-		return s.mine(core, core.Load(now, sequence, a.view(), a.leases(), nil)...)
+		return s.mine(core, core.Load(now, &follow.Table{Sequence: sequence, View: a.view(), Leases: a.leases()}, nil)...)
 	case "granted":
 		return s.apply(now, core, &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_Granted{
 			Granted: &feedv1.LeaseGranted{Id: a.ids[0], TtlS: int64(a.number("ttl"))},
@@ -226,7 +227,7 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 		core.Resume(a.duration("began", now), a.ids[0], a.number("seq"))
 		return s.mine(core)
 	case "rests":
-		epoch, sequence, rests := core.Rests(now, 10)
+		epoch, sequence, rests := core.Checkpoints(now, 10)
 		out := fmt.Sprintf("epoch=%d seq=%d", epoch, sequence)
 		for _, rest := range rests {
 			out += fmt.Sprintf(" %d:%d", rest.GetId(), rest.GetRemainingTtlS())

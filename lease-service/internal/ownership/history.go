@@ -105,6 +105,9 @@ func (h *History) Blank() {
 	h.unknown = h.newest().learned
 }
 
+// SettledBy applies the consensus tier's bound on when owners under unknown views stop acknowledging keepalives.
+func (h *History) SettledBy(at time.Duration) { h.unknown = min(h.unknown, at) }
+
 // begin forgets what came before: any instance may have owned any lease until now. Before the first view of all, of epoch 1, none did.
 func (h *History) begin(first step) {
 	h.steps = append(h.steps[:0], first)

@@ -1,0 +1,183 @@
+package expiry
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// checkpointRetry is the wait before a checkpoint that did not reach the table is proposed again.
+	checkpointRetry = 500 * time.Millisecond
+	// A checkpoint holds whole seconds, rounded up. These limit how much the rounding may add: a lease whose remaining time is
+	// further from a whole second waits until it passes the next one.
+	refreshRoundingMax  = 250 * time.Millisecond
+	handoverRoundingMax = 700 * time.Millisecond
+	// never is a time that is not reached.
+	never time.Duration = math.MaxInt64
+)
+
+// Urgency selects when the remaining TTL of a lease is checkpointed. Each level checkpoints no later than the one before.
+type Urgency uint8
+
+const (
+	// Renewed is a lease whose last event was a renewal here. It is checkpointed only if its client misses the next one.
+	Renewed Urgency = iota
+	// Granted is a lease that has not been renewed yet. A long one is checkpointed after the checkpoint interval.
+	Granted
+	// Moved is a lease that has changed owner, or may soon. It is checkpointed at once, and often while views keep changing.
+	Moved
+	// Leaving is a lease that is being handed over. It becomes Moved once its checkpoint is up to date.
+	Leaving
+)
+
+// Raise increases the urgency of a lease of this owner. A renewal resets it.
+func (c *Clocks) Raise(now time.Duration, id int64, urgency Urgency) {
+	if i, ok := c.find(id); ok && c.slot(i).State != Foreign && c.slot(i).State != Gone {
+		s := c.slot(i)
+		c.setUrgency(s, max(s.urgency, urgency))
+		if urgency >= Moved {
+			c.lastMove = now
+		}
+		c.reschedule(s, c.checkpointAt(now, s))
+	}
+}
+
+// Leaving returns the number of leases that a handover waits for: to be checkpointed, or revoked if they have run out.
+func (c *Clocks) Leaving() int { return c.leaving }
+
+func (c *Clocks) setUrgency(s *slot, urgency Urgency) {
+	if s.urgency == Leaving {
+		c.leaving--
+	}
+	if s.urgency = urgency; urgency == Leaving {
+		c.leaving++
+	}
+}
+
+// reschedule sets when Due next examines a running lease.
+func (c *Clocks) reschedule(s *slot, at time.Duration) {
+	if s.pos >= 0 {
+		s.key = min(s.Deadline, at)
+		c.down(int(s.pos))
+		c.up(int(s.pos))
+	}
+}
+
+// checkpointAt returns when the next checkpoint of a lease is due: at most now if it is due already.
+func (c *Clocks) checkpointAt(now time.Duration, s *slot) time.Duration {
+	end, inTable := s.end(), seconds(s.RestS())
+	switch {
+	case c.every == 0 || end == never:
+		return never
+	case s.urgency == Leaving && end-now > inTable:
+		return now // rounding does not matter: the checkpoint is capped
+	case s.urgency == Leaving:
+		return nextWholeSecond(now, end, handoverRoundingMax)
+	case s.RemainingS == 0 && s.urgency == Moved:
+		return now
+	case s.RemainingS == 0:
+		// Clients renew after a third of the TTL, and clientv3 up to half a second later than that.
+		idle := seconds(s.TTLS/2 + 1)
+		if s.urgency == Granted {
+			idle = min(idle, c.every)
+		}
+		return end - max(inTable-idle, 0)
+	case s.urgency == Moved:
+		// Back off while ownership is stable: if every process dies now, a quarter of that stable time is lost.
+		step := min(max(((now-c.lastMove)/4).Truncate(time.Second), time.Second), c.every)
+		return nextWholeSecond(max(now, end-max(inTable-step, 0)), end, refreshRoundingMax)
+	}
+	return end - max(inTable-c.every, 0)
+}
+
+// nextWholeSecond returns the first time from now on at which rounding up the time until end adds at most tolerance.
+func nextWholeSecond(now, end, tolerance time.Duration) time.Duration {
+	if fraction := (end - now) % time.Second; fraction > 0 && time.Second-fraction > tolerance {
+		return now + fraction
+	}
+	return now
+}
+
+// look queues a lease whose checkpoint is due, and sets when it is examined again. The caller restores the heap order.
+func (c *Clocks) look(now time.Duration, s *slot) {
+	at := c.checkpointAt(now, s)
+	if at <= now {
+		if !s.queued {
+			s.queued = true
+			c.queue = append(c.queue, s.ID)
+		}
+		at = never // TakeCheckpoints reschedules it
+	}
+	s.key = min(s.Deadline, at)
+}
+
+// TakeCheckpoints calls fn for up to limit leases that Due queued and whose checkpoint is still due, with the remaining time in
+// seconds. Each of them is Recording from then on.
+func (c *Clocks) TakeCheckpoints(now time.Duration, limit int, fn func(id, remainingS int64)) {
+	for limit > 0 && len(c.queue) > 0 {
+		i, ok := c.find(c.queue[0])
+		c.queue = c.queue[1:]
+		if !ok || !c.slot(i).queued {
+			continue
+		}
+		s := c.slot(i)
+		if s.queued = false; !s.State.runs() {
+			continue
+		}
+		if at := c.checkpointAt(now, s); at > now {
+			c.reschedule(s, at)
+			continue
+		}
+		// Rounded up: a checkpoint may be too long, never too short. 0 would clear it.
+		remainingS := min(max(int64((s.end()-now-1)/time.Second)+1, 1), s.TTLS)
+		if s.RemainingS == 0 || remainingS < s.RemainingS {
+			s.Recording = true
+			fn(s.ID, remainingS)
+			limit--
+		} else {
+			c.setUrgency(s, min(s.urgency, Moved))
+		}
+		c.reschedule(s, now+checkpointRetry)
+	}
+	if len(c.queue) == 0 {
+		c.queue = nil
+	}
+}
+
+// Checkpoint applies a change of a lease's checkpoint; remainingS 0 clears it. No other checkpoint of the lease can be committed any
+// more. The lease runs out by limit unless the checkpoint is cleared; the earliest limit since the last clearing is kept, so
+// that rounding does not accumulate.
+func (c *Clocks) Checkpoint(now time.Duration, id, remainingS int64, limit time.Duration) {
+	i, ok := c.find(id)
+	if !ok {
+		return
+	}
+	s := c.slot(i)
+	if s.RemainingS > 0 {
+		limit = min(limit, s.Limit)
+	}
+	if s.State.runs() {
+		limit = min(limit, s.Deadline)
+	}
+	s.RemainingS, s.Limit, s.Recording = remainingS, limit, false
+	if remainingS == 0 {
+		c.reschedule(s, now+checkpointRetry) // the keepalive that asked for the clearing goes first
+		return
+	}
+	c.setUrgency(s, min(s.urgency, Moved))
+	c.reschedule(s, c.checkpointAt(now, s))
+}
+
+// SetLimit replaces the Limit of a lease.
+func (c *Clocks) SetLimit(id int64, limit time.Duration) {
+	if i, ok := c.find(id); ok {
+		c.slot(i).Limit = limit
+	}
+}
+
+// Recorded notes that no checkpoint proposed so far can be committed any more.
+func (c *Clocks) Recorded() {
+	for i := range int32(c.slots.len) {
+		c.slot(i).Recording = false
+	}
+}
