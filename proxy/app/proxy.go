@@ -198,13 +198,13 @@ func (p *Proxy) status() (lag uint64, problem error) {
 	return p.observer.LastLag(), problem
 }
 
-// fence asks the consensus tier where a linearizable observer stands.
+// fence returns the revision of a linearizable read, or that of any member if there is no quorum.
 func (p *Proxy) fence(ctx context.Context) (watch.Fence, error) {
 	request, err := proto.Marshal(&consensusv1.FenceRequest{})
 	if err != nil {
 		return watch.Fence{}, fmt.Errorf("app: %w", err)
 	}
-	answer, err := p.calls.Do(ctx, &calls.Call{
+	answer, err := p.calls.DoOrLocal(ctx, p.monitor, &calls.Call{
 		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Request: request,
 	})
 	if err != nil {

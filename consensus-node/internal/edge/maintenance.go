@@ -22,7 +22,7 @@ import (
 func (s *Server) parseMaintenance(call *consensusv1.Call) (work, error) {
 	switch call.GetMethod() {
 	case consensusv1.Method_METHOD_FENCE:
-		return work{read: s.fenceRead().encoded(s), linear: true}, nil
+		return work{read: s.fenceRead().encoded(s), linear: !call.GetLocal()}, nil
 	case consensusv1.Method_METHOD_MEMBER_LIST:
 		request, err := decode[pb.MemberListRequest](call)
 		if err != nil {

@@ -244,7 +244,7 @@ func (s *Server) parseLease(call *consensusv1.Call) (work, error) {
 		return work{read: s.timeToLiveRead(request).encoded(s), linear: true, long: request.GetKeys()}, nil
 	case consensusv1.Method_METHOD_LEASE_LEASES:
 		_, err := decode[pb.LeaseLeasesRequest](call)
-		return work{read: s.leasesRead().encoded(s), linear: true, long: true}, err
+		return work{read: s.leasesRead().encoded(s), linear: !call.GetLocal(), long: true}, err
 	default:
 		return work{}, fmt.Errorf("%s is no lease call", call.GetMethod())
 	}

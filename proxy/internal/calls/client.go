@@ -60,6 +60,8 @@ type Call struct {
 	Patient bool
 	// checked is the method that a METHOD_CHECK is about.
 	checked consensusv1.Method
+	// local asks the member to answer from its own state; see DoOrLocal.
+	local bool
 }
 
 // Config is what a Client needs.
@@ -368,7 +370,7 @@ func (a *attempts) message() *consensusv1.Call {
 	return &consensusv1.Call{
 		Method: a.call.Method, Request: a.call.Request, SpanContext: a.call.SpanContext,
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
-		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.checked,
+		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.checked, Local: a.call.local,
 	}
 }
 

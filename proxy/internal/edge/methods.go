@@ -54,11 +54,11 @@ func rpcs() []rpc {
 			service: serviceLease, name: "LeaseTimeToLive", method: consensusv1.Method_METHOD_LEASE_TIME_TO_LIVE,
 			class: l, steps: timeToLive,
 		},
-		{service: serviceLease, name: "LeaseLeases", method: consensusv1.Method_METHOD_LEASE_LEASES, class: l, large: always},
+		{service: serviceLease, name: "LeaseLeases", method: consensusv1.Method_METHOD_LEASE_LEASES, class: l, large: always, steps: orLocal},
 
 		{
 			service: serviceCluster, name: "MemberList", method: consensusv1.Method_METHOD_MEMBER_LIST,
-			classify: classifyMemberList,
+			classify: classifyMemberList, steps: memberList,
 		},
 		{service: serviceCluster, name: "MemberAdd", method: consensusv1.Method_METHOD_MEMBER_ADD, class: w},
 		{service: serviceCluster, name: "MemberRemove", method: consensusv1.Method_METHOD_MEMBER_REMOVE, class: w},
@@ -67,8 +67,8 @@ func rpcs() []rpc {
 
 		{service: serviceMaintenance, name: "Status", method: consensusv1.Method_METHOD_STATUS, classify: classifyStatus, steps: statusWithUnreachable},
 		{service: serviceMaintenance, name: "Alarm", method: consensusv1.Method_METHOD_ALARM, classify: classifyAlarm},
-		{service: serviceMaintenance, name: "HashKV", method: consensusv1.Method_METHOD_HASH_KV, classify: ofMember, patient: always},
-		{service: serviceMaintenance, name: "Hash", method: consensusv1.Method_METHOD_HASH, classify: ofMember, patient: always},
+		{service: serviceMaintenance, name: "HashKV", method: consensusv1.Method_METHOD_HASH_KV, classify: ofMember, patient: always, steps: orLocal},
+		{service: serviceMaintenance, name: "Hash", method: consensusv1.Method_METHOD_HASH, classify: ofMember, patient: always, steps: orLocal},
 		{service: serviceMaintenance, name: "Defragment", method: consensusv1.Method_METHOD_DEFRAGMENT, class: w, steps: defragment},
 		{service: serviceMaintenance, name: "MoveLeader", method: consensusv1.Method_METHOD_MOVE_LEADER, classify: ofMember},
 		{service: serviceMaintenance, name: "Downgrade", method: consensusv1.Method_METHOD_DOWNGRADE, class: w},
@@ -146,4 +146,21 @@ func revoke(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer, er
 
 func timeToLive(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 	return e.config.Leases.TimeToLive
+}
+
+// orLocal serves a read that etcd also answers without a quorum.
+func orLocal(e *Edge) answering {
+	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+		return e.config.Calls.DoOrLocal(ctx, e.config.Monitor, call)
+	}
+}
+
+// memberList serves MemberList, which needs a quorum only if it is linearizable.
+func memberList(e *Edge) answering {
+	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+		if wire.MemberListLinearizable(call.Request) {
+			return e.config.Calls.Do(ctx, call)
+		}
+		return e.config.Calls.DoOrLocal(ctx, e.config.Monitor, call)
+	}
 }

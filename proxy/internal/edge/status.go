@@ -18,7 +18,7 @@ import (
 // errors, so no call waits for a dead member. A standalone member reports only on itself, as in etcd.
 func statusWithUnreachable(e *Edge) answering {
 	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-		answer, err := e.config.Calls.Do(ctx, call)
+		answer, err := e.config.Calls.DoOrLocal(ctx, e.config.Monitor, call)
 		if err != nil || e.config.Topology.Table().Own != "" {
 			return answer, err
 		}

@@ -63,13 +63,13 @@ func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.
 	return (*routing.Table).Spare, nil
 }
 
-// fence asks for the revision of everything acknowledged before.
+// fence asks for the revision of everything acknowledged before, or for one member's revision without a quorum.
 func (e *Edge) fence(ctx context.Context, requireLeader bool) (int64, error) {
 	request, err := proto.Marshal(&consensusv1.FenceRequest{})
 	if err != nil {
 		return 0, fmt.Errorf("edge: %w", err)
 	}
-	answer, err := e.config.Calls.Do(ctx, &calls.Call{
+	answer, err := e.config.Calls.DoOrLocal(ctx, e.config.Monitor, &calls.Call{
 		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Request: request, RequireLeader: requireLeader,
 	})
 	if err != nil {

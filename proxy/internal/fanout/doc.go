@@ -8,7 +8,8 @@
 // It promises that client streams stay open whatever becomes of hubs, that a slow client holds up nobody, and that
 // what waits for one client is bounded by its watch.Limits.
 //
-// A watch cannot be created without a leader. A stream on which one waits for longer than a request may take ends as Unavailable, so that
+// Without a quorum a watch starts at the revision of any member, as in etcd. It cannot be created if no member answers. A stream on
+// which one waits for longer than a request may take ends as Unavailable, so that
 // its client tries another endpoint; clientv3 takes the other watches of the stream along and goes on from where each stands. A
 // creation that was cancelled instead would end the watch for its user.
 //

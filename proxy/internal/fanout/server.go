@@ -188,7 +188,7 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// fence takes fences as long as creations wait for one. When the time of a request is over without one, as without a leader, it ends the
+// fence takes fences as long as creations wait for one. When the time of a request is over without one, as when no member answers, it ends the
 // stream: see the package comment. It may outlive the handler, but not by much: the context ends then.
 func (cs *clientStream) fence(ctx context.Context) {
 	for {
@@ -200,6 +200,7 @@ func (cs *clientStream) fence(ctx context.Context) {
 			return
 		}
 		cs.mu.Unlock()
+		seen := cs.told(0)
 		fence, err := cs.server.config.Fencer.Fence(ctx)
 		if status.Code(err) == codes.Unavailable {
 			cs.finish(err)
@@ -213,6 +214,8 @@ func (cs *clientStream) fence(ctx context.Context) {
 			}
 			continue
 		}
+		// Without a quorum the fence is one member's revision, which may be behind what this connection has seen.
+		fence.Header.Revision = max(fence.Header.Revision, seen)
 		cs.server.config.Hubs.know(fence.Header.Revision)
 		cs.with(false, func(c *watch.Core) { c.Fenced(n, fence) }) //nolint:contextcheck // streams to hubs are shared
 	}

@@ -11,6 +11,7 @@ import (
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
+	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 )
 
 // Waits between attempts at one keepalive, jittered by as much again.
@@ -94,7 +95,7 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 // later makes the next attempt after a wait that grows, or under the next view.
 func (r *renewal) later() {
 	if time.Since(r.began) >= r.timeout {
-		r.done(outcome{err: rpctypes.ErrGRPCTimeout})
+		r.done(outcome{err: timeoutError(r.instances.topology)})
 		return
 	}
 	wait := retryLongest
@@ -105,4 +106,12 @@ func (r *renewal) later() {
 		wait = retryShortest / 10 // most often it only moved
 	}
 	r.instances.after(wait+rand.N(wait), r)
+}
+
+// timeoutError returns etcd's error for a request to a lease's owner that timed out: it names a missing leader as the cause.
+func timeoutError(follower *topology.Follower) error {
+	if table := follower.Table(); table.ClusterID != 0 && !table.HasLeader() {
+		return rpctypes.ErrGRPCNoLeader
+	}
+	return rpctypes.ErrGRPCTimeout
 }

@@ -2,10 +2,12 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -60,6 +62,9 @@ func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv
 // timeToLive gives no answer if the lease went between the two questions.
 func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	answer, err := s.caller.Do(ctx, call)
+	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
+		return nil, timeoutError(s.topology)
+	}
 	if err != nil {
 		return nil, err
 	}

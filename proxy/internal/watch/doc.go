@@ -9,8 +9,8 @@
 //
 // # Fence
 //
-// A new watch starts at a fence, a revision R that a linearizable read gave: the created response carries R, start 0
-// means R+1. Several creations share a fence; requests behind a creation wait with it, so responses keep the order of
+// A new watch starts at a fence, a revision R that a linearizable read gave, or one member if there is no quorum: the
+// created response carries R, start 0 means R+1. Several creations share a fence; requests behind a creation wait with it, so responses keep the order of
 // requests.
 //
 // # Progress
