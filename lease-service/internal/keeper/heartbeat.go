@@ -23,16 +23,21 @@ const (
 	leaveMax = 2 * time.Second
 )
 
-// runHeartbeats confirms the instance again and again until the context ends. What holds the service's lock for long, such as a table of a
-// million leases, holds up no heartbeat: the answers are taken in beside, the newest alone. The first one gives this instance its share of the
-// leases, so it waits until they are known: whoever has them goes on meanwhile.
-func (s *Service) runHeartbeats(ctx context.Context) error {
+// runMembership joins the view and stays in it until the context ends. The first heartbeat gives this instance its share of the leases, so
+// it waits until they are known and their owners have checkpointed them.
+func (s *Service) runMembership(ctx context.Context) error {
 	select {
 	case <-s.loaded:
 	case <-ctx.Done():
 		return nil
 	}
 	s.prepareJoin(ctx)
+	return s.runHeartbeats(ctx)
+}
+
+// runHeartbeats sends heartbeats until the context ends. It never waits for the service's lock, which loading a large table holds for
+// long: another goroutine applies the newest answer.
+func (s *Service) runHeartbeats(ctx context.Context) error {
 	answers := make(chan ownership.Confirmation, 1)
 	var confirming sync.WaitGroup
 	confirming.Go(func() {

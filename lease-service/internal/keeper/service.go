@@ -96,7 +96,7 @@ func (s *Service) Parts() []lifecycle.Part {
 		{Name: "lease table", Run: s.runRepairs},
 		{Name: "keepalive proofs", Run: s.runProofs},
 		{Name: "lease expiry", Run: s.runTicks},
-		{Name: "heartbeats", Run: s.runHeartbeats, Stop: s.leave},
+		{Name: "heartbeats", Run: s.runMembership, Stop: s.leave},
 	}
 }
 
