@@ -22,7 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// Config is what an Engine needs.
+// Config configures an Engine.
 type Config struct {
 	Name        string
 	WindowBytes int
@@ -32,21 +32,21 @@ type Config struct {
 	Nodes       *source.Nodes
 	Topology    *cluster.Client
 	Metrics     *Metrics
-	// Tracer may be nil: no spans are made then.
+	// Tracer may be nil, which disables tracing.
 	Tracer trace.Tracer
 	Log    *slog.Logger
 }
 
 const (
-	// tickEvery is how often the core may try again what has to wait.
+	// tickEvery is the interval between calls to the core's Tick.
 	tickEvery = 100 * time.Millisecond
-	// callsMax bounds what waits for the engine's goroutine; whoever brings more waits.
+	// callsMax is the capacity of the engine goroutine's queue. Senders block when it is full.
 	callsMax = 256
-	// callsPerTurn bounds what is taken in before effects are carried out.
+	// callsPerTurn limits how many queued calls run before effects are executed.
 	callsPerTurn = 64
 )
 
-// Engine runs one hub. Make one with New.
+// Engine runs one hub. Create one with New.
 type Engine struct {
 	watchv1.UnimplementedHubServer
 
@@ -55,10 +55,11 @@ type Engine struct {
 	started chan struct{}
 	stopped chan struct{}
 	tasks   sync.WaitGroup
-	// looking has a token for each look-up that is under way, lookingFew for one of few keys.
+	// looking and lookingFew are semaphores for running lookups. lookingFew is reserved for lookups
+	// of at most fewKeys keys.
 	looking, lookingFew chan struct{}
 
-	// What follows belongs to the goroutine of Run.
+	// The following fields, except the atomic ones, are owned by the Run goroutine.
 
 	core    *hub.Core
 	streams map[uint64]*stream
@@ -67,7 +68,8 @@ type Engine struct {
 	repair  repair
 	lag     lag
 	leaving bool
-	// watched is the subject on which nodes are told that somebody watches; said is when they were last, zero if nobody does.
+	// watched is the bus subject on which the hub announces that it has watches. said is the time
+	// of the last announcement, or zero if there are no watches.
 	watched string
 	said    time.Time
 
@@ -78,7 +80,7 @@ type Engine struct {
 	behind    atomic.Uint64
 }
 
-// New makes an Engine.
+// New returns an Engine.
 func New(config Config) *Engine {
 	return &Engine{
 		config: config, calls: make(chan func(), callsMax), started: make(chan struct{}), stopped: make(chan struct{}),
@@ -86,10 +88,11 @@ func New(config Config) *Engine {
 	}
 }
 
-// Following tells whether the hub has a position in the feed.
+// Following reports whether the hub has a position in the feed.
 func (e *Engine) Following() bool { return e.following.Load() }
 
-// Run waits for a consensus node to say which cluster this is, and then runs the hub until the context ends.
+// Run waits for a consensus node to report the cluster ID, and then runs the hub until ctx is done.
+// It returns an error if the bus subscription fails.
 func (e *Engine) Run(ctx context.Context) error {
 	defer close(e.stopped)
 	clusterID := e.awaitCluster(ctx)
@@ -121,7 +124,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	return e.loop(ctx, failed)
 }
 
-// awaitCluster gives the cluster's id, or 0 if the context ends.
+// awaitCluster waits for the cluster ID and returns it, or 0 if ctx is done first.
 func (e *Engine) awaitCluster(ctx context.Context) uint64 {
 	for {
 		state, changed := e.config.Topology.State()
@@ -136,7 +139,7 @@ func (e *Engine) awaitCluster(ctx context.Context) uint64 {
 	}
 }
 
-// loop is the goroutine that owns the core.
+// loop is the event loop that owns the core.
 func (e *Engine) loop(ctx context.Context, failed <-chan error) error {
 	ticker := clock.Boottime{}.NewTicker(tickEvery)
 	defer ticker.Stop()
@@ -144,7 +147,7 @@ func (e *Engine) loop(ctx context.Context, failed <-chan error) error {
 	busy := make(chan struct{})
 	close(busy)
 	for more := false; ; {
-		// With work left the loop does not wait, but looks at what came in between two steps.
+		// While work remains, poll for input between steps instead of blocking.
 		ready := idle
 		if more {
 			ready = busy
@@ -165,7 +168,7 @@ func (e *Engine) loop(ctx context.Context, failed <-chan error) error {
 		more = e.core.Work()
 		e.carryOut(ctx)
 		if more {
-			runtime.Gosched() // whoever else has something to do on this processor goes first
+			runtime.Gosched() // let other goroutines run between catch-up steps
 		}
 	}
 }
@@ -181,7 +184,8 @@ func (e *Engine) takeMore() {
 	}
 }
 
-// post hands something to the engine's goroutine; false if the context or the engine has ended.
+// post queues call to run on the engine goroutine. It returns false if ctx is done or the engine
+// stops before the call is queued.
 func (e *Engine) post(ctx context.Context, call func()) bool {
 	select {
 	case e.calls <- call:
@@ -193,7 +197,7 @@ func (e *Engine) post(ctx context.Context, call func()) bool {
 	}
 }
 
-// receive takes in a message of the feed.
+// receive passes a feed message to the core.
 func (e *Engine) receive(ctx context.Context, m *feedv1.Message, header bus.Header) {
 	e.post(ctx, func() {
 		started := time.Now()
@@ -204,7 +208,7 @@ func (e *Engine) receive(ctx context.Context, m *feedv1.Message, header bus.Head
 	})
 }
 
-// carryOut does what the core asks for, and sees to it that queues are emptied and gaps repaired.
+// carryOut executes the core's effects, wakes the stream senders and starts any gap repair.
 func (e *Engine) carryOut(ctx context.Context) {
 	for _, effect := range e.core.Take() {
 		switch effect := effect.(type) {
@@ -230,7 +234,8 @@ func (e *Engine) carryOut(ctx context.Context) {
 	e.sayWatched(time.Now())
 }
 
-// watchedEvery is how often nodes are told that somebody watches; the first time at once.
+// watchedEvery is the interval between announcements to the nodes that the hub has watches. The
+// first announcement is immediate.
 const watchedEvery = time.Second
 
 func (e *Engine) sayWatched(now time.Time) {
@@ -239,7 +244,7 @@ func (e *Engine) sayWatched(now time.Time) {
 	case !e.core.Watched():
 		e.said = time.Time{}
 	case now.Sub(e.said) >= watchedEvery:
-		// A bus that does not carry it carries no changes either.
+		// Ignore the error: a bus that cannot carry this message carries no changes either.
 		_ = e.config.Bus.Publish(e.watched, nil, nil)
 		e.said = now
 	}

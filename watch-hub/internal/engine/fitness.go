@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// lagMax is how long a hub may know of a revision without having matched it, and still be fit. A proxy cannot tell by itself whether a hub that
-// keeps delivering old changes is slow, or the proxy.
+// lagMax is how long a known revision may remain unmatched before the hub reports itself unhealthy.
+// A proxy that keeps receiving old changes cannot determine whether it or the hub is slow.
 const lagMax = 5 * time.Second
 
-// judge measures the hub, and sees whether watches are better off at another.
+// judge updates the hub's metrics and its health, which proxies use to choose a hub.
 func (e *Engine) judge(now time.Time) {
 	stats := e.core.Stats()
 	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), e.feeder.CutOff()
@@ -28,7 +28,7 @@ func (e *Engine) judge(now time.Time) {
 // prefer other hubs.
 func (e *Engine) Lag() (revisions uint64, unfit bool) { return e.behind.Load(), e.unfit.Load() }
 
-// lag remembers since when the revisions beyond the live position have been known, the oldest first.
+// lag records when the revisions beyond the live position became known, oldest first.
 type lag struct{ heads []knownHead }
 
 type knownHead struct {
@@ -36,10 +36,11 @@ type knownHead struct {
 	since    time.Time
 }
 
-// headsMax bounds what is remembered: of a lag of more than some minutes less is told when it shrinks.
+// headsMax limits the recorded heads. A lag of more than several minutes is underreported while it
+// shrinks.
 const headsMax = 4096
 
-// at gives how long the oldest revision that is not matched has been known; 0 if there is none.
+// at returns how long the oldest unmatched revision has been known, or 0 if there is none.
 func (l *lag) at(now time.Time, position, head int64) time.Duration {
 	l.heads = slices.DeleteFunc(l.heads, func(h knownHead) bool { return h.revision <= position })
 	if head <= position {
