@@ -27,7 +27,7 @@ func DefaultLimits() Limits {
 	return Limits{ResponseBytes: 4<<20 - 64<<10, FragmentBytes: 2 << 20, BufferBytes: 16 << 20}
 }
 
-// Fence is the result of a linearizable read barrier that started after a create request arrived.
+// Fence is the result of a read barrier that started after a create request arrived.
 type Fence struct {
 	Header          wire.Header
 	CompactRevision int64

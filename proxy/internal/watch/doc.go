@@ -1,25 +1,31 @@
-// Package watch is the pure state machine of one client's Watch stream. Core takes in what the client asks, what a fence says and what hubs
-// deliver, and gives out responses for the client (Next) and effects for the hubs (Take). It promises, for each watch:
-// events in order, each once, none left out, whole revisions (or fragments if asked for), no header below the revision
-// that its creation reported, and nothing at or below a revision that a progress notice named. Its memory is bounded by
-// Limits: a watch whose client does not read is taken off its hub and put back when the client has read on.
+// Package watch is the state machine of one client's Watch stream; it performs no I/O. A Core takes
+// client requests, read barrier results and hub deliveries as input, and produces responses for the
+// client (Next) and effects for the hubs (Take).
 //
-// It asks its caller to carry out the effects in order before anything else reaches the Core, to report every interval of
-// a hub's stream in the order in which it came, and to take responses only when the client can be sent one.
+// For each watch, events are sent in order, exactly once and without gaps, in complete revisions
+// unless the client asked for fragments. No header is below the revision of the created response,
+// and no event at or below the revision of a progress notification follows it. Limits bounds the
+// memory: if the client does not read, a watch is unregistered from its hub until the client has
+// read enough.
 //
-// # Fence
+// The caller must execute the effects in order before passing further input to the Core, report
+// each hub stream's intervals in arrival order, and call Next only when it can send a response.
 //
-// A new watch starts at a fence, a revision R that a linearizable read gave, or one member if there is no quorum: the
-// created response carries R, start 0 means R+1. Several creations share a fence; requests behind a creation wait with it, so responses keep the order of
-// requests.
+// # Read barrier
+//
+// A new watch starts at a read barrier (Fence): the revision R returned by a linearizable read, or
+// by a single member if there is no quorum. The created response carries R, and start revision 0
+// means R+1. Several create requests can share a barrier. Requests that follow a create request
+// wait with it, so responses keep the order of the requests.
 //
 // # Progress
 //
-// A request waits (Asked) while the caller finds the revision that the answer should reach, and for a moment until that is Reached; then
-// Progress answers it.
+// A progress request stays pending (Asked) while the caller determines the target revision and
+// waits briefly for the watches to get there (Reached). Progress then answers it.
 //
-// The notice under id -1 moves every watch of a clientv3 stream to R+1. It is given only when every watch is in the live
-// path of its hub and has been sent everything up to R, the least position of all, when none starts above R+1 and none was
-// told of more than R already. Otherwise each watch in the live path gets its own notice; if there is none, the request
-// is remembered. Notices wait in the queue of responses like events do.
+// A notification at revision R with watch ID -1 advances every watch of a clientv3 stream to R+1,
+// so R is the lowest position of all watches. It is sent only if every watch is live on its hub and
+// has been sent everything up to R, none starts above R+1, and none has been sent a header above R.
+// Otherwise each live watch gets its own notification; if there is none, the request is deferred.
+// Notifications go through the same response queue as events.
 package watch
