@@ -179,7 +179,7 @@ compose-check:
 
 ## bench: measure against etcd; ROW=put-1000 runs one row, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
-bench: build bin/cluster bin/nats-server bin/etcd
+bench: build bin/cluster bin/nats-server bin/etcd bin/released
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
 ## test-compose: the whole system in containers, each service killed and cut off under load; needs Docker

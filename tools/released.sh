@@ -16,5 +16,6 @@ mkdir "$work/src"
 git archive "$commit" | tar -x -C "$work/src"
 make --no-print-directory -C "$work/src" build VERSION= LDFLAGS='-s -w'
 mv "$work"/src/bin/* "$work"
+ln -s ../nats-server "$work/nats-server" # for the split system in the benchmark
 # The directory appears complete or not at all. Two test packages may build it at once.
 [ -d "$target" ] || mv "$work" "$target"

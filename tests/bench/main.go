@@ -39,6 +39,7 @@ type settings struct {
 	row         *regexp.Regexp
 	systems     []string
 	without     []string
+	against     []string // folders with other builds of Holdfast
 	runs        int
 	measured    time.Duration
 	warmup      time.Duration
@@ -66,6 +67,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	row := set.String("row", "", "regular expression that a row's whole name matches; empty: all rows")
 	systems := set.String("systems", strings.Join(append(systemNames(), floor), ","), "systems to measure, where a row has them")
 	without := set.String("without", "", "processes of the split system that are not started, such as hub1,hub2; such results are not the system's")
+	against := set.String("against", "", "folders with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
 	seconds := set.Float64("seconds", 5, "seconds that are measured in each run")
 	warmup := set.Float64("warmup", 1, "seconds of load before that")
 	set.IntVar(&s.runs, "runs", 5, "runs of each row on each system")
@@ -90,7 +92,12 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	if s.row, err = regexp.Compile("^(?:" + orAll(*row) + ")$"); err != nil {
 		return s, fmt.Errorf("-row: %w", err)
 	}
-	s.systems, s.without = fields(*systems), fields(*without)
+	s.systems, s.without, s.against = fields(*systems), fields(*without), fields(*against)
+	for i := range s.against {
+		if s.against[i], err = filepath.Abs(s.against[i]); err != nil {
+			return s, err
+		}
+	}
 	s.measured, s.warmup = inSeconds(*seconds), inSeconds(*warmup)
 	return s, s.check()
 }
@@ -181,15 +188,35 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 		possible = append(possible, r)
 	}
 	for _, t := range turns(possible, s.systems, s.runs) {
-		got, err := measure(ctx, s, t.row, t.system, t.run, stderr)
-		if err != nil {
-			return fmt.Errorf("%s, %s, run %d: %w", t.row.name, t.system, t.run, err)
+		for _, b := range s.builds(t.system) {
+			got, err := measure(ctx, b.settings, t.row, t.system, t.run, stderr)
+			if err != nil {
+				return fmt.Errorf("%s, %s, run %d: %w", t.row.name, b.label, t.run, err)
+			}
+			got.System = b.label
+			if err := got.writeLine(file); err != nil {
+				return err
+			}
+			_, _ = fmt.Fprintln(stdout, got)
+			results = append(results, got)
 		}
-		if err := got.writeLine(file); err != nil {
-			return err
-		}
-		_, _ = fmt.Fprintln(stdout, got)
-		results = append(results, got)
 	}
 	return nil
+}
+
+// build is one set of programs for a system, with its name in the results.
+type build struct {
+	label    string
+	settings settings
+}
+
+// builds returns the current build of a system, followed by those of -against as SYSTEM@FOLDER.
+func (s settings) builds(system string) []build {
+	all := []build{{system, s}}
+	if system == standalone || system == split {
+		for _, s.bin = range s.against {
+			all = append(all, build{system + "@" + filepath.Base(s.bin), s})
+		}
+	}
+	return all
 }

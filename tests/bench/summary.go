@@ -98,6 +98,9 @@ func writeTable(w io.Writer, results []result) {
 		if g.system != etcd {
 			g.writeRatios(table, columns, etcd, resultsOf(results, g.row, etcd))
 		}
+		if current, _, other := strings.Cut(g.system, "@"); other {
+			g.writeRatios(table, columns, current, resultsOf(results, g.row, current))
+		}
 		base := g.results[0].Base
 		g.writeRatios(table, columns, base, resultsOf(results, base, g.system))
 	}
