@@ -30,7 +30,7 @@ type node interface {
 	// way gives what carries calls there now, those with a large answer or the others.
 	way(large bool) (way, error)
 	// queue is where writes wait for room on that way.
-	queue() *line
+	queue() *admissionQueue
 	Close()
 }
 
@@ -44,17 +44,17 @@ type way interface {
 func newNode(endpoint string, config *Config) node {
 	if conn, err := config.Pool.Get(endpoint); err == nil {
 		if taker, ok := conn.(Taker); ok {
-			return &own{taker: taker, limits: &config.Limits, line: newLine()}
+			return &own{taker: taker, limits: &config.Limits, admission: newAdmissionQueue()}
 		}
 	}
 	d := &dialer{endpoint: endpoint, config: config}
-	return remote{others: batch.NewHolder(d.open), large: batch.NewHolder(d.open), line: newLine()}
+	return remote{others: batch.NewHolder(d.open), large: batch.NewHolder(d.open), admission: newAdmissionQueue()}
 }
 
 // remote is a node that streams of batches lead to: answers come one after the other on each, and one of half a gigabyte takes seconds.
 type remote struct {
 	others, large *callHolder
-	line          *line
+	admission     *admissionQueue
 }
 
 func (r remote) way(large bool) (way, error) {
@@ -64,7 +64,7 @@ func (r remote) way(large bool) (way, error) {
 	return r.others.Stream()
 }
 
-func (r remote) queue() *line { return r.line }
+func (r remote) queue() *admissionQueue { return r.admission }
 
 func (r remote) Close() {
 	r.others.Close()

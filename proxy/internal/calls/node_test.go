@@ -53,11 +53,11 @@ func TestReplacedAddressesAreForgotten(t *testing.T) {
 		voters["old"].say(1, 1)
 		for _, endpoint := range []string{"replaced", "new"} {
 			c.nodes.Store(endpoint, &strict{})
-			c.laggards.Store(endpoint, time.Now())
-			c.workers[routing.Serializable].Store(endpoint, sign{})
+			c.lag.timedOut.Store(endpoint, time.Now())
+			c.lag.answered[routing.Serializable].Store(endpoint, lastAnswer{})
 		}
 		c.node("old")
-		for _, known := range []*sync.Map{&c.nodes, &c.laggards, &c.workers[routing.Serializable]} {
+		for _, known := range []*sync.Map{&c.nodes, &c.lag.timedOut, &c.lag.answered[routing.Serializable]} {
 			_, replaced := known.Load("replaced")
 			require.False(t, replaced)
 			_, stays := known.Load("new")

@@ -21,12 +21,12 @@ type own struct {
 	limits *batch.Limits
 	// calls and bytes are of the calls that are not answered yet.
 	calls, bytes atomic.Int64
-	line         *line
+	admission    *admissionQueue
 }
 
 func (o *own) way(bool) (way, error) { return o, nil }
 
-func (o *own) queue() *line { return o.line }
+func (o *own) queue() *admissionQueue { return o.admission }
 
 // Close does nothing: the node answers what it was given.
 func (o *own) Close() {}

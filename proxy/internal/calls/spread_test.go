@@ -42,11 +42,11 @@ func (m *member) Join(stream consensusv1.Consensus_JoinServer) error {
 	return nil
 }
 
-func (m *member) way(bool) (way, error) { return m, nil }
-func (m *member) queue() *line          { return nil }
-func (m *member) Close()                {}
-func (m *member) Cancel(uint64) bool    { return true }
-func (m *member) Withdraw(uint64) bool  { return true }
+func (m *member) way(bool) (way, error)  { return m, nil }
+func (m *member) queue() *admissionQueue { return nil }
+func (m *member) Close()                 {}
+func (m *member) Cancel(uint64) bool     { return true }
+func (m *member) Withdraw(uint64) bool   { return true }
 
 func (m *member) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	takes, err := time.ParseDuration(string(call.GetRequest()))
@@ -112,10 +112,10 @@ func TestALongReadStaysWithItsFollower(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, routing.Answered, spread(t, c, "1ms"))
 		require.Equal(t, routing.Answered, <-long)
-		require.False(t, c.lags("follower"))
+		require.False(t, c.lag.lagging("follower"))
 
 		require.Equal(t, routing.Lost, spread(t, c, "3s"), "it has answered nothing since")
-		require.True(t, c.lags("follower"))
+		require.True(t, c.lag.lagging("follower"))
 	})
 }
 
@@ -130,7 +130,7 @@ func TestSerializableAnswersKeepNoSmallRead(t *testing.T) {
 			synctest.Wait()
 			require.Equal(t, routing.Answered, first(t, c, routing.Serializable, "1ms"))
 			require.Equal(t, routing.Lost, <-long)
-			require.True(t, c.lags("follower"))
+			require.True(t, c.lag.lagging("follower"))
 		})
 	}
 }
@@ -172,7 +172,7 @@ func TestALongSerializableReadMakesNoLaggard(t *testing.T) {
 		c.nodes.Store("leader", &member{id: 1})
 		_, err := c.Do(t.Context(), &Call{Class: routing.Serializable, Large: true, Request: []byte("3s")})
 		require.NoError(t, err)
-		require.False(t, c.lags("follower"))
+		require.False(t, c.lag.lagging("follower"))
 	})
 }
 

@@ -19,17 +19,17 @@ import (
 // crowded is a node that has room for so many calls, and answers them at once.
 type crowded struct {
 	member
-	line *line
+	line *admissionQueue
 
 	mu    sync.Mutex
 	room  int
 	taken []string
 }
 
-func newCrowded() *crowded { return &crowded{line: newLine()} }
+func newCrowded() *crowded { return &crowded{line: newAdmissionQueue()} }
 
-func (c *crowded) way(bool) (way, error) { return c, nil }
-func (c *crowded) queue() *line          { return c.line }
+func (c *crowded) way(bool) (way, error)  { return c, nil }
+func (c *crowded) queue() *admissionQueue { return c.line }
 
 func (c *crowded) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	c.mu.Lock()
@@ -47,7 +47,7 @@ func (c *crowded) free(room int) {
 	c.mu.Lock()
 	c.room += room
 	c.mu.Unlock()
-	time.Sleep(roomEvery)
+	time.Sleep(capacityPoll)
 	synctest.Wait()
 }
 
@@ -84,7 +84,7 @@ func TestWritesWaitForRoomInTheirOrder(t *testing.T) {
 		require.Equal(t, []string{"a", "b", "d"}, node.taken)
 		began := time.Now()
 		require.Equal(t, errTooMany, <-e)
-		require.InDelta(t, c.config.Timeout/2, time.Since(began), float64(2*roomEvery))
+		require.InDelta(t, c.config.Timeout/2, time.Since(began), float64(2*capacityPoll))
 	})
 }
 
@@ -129,7 +129,7 @@ func TestWritesWaitForRoomInTheLeadersQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := &packed{}
-		node.line, node.room = newLine(), 10
+		node.line, node.room = newAdmissionQueue(), 10
 		node.refuses.Store(10)
 		c.nodes.Store("old", node)
 		voters["old"].say(1, 1)
@@ -149,7 +149,7 @@ func TestOneWriteAtATimeAsksAFullLeader(t *testing.T) {
 		c, voters := voted(t)
 		const writers, refuses = 90, 1000
 		node := &packed{}
-		node.line, node.room = newLine(), writers
+		node.line, node.room = newAdmissionQueue(), writers
 		node.refuses.Store(refuses)
 		c.nodes.Store("old", node)
 		voters["old"].say(1, 1)
@@ -200,7 +200,7 @@ func TestTheLineIsBounded(t *testing.T) {
 // slow is a node that carries out one write after the other, also those that nobody waits for any more, although their room is free again.
 type slow struct {
 	member
-	line *line
+	line *admissionQueue
 	work chan func()
 
 	mu      sync.Mutex
@@ -208,8 +208,8 @@ type slow struct {
 	waiting map[uint64]batch.Waiter[*consensusv1.Answer]
 }
 
-func (s *slow) way(bool) (way, error) { return s, nil }
-func (s *slow) queue() *line          { return s.line }
+func (s *slow) way(bool) (way, error)  { return s, nil }
+func (s *slow) queue() *admissionQueue { return s.line }
 
 func (s *slow) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	s.mu.Lock()
@@ -243,7 +243,7 @@ func TestTooManyWritersGetWhatTheNodeCanDo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		const takes, lasts = 100 * time.Millisecond, 30 * time.Second
-		node := &slow{line: newLine(), work: make(chan func(), 1000), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
+		node := &slow{line: newAdmissionQueue(), work: make(chan func(), 1000), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
 		c.nodes.Store("old", node)
 		voters["old"].say(1, 1)
 		ctx, stop := context.WithCancel(t.Context())
@@ -272,7 +272,7 @@ func TestTooManyWritersGetWhatTheNodeCanDo(t *testing.T) {
 func TestALongTransactionHoldsUpNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
-		node := &slow{line: newLine(), work: make(chan func(), 2), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
+		node := &slow{line: newAdmissionQueue(), work: make(chan func(), 2), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
 		node.line.refused.Store(true)
 		c.nodes.Store("old", node)
 		voters["old"].say(1, 1)

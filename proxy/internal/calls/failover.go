@@ -1,0 +1,143 @@
+package calls
+
+import (
+	"time"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+)
+
+const (
+	// hungAfter is how long a read that others can answer waits for the first node. It may be a large read rather than a node that
+	// hangs, so the second node gets all the time that is left.
+	hungAfter = 2 * time.Second
+	// settledAfter is how long a write waits for a former leader to report its outcome.
+	settledAfter = time.Second
+)
+
+// failover decides when an attempt that has been sent stops waiting for its node.
+type failover struct {
+	call     *Call
+	class    routing.Class
+	endpoint string
+	// table is the last topology that was considered.
+	table *routing.Table
+	// until is when the node is given up; deadline is when the whole call is.
+	until, deadline time.Time
+	// optional is set while another member could answer instead. Such an attempt ignores the topology: a node that goes away breaks
+	// its stream, and one that hangs is given up after hungAfter, before it is reported lost.
+	optional bool
+}
+
+// newFailover returns the failover of the call's current attempt.
+func (a *attempts) newFailover(endpoint string, table *routing.Table) failover {
+	f := failover{
+		call: a.call, class: a.class, endpoint: endpoint, table: table, until: a.over, deadline: a.over,
+		optional: anyMemberAnswers(a.class) && a.count == 1,
+	}
+	if f.optional {
+		f.giveUpBy(a.began.Add(hungAfter))
+	}
+	return f
+}
+
+// anyMemberAnswers reports whether reads of a class may go to any voting member.
+func anyMemberAnswers(class routing.Class) bool {
+	return class == routing.Serializable || class == routing.Spread
+}
+
+func (f *failover) giveUpBy(at time.Time) {
+	if at.Before(f.until) {
+		f.until = at
+	}
+}
+
+// observe takes the current topology, and reports whether it is new and shows that the node no longer serves the call.
+func (f *failover) observe(table *routing.Table) (lost bool) {
+	if table == f.table || f.optional {
+		return false
+	}
+	f.table = table
+	if !table.Serves(f.class, f.endpoint) {
+		return true
+	}
+	if f.class == routing.Write {
+		f.until = f.deadline // it may lead again
+	}
+	return false
+}
+
+// nodeLost reports whether to abandon an attempt whose node no longer serves it, and with which outcome. A read goes elsewhere at once.
+// A write that was sent waits a little: a former leader can usually report whether it is safe to retry.
+func (f *failover) nodeLost(way way, id uint64) (outcome routing.Outcome, abandon bool) {
+	switch {
+	case f.class != routing.Write:
+		return routing.Lost, true
+	case !way.Withdraw(id):
+		return routing.NotSent, true
+	case f.call.Patient && f.table.Reaches(f.endpoint): // the node may be working on it, whichever member leads
+	default:
+		f.giveUpBy(time.Now().Add(settledAfter))
+	}
+	return routing.Answered, false
+}
+
+// timedOut reports whether the node is given up at now, and marks it as lagging where that is the likely cause. A long read stays with a
+// member that has answered others since began: starting again would cost another member, perhaps the busy leader, all the work.
+func (f *failover) timedOut(now, began time.Time, lag *lagTracker) bool {
+	if now.Before(f.until) {
+		return false
+	}
+	if !f.optional {
+		return true
+	}
+	mayBeLong := f.class == routing.Spread || f.call.Large // a serializable read of one key takes no time
+	if mayBeLong && lag.answeredSince(f.endpoint, f.class, began, f.call.MinRevision) {
+		f.until, f.optional = f.deadline, false
+		return false
+	}
+	if f.class == routing.Spread || !f.call.Large { // a large serializable read may take as long anywhere
+		lag.markLagging(f.endpoint, now)
+	}
+	return true
+}
+
+// await waits for the outcome of one attempt, until its failover gives the node up or the call's time is over.
+func (a *attempts) await(w *waiter, way way, id uint64, endpoint string, table *routing.Table) (result, routing.Outcome) {
+	select {
+	case r := <-w.done: // most reads in the node's own process are answered before Go returns
+		return r, routing.Answered
+	default:
+	}
+	f, attendant := a.newFailover(endpoint, table), &a.client.attendant
+	attendant.add(a.ctx, w, f.until)
+	defer attendant.remove(w)
+	for {
+		// The first pass covers topology changes from before add, which the attendant does not report.
+		until := f.until
+		if f.observe(a.client.config.Topology.Table()) {
+			a.admission.release() // the writes behind this one go elsewhere
+			if outcome, abandon := f.nodeLost(way, id); abandon {
+				a.avoid = endpoint
+				return result{}, outcome
+			}
+		}
+		if !f.until.Equal(until) {
+			attendant.expect(w, f.until)
+		}
+		r := <-w.done
+		if !r.called {
+			return r, routing.Answered
+		}
+		now := time.Now()
+		over := a.ctx.Err() != nil || !now.Before(a.over)
+		timedOut := !over && f.timedOut(now, a.began, &a.client.lag)
+		attendant.heard(w, f.until)
+		switch {
+		case over:
+			return result{}, expired
+		case timedOut:
+			a.avoid = endpoint
+			return result{}, routing.Lost
+		}
+	}
+}
