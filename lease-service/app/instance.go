@@ -83,6 +83,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	i := &Instance{config: config}
 	i.tier = tier.New(cluster.Config{
 		Endpoints: config.ConsensusEndpoints, Dial: deps.Dial, Network: deps.Network, Log: deps.Logger,
+		Health: func() (uint64, error) { return i.service.Lag(), i.check() },
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
 			Name: config.Name, Run: deps.Incarnation, Address: config.address(),

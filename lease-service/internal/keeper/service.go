@@ -108,6 +108,14 @@ func (s *Service) Serving() bool {
 	return s.core.Serving(now)
 }
 
+// Lag returns how many lease changes are known to exist and have not been applied here.
+func (s *Service) Lag() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	position, _ := s.follower.Position()
+	return max(s.follower.Head(), position) - position
+}
+
 // View is the newest view known, or nil. It is shared and must not be changed.
 func (s *Service) View() *feedv1.View {
 	s.mu.Lock()
