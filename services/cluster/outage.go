@@ -14,8 +14,8 @@ import (
 const (
 	// warnEvery is the interval between warnings about one outage.
 	warnEvery = 30 * time.Second
-	// warnGapMin limits the warnings about a peer that keeps failing and recovering.
-	warnGapMin = 3 * time.Second
+	// warnGap limits the warnings about a peer that keeps failing and recovering.
+	warnGap = 3 * time.Second
 )
 
 // OutageLog logs rate-limited warnings while one peer is unreachable, and one line when it recovers.
@@ -36,7 +36,7 @@ func (o *OutageLog) Observe(err error) {
 	case err == nil && o.open:
 		o.open = false
 		o.Log.Info(o.Peer + " is reachable again")
-	case err != nil && (since >= warnEvery || !o.open && since >= warnGapMin):
+	case err != nil && (since >= warnEvery || !o.open && since >= warnGap):
 		o.open, o.warned = true, time.Now()
 		o.Log.Warn(o.Peer+" is unreachable", "error", err)
 	}

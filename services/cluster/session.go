@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// backoffMin and backoffMax bound the wait between attempts to join a node.
-	backoffMin = 50 * time.Millisecond
-	backoffMax = time.Second
+	// backoffFirst and backoffMax bound the wait between attempts to join a node.
+	backoffFirst = 50 * time.Millisecond
+	backoffMax   = time.Second
 	// silenceTimeout is how long a node may send nothing before it counts as unreachable. Nodes report
 	// every second. Dropped packets end no stream, and gRPC's keepalive takes 13 s to notice them.
 	silenceTimeout = 3 * time.Second
@@ -56,7 +56,7 @@ func (s *session) close() {
 
 // run rejoins with jittered exponential backoff until ctx ends.
 func (s *session) run(ctx context.Context) {
-	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
+	for backoff := backoffFirst; ; backoff = min(2*backoff, backoffMax) {
 		started := time.Now()
 		joined, err := s.join(ctx)
 		if ctx.Err() != nil {
@@ -66,6 +66,7 @@ func (s *session) run(ctx context.Context) {
 		if !joined || errors.Is(err, errSilent) {
 			s.outage.Observe(err)
 		}
+		s.unverified.Store(false)
 		s.update(ctx, func(state *State) *State {
 			if last := state.failures[s.endpoint.Address]; last != nil && last.Error() == err.Error() {
 				return state
@@ -73,7 +74,7 @@ func (s *session) run(ctx context.Context) {
 			return state.Lost(s.endpoint.Address, err)
 		})
 		if joined && time.Since(started) > backoffMax {
-			backoff = backoffMin
+			backoff = backoffFirst
 		}
 		if clock.Pause(ctx, backoff/2+rand.N(backoff/2)) != nil {
 			return
@@ -87,7 +88,6 @@ func (s *session) update(ctx context.Context, change func(*State) *State) {
 		if ctx.Err() != nil {
 			return state
 		}
-		s.unverified.Store(false)
 		return change(state)
 	})
 }
@@ -118,6 +118,9 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 		s.update(ctx, func(state *State) *State {
 			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {
 				state, err = state.Joined(s.endpoint.Address, report)
+			}
+			if err == nil {
+				s.unverified.Store(false)
 			}
 			return state
 		})

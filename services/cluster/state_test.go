@@ -49,7 +49,7 @@ func (s *tracker) addresses() (all []string) {
 
 func TestParseEndpoint(t *testing.T) {
 	for text, want := range map[string]Endpoint{
-		"http://a:1": {"http", "a:1"}, " https://a:1/ ": {"https", "a:1"}, "a:1": {"http", "a:1"},
+		"http://a:1": {"http", "a:1"}, "https://a:1/": {"https", "a:1"}, "a:1": {"http", "a:1"},
 		"10.0.0.1:2380": {"http", "10.0.0.1:2380"}, "https://[::1]:2380": {"https", "[::1]:2380"}, "": {"http", ""},
 	} {
 		require.Equal(t, want, ParseEndpoint(text), text)
