@@ -13,6 +13,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -54,14 +55,14 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	var asking sync.WaitGroup
 	for i, m := range state.Members {
 		members[i].Member = m
-		if m.Err != nil {
-			continue
-		}
 		asking.Go(func() {
 			switch err := s.ask(ctx, &members[i]); {
+			case err == nil:
+				members[i].Err = nil
+			case m.Err != nil: // the Join stream's error is the more precise one
 			case status.Code(err) == codes.DeadlineExceeded:
 				members[i].Err = fmt.Errorf("no response for %v", askTimeout)
-			case err != nil:
+			default:
 				members[i].Err = cluster.Cause(err)
 			}
 		})
@@ -74,12 +75,14 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 
 var errStarting = errors.New("the node is still joining the cluster")
 
+// ask fills in the member's answers, or none if it fails. For a member that was unreachable it waits
+// for the next connection attempt, so that one that has just started is not listed as down.
 func (s *Server) ask(ctx context.Context, m *member) error {
 	conn, err := s.Cluster.Pool().Get(m.Address)
 	if err != nil {
 		return err
 	}
-	m.description, err = statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{})
+	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{}, grpc.WaitForReady(m.Err != nil))
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return err
 	}
@@ -87,8 +90,15 @@ func (s *Server) ask(ctx context.Context, m *member) error {
 	if err != nil {
 		return err
 	}
-	m.status = &pb.StatusResponse{}
-	return proto.Unmarshal(answer.GetResponse(), m.status)
+	response := &pb.StatusResponse{}
+	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
+		return err
+	}
+	if id := response.GetHeader().GetMemberId(); id != m.ID {
+		return fmt.Errorf("member %x answers at this address", id)
+	}
+	m.status, m.description = response, description
+	return nil
 }
 
 // memberRows lists the members. Lag is the distance from the highest commit index that any reported.

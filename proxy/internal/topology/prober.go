@@ -122,10 +122,10 @@ func (p *Prober) probe(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
-	switch code := status.Code(err); {
-	case code == codes.DeadlineExceeded:
+	if status.Code(err) == codes.DeadlineExceeded {
 		return fmt.Errorf("no response for %v", probeTimeout)
-	case code == codes.Unavailable:
+	}
+	if status.Code(err) == codes.Unavailable {
 		return cluster.Cause(err)
 	}
 	return nil
