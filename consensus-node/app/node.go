@@ -175,7 +175,10 @@ func (n *Node) build() error {
 		status := n.raft.Status()
 		return outbox.Leadership{Term: status.Term, Leader: status.Leader}
 	}}
-	n.space = &edge.Space{Store: n.disk.store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes)}
+	n.space = &edge.Space{
+		Store: n.disk.store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes),
+		DiskAdmits: func(cost int64) bool { return n.storage.disk.Admits(cost, n.packer.BacklogBytes) },
+	}
 	n.server = edge.New(edge.Config{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.store,
 		Space: n.space, ClaimCopy: n.storage.disk.ClaimCopy,

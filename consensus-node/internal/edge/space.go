@@ -21,6 +21,8 @@ type Space struct {
 	// Store is the database that must not outgrow QuotaBytes, which is negative for no quota.
 	Store      *store.Store
 	QuotaBytes int64
+	// DiskAdmits, if set, reports whether the disk can take a write on top of those that are under way.
+	DiskAdmits func(cost int64) bool
 }
 
 // Full tells whether not even the smallest write fits any more.
@@ -41,6 +43,9 @@ var errFull = errors.New("edge: the write does not fit")
 func (s *Server) checkSpace(cost int64) error {
 	if cost > 0 && s.cfg.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
+	}
+	if admits := s.cfg.Space.DiskAdmits; cost > 0 && admits != nil && !admits(cost) {
+		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	if s.cfg.Space.fits(cost) || !s.leads() {
 		return nil

@@ -357,6 +357,13 @@ func (p *Packer) Pending() int {
 	return len(p.waiting)
 }
 
+// BacklogBytes returns the size of the ordinary writes that are queued and of all that are in flight.
+func (p *Packer) BacklogBytes() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.backlog.ordinary.bytes + p.inFlightBytes
+}
+
 // Failed is how many writes failed since the start: raft refused them, lost them, or said nothing in time. Those that found the queues
 // full, or no leader here, or met the end of the packer, are none of them.
 func (p *Packer) Failed() uint64 { return p.failed.Load() }

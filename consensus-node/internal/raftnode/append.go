@@ -204,6 +204,7 @@ func (a *appender) put(answered bool) error {
 		a.written.Term, a.written.Vote = a.hard.Term, a.hard.Vote
 	}
 	if k := len(a.entries); k > 0 {
+		n.condition.unwritten.Add(-storedBytes(a.entries))
 		n.storage.append(a.entries)
 		if n.cfg.Hooks.Appended != nil && sync {
 			n.cfg.Hooks.Appended(a.entries[k-1].GetIndex())

@@ -15,9 +15,10 @@ type Condition struct {
 	// Fault, if not nil, is why the member must not lead while another one can.
 	Fault error
 	// LowSpace means that Fault includes a lack of disk space. The member then takes no entries from
-	// its leader unless the leader has restricted writes, and at most HeadroomBytes of them until the
-	// next SetCondition.
-	LowSpace      bool
+	// its leader unless the leader has restricted writes.
+	LowSpace bool
+	// HeadroomBytes limits the entries that are taken from the leader until the next SetCondition,
+	// together with those that are not written yet. Without LowSpace, 0 means no limit.
 	HeadroomBytes int64
 }
 
@@ -42,8 +43,9 @@ const (
 
 // sharedCondition is the part of the condition that other goroutines read or write.
 type sharedCondition struct {
-	own      atomic.Pointer[Condition]
-	headroom atomic.Int64
+	own       atomic.Pointer[Condition]
+	headroom  atomic.Int64
+	unwritten atomic.Int64 // bytes of the entries that wait for the append goroutine
 	// restricted is whether this node leads and restricts writes, and restrictedIfLow whether it would
 	// if it were low on space itself: that must take effect before the next tick.
 	restricted, restrictedIfLow atomic.Bool
@@ -71,7 +73,7 @@ type report struct {
 
 // SetCondition replaces the member's condition. It never blocks.
 func (n *Node) SetCondition(c Condition) {
-	n.condition.headroom.Store(c.HeadroomBytes)
+	n.condition.headroom.Store(c.HeadroomBytes - n.condition.unwritten.Load())
 	n.condition.own.Store(&c)
 }
 
@@ -112,25 +114,37 @@ func (n *Node) admits(m *raftpb.Message) bool {
 	case raftpb.MsgTimeoutNow:
 		return n.Fault() == nil
 	case raftpb.MsgApp:
-		if n.lowSpace() {
-			return (!n.paused() || c.leaderRestricted) && n.takeHeadroom(m.GetEntries())
-		}
+		return n.admitsEntries(m.GetEntries())
 	}
 	return true
 }
 
-// takeHeadroom charges entries to the headroom, or reports that they do not fit.
-func (n *Node) takeHeadroom(entries []*raftpb.Entry) bool {
-	const overheadBytes = 64 // of an entry in the log
-	var bytes int64
-	for _, e := range entries {
-		bytes += overheadBytes + int64(len(e.GetData()))
+// admitsEntries reports whether an append from the leader may be taken, and charges it to the headroom.
+func (n *Node) admitsEntries(entries []*raftpb.Entry) bool {
+	own := n.condition.own.Load()
+	if own == nil || !own.LowSpace && own.HeadroomBytes == 0 {
+		return true
 	}
-	if bytes > n.condition.headroom.Load() {
+	if own.LowSpace && n.paused() && !n.loop.conditions.leaderRestricted {
+		return false
+	}
+	bytes, left := storedBytes(entries), n.condition.headroom.Load()
+	// A healthy member must make progress even if one message exceeds all of its headroom.
+	first := !own.LowSpace && left == own.HeadroomBytes
+	if bytes > max(left, 0) && !first {
 		return false
 	}
 	n.condition.headroom.Add(-bytes)
 	return true
+}
+
+// storedBytes returns about how much of the log the entries take.
+func storedBytes(entries []*raftpb.Entry) (bytes int64) {
+	const overheadBytes = 64
+	for _, e := range entries {
+		bytes += overheadBytes + int64(len(e.GetData()))
+	}
+	return bytes
 }
 
 func (c *conditions) note(peer, flags uint64) {

@@ -151,3 +151,22 @@ func TestASingleMemberRestrictsWritesAtOnce(t *testing.T) {
 		require.True(t, c.leader().node.WritesRestricted(), "before the first tick")
 	})
 }
+
+// A healthy member on a small volume takes a burst one measurement of its disk at a time.
+func TestHeadroomPacesAHealthyMember(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, nil)
+		c.mustPut("first")
+		settle()
+		small := c.followers()[0]
+		small.node.SetCondition(Condition{HeadroomBytes: 1})
+		first := c.mustPut("second")
+		settle()
+		second := c.mustPut("third")
+		settle()
+		require.Equal(t, first, small.node.Status().Applied)
+		small.node.SetCondition(Condition{HeadroomBytes: 1})
+		settle()
+		require.Equal(t, second, small.node.Status().Applied)
+	})
+}

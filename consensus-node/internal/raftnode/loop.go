@@ -246,6 +246,7 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 			if m.Snapshot != nil {
 				work.snapshot = n.loop.incoming
 			}
+			n.condition.unwritten.Add(storedBytes(m.GetEntries()))
 			n.appendQ <- work // has room: flush looked
 		case m.GetTo() == raft.LocalApplyThread:
 			n.applyQ <- applyWork{msg: m}

@@ -29,6 +29,10 @@ const (
 	checkShare = 16
 	// Free pages up to this share of the database are not counted as usable.
 	scatteredShare = 4
+	// ampleBytes of free space hold the largest backlog of writes, so Admits need not measure.
+	ampleBytes = 512 << 20
+	// Admits keeps this share of the reserve free for deletions.
+	floorShare = 4
 	// logSpareBytes of the log are kept for votes and snapshot records.
 	logSpareBytes = 16 << 10
 )
@@ -60,7 +64,7 @@ type State struct {
 	Low bool
 	// FreeBytes is the free space of the volume, ReserveBytes its Reserve.
 	FreeBytes, ReserveBytes int64
-	// HeadroomBytes is how many bytes of entries the log can safely take. It is set only if Low.
+	// HeadroomBytes is how many bytes of entries the log can safely take.
 	HeadroomBytes int64
 }
 
@@ -79,6 +83,7 @@ type Monitor struct {
 	due chan struct{}
 	// untilDue is how many more bytes may be written before a check is due.
 	untilDue atomic.Int64
+	scarce   atomic.Bool // less than ampleBytes were free at the last check
 
 	mu     sync.Mutex
 	state  State
@@ -116,11 +121,30 @@ func (m *Monitor) State() State {
 // Check measures the volume. If that fails it returns the previous state and the error.
 func (m *Monitor) Check() (State, error) {
 	state, unclaimed, err := m.measure()
-	if err == nil && state.Low { // not under mu: the log is locked while it syncs
-		// Each entry is written twice, to the log and to the database.
-		state.HeadroomBytes = max(0, (m.cfg.LogPreallocated()+max(0, unclaimed))/2-logSpareBytes)
+	if err != nil {
+		return state, err
 	}
-	return state, err
+	usable := max(0, unclaimed)
+	if state.Low { // not under mu: the log is locked while it syncs
+		usable += m.cfg.LogPreallocated()
+	}
+	state.HeadroomBytes = max(0, usable/2-logSpareBytes) // each entry goes to the log and to the database
+	return state, nil
+}
+
+// Admits reports whether the volume can take a write of cost bytes on top of the backlog, which is
+// the writes that were admitted and are not applied yet. Without this a burst could fill a small
+// volume between two checks. A write with no backlog before it is always admitted.
+func (m *Monitor) Admits(cost int64, backlogBytes func() int) bool {
+	if !m.scarce.Load() {
+		return true
+	}
+	backlog := int64(backlogBytes())
+	if backlog == 0 {
+		return true
+	}
+	volume, err := m.cfg.Volume()
+	return err != nil || 2*(backlog+cost) <= volume.FreeBytes-m.cfg.Database.Pending()-Reserve(volume)/floorShare
 }
 
 // measure updates the state. It also returns the free space less what pending commits will take.
@@ -134,6 +158,7 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	}
 	db, reserve := m.cfg.Database, Reserve(volume)
 	m.untilDue.Store(reserve / checkShare)
+	m.scarce.Store(volume.FreeBytes < ampleBytes)
 
 	// Commits fill the database's free pages before they grow the file. The log cannot use those
 	// pages, so they replace only half of the reserve, and some are too scattered for large values.

@@ -118,3 +118,13 @@ func TestCopiesClaimTheirOwnSpace(t *testing.T) {
 	_, err = m.ClaimCopy(size)
 	require.NoError(t, err)
 }
+
+func TestABurstIsAdmittedOnlyAsFarAsItFits(t *testing.T) {
+	disk := &fake{volume: usage(30*mib, 128*mib), pending: 6 * mib}
+	m := disk.monitor()
+	check(t, m)
+	backlog := func(bytes int) func() int { return func() int { return bytes } }
+	require.True(t, m.Admits(mib, backlog(9*mib)))
+	require.False(t, m.Admits(mib+1, backlog(9*mib)))
+	require.True(t, m.Admits(20*mib, backlog(0)))
+}
