@@ -9,8 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// AlarmBucket is etcd's bucket of alarms: the encoded AlarmMember is the key,
-// the value is empty.
+// AlarmBucket is etcd's alarm bucket. Each key is an encoded AlarmMember; values are empty.
 const AlarmBucket = "alarm"
 
 // Alarm is one alarm that a member raised.
@@ -19,22 +18,22 @@ type Alarm struct {
 	Type   pb.AlarmType
 }
 
-// Alarms are the alarms that are raised now, immutable, by type and member.
+// Alarms is an immutable list of the active alarms, sorted by type and member.
 type Alarms []Alarm
 
 func compareAlarms(a, b Alarm) int {
 	return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Member, b.Member))
 }
 
-// Has says whether any member raised an alarm of a type.
+// Has reports whether any member has an active alarm of type t.
 func (a Alarms) Has(t pb.AlarmType) bool {
 	return slices.ContainsFunc(a, func(al Alarm) bool { return al.Type == t })
 }
 
-// Holds says whether exactly this alarm is raised.
+// Holds reports whether al is active.
 func (a Alarms) Holds(al Alarm) bool { return slices.Contains(a, al) }
 
-// Get returns the alarms of a type, and all of them for NONE.
+// Get returns the alarms of type t, or all alarms if t is NONE.
 func (a Alarms) Get(t pb.AlarmType) []*pb.AlarmMember {
 	var out []*pb.AlarmMember
 	for _, al := range a {
@@ -63,7 +62,7 @@ func parseAlarm(key []byte) (Alarm, error) {
 	return Alarm{Member: m.MemberID, Type: m.Alarm}, nil
 }
 
-// with and without return a changed copy, or false if nothing changes.
+// with returns a copy that includes al, or the receiver and false if al is already active.
 func (a Alarms) with(al Alarm) (Alarms, bool) {
 	i, found := slices.BinarySearchFunc(a, al, compareAlarms)
 	if found {
@@ -80,8 +79,8 @@ func (a Alarms) without(al Alarm) (Alarms, bool) {
 	return slices.Delete(slices.Clone(a), i, i+1), true
 }
 
-// alarm answers as etcd does: what was raised or lowered by this call, also if
-// it had been raised before.
+// alarm applies an alarm request. As in etcd, the response lists the alarm that the request
+// activated (even if it was already active) or deactivated.
 func (s *step) alarm(req *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	m, al := s.m, Alarm{Member: req.MemberID, Type: req.Alarm}
 	resp := &pb.AlarmResponse{Header: s.header()}

@@ -6,26 +6,24 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Batch is what one entry changes in the database. It belongs into one
-// transaction.
+// Batch holds the database changes of one entry. It must be written in a single transaction.
 type Batch struct {
-	// Index and Term are those of the entry, to be stored as the consistent
-	// index.
+	// Index and Term identify the entry and are stored as the consistent index.
 	Index, Term uint64
-	// ConfState is for the caller to set after a configuration change.
+	// ConfState is set by the caller after a configuration change.
 	ConfState *raftpb.ConfState
-	// Writes are in the order of their revisions; Encoded holds the encoded
-	// key-value of each. The feed shares these bytes.
+	// Writes are in revision order. Encoded holds the encoded key-value of each write and shares
+	// its bytes with the feed.
 	Writes  []mvcc.Write
 	Encoded [][]byte
-	// Drop are revisions that compaction frees.
+	// Drop lists the revisions that compaction removes.
 	Drop []mvcc.Drop
-	// Rows are changes of the other buckets, to be made in this order: commands
-	// of one entry may touch the same row.
+	// Rows are changes to the other buckets. They must be applied in order, because commands of one
+	// entry may modify the same row.
 	Rows []Row
 }
 
-// Row puts a row or deletes it, if it is there.
+// Row is a put or delete of one row. Deleting a missing row is a no-op.
 type Row struct {
 	Bucket     string
 	Key, Value []byte

@@ -12,42 +12,42 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// ErrRequest is the outcome of a command whose request cannot be decoded. It
-// comes out alike on every node, so one bad request stops no cluster.
+// ErrRequest is the outcome of a command whose request cannot be decoded. Every node produces the
+// same outcome, so a malformed request does not stop the cluster.
 var ErrRequest = status.Error(codes.Internal, "holdfast: the log holds a request that cannot be decoded")
 
-// answer is a response, or why there is none.
+// answer is a command's response or error.
 type answer struct {
 	response proto.Message
 	revision int64
 	err      error
 }
 
-// refused answers with a gRPC status.
+// refused returns an answer that fails with err, a gRPC status.
 func refused(err error) answer { return answer{err: err} }
 
-// decided sorts an error of the key space: a gRPC status is the request's own
-// outcome, anything else is trouble with the storage.
+// decided classifies an mvcc error: a gRPC status is the request's outcome, and any other error is
+// a storage failure.
 func decided(err error) (answer, error) {
-	// Not errors.As: a status that is wrapped came out of the storage.
+	// Do not use errors.As: a wrapped status comes from the storage.
 	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
 		return refused(err), nil
 	}
 	return answer{}, err
 }
 
-// header is the header of responses that have the present revision.
+// header returns a response header with the current revision.
 func (s *step) header() *pb.ResponseHeader {
 	return &pb.ResponseHeader{Revision: s.m.kv.Revision(), RaftTerm: s.m.term}
 }
 
-// answered gives a response whose header is complete but for the term.
+// answered sets the term in header and returns an answer with response.
 func (s *step) answered(response proto.Message, header *pb.ResponseHeader) answer {
 	header.RaftTerm = s.m.term
 	return answer{response: response, revision: header.Revision}
 }
 
-// done answers a command of the cluster's own.
+// done returns the answer to a cluster-internal command.
 func (s *step) done(response proto.Message) answer {
 	return answer{response: response, revision: s.m.kv.Revision()}
 }
@@ -56,8 +56,8 @@ func (s *step) env(id uint64) mvcc.Env {
 	return mvcc.Env{Values: s, Leases: s.m.leases, SkipReads: s.m.Waits != nil && !s.m.Waits(id)}
 }
 
-// command applies one command. An error is the process's end, whatever else
-// goes wrong is in the outcome.
+// command applies one command. A returned error is fatal to the process; all other failures are
+// reported in the Outcome.
 func (s *step) command(c *journalv1.Command) (Outcome, error) {
 	a, err := s.dispatch(c)
 	if err != nil {
@@ -71,8 +71,7 @@ func (s *step) command(c *journalv1.Command) (Outcome, error) {
 
 func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	if c.GetAuthRevision() != 0 {
-		// There are no users yet, so a revision of them that was checked is
-		// not the present one.
+		// Authentication is not implemented, so any non-zero auth revision is stale.
 		return refused(rpctypes.ErrGRPCAuthOldRevision), nil
 	}
 	if err := s.barred(c); err != nil {
@@ -110,9 +109,9 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	return answer{}, ErrEntry
 }
 
-// barred returns why a command must not run while an alarm is raised: with a
-// corrupt member nothing that reads or writes keys, without space nothing that
-// takes more of it. (Whether a Txn does is seen after it is decoded.)
+// barred returns an error if an active alarm forbids the command. CORRUPT forbids commands that
+// read or write keys; NOSPACE forbids commands that add data. A Txn is checked against NOSPACE
+// later, once it is decoded.
 func (s *step) barred(c *journalv1.Command) error {
 	if len(s.m.alarms) == 0 {
 		return nil
@@ -134,10 +133,10 @@ func (s *step) barred(c *journalv1.Command) error {
 	return nil
 }
 
-// decode hands an encoded request on.
+// decode unmarshals data into req and passes it to run.
 func decode[R proto.Message](data []byte, req R, run func(R) (answer, error)) (answer, error) {
 	if err := proto.Unmarshal(data, req); err != nil {
-		return refused(ErrRequest), nil //nolint:nilerr // the outcome is the error
+		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
 	}
 	return run(req)
 }

@@ -6,15 +6,15 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Rows of etcd's meta bucket that say how far compaction is. A restart carries
-// on what is scheduled and not finished.
+// Rows of etcd's meta bucket that record compaction progress. A compaction that is scheduled but
+// not finished resumes after a restart.
 const (
 	MetaBucket          = "meta"
 	ScheduledCompactKey = "scheduledCompactRev"
 	FinishedCompactKey  = "finishedCompactRev"
 )
 
-// compactRow is a compact revision as etcd stores it.
+// compactRow encodes a compact revision in etcd's format.
 func compactRow(rev int64) []byte {
 	return mvcc.AppendBucketKey(nil, mvcc.Revision{Main: rev}, false)
 }
@@ -28,19 +28,18 @@ func (s *step) compact(req *pb.CompactionRequest) (answer, error) {
 	return s.answered(resp, resp.Header), nil
 }
 
-// Compacting says whether CompactStep has something to do.
+// Compacting reports whether CompactStep has work to do.
 func (m *Machine) Compacting() bool { return m.kv.Compacting() || m.finished < m.kv.CompactRevision() }
 
-// Compacted returns the highest revision for which nothing is left that a
-// compaction at it makes obsolete, -1 for none. It goes up while further
-// compactions are under way.
+// Compacted returns the highest revision whose compaction has finished, or -1 if there is none. It
+// can advance while later compactions are still in progress.
 func (m *Machine) Compacted() int64 { return m.finished }
 
-// CompactStep frees up to limit revisions that compactions made unreadable.
-// Its Batch has the index and term of the last entry; done says that nothing
-// is left to do. A Batch with the last of what was obsolete at a revision also
-// notes the compaction at it as finished.
-// A View taken before still needs what the Batch drops.
+// CompactStep removes up to limit revisions that compaction has made unreadable. The Batch has the
+// index and term of the last applied entry, and done reports whether no work remains. The Batch
+// that drops the last obsolete revision of a compaction also records that compaction as finished.
+//
+// Views taken before the call still need the revisions that the Batch drops.
 func (m *Machine) CompactStep(limit int) (b Batch, done bool) {
 	m.view = nil
 	b.Index, b.Term = m.index, m.term

@@ -1,41 +1,34 @@
-// Package apply is the replicated state machine of a consensus node: it takes
-// the committed entries of the raft log, one after the other, and holds what
-// they add up to: the key space, the lease table with the view of the
-// lease-service instances, the members, the alarms and the cluster version.
+// Package apply is the replicated state machine of a consensus node. It applies committed Raft
+// entries in order and holds the resulting state: the key space, the lease table and lease-service
+// membership, the members, the alarms and the cluster version.
 //
-// It is a pure core: no files, goroutines, clocks or loggers. What an entry
-// leads to comes out as data: a Batch for the database, outcomes for those who
-// wait, and changes for the feed.
+// The package uses no files, goroutines, clocks or loggers. The effects of an entry are returned as
+// data: a Batch for the database, outcomes for the proposers, and changes for the feed.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Applying is a function of the entry and of what was applied before. Two
-//     nodes that apply the same entries give the same batches, byte for byte,
-//     also if one of them was restored from its batches in between. Flags,
-//     time, sizes of files and chance have no say: what depends on them was
-//     settled when the entry was proposed.
-//   - Every command of an entry succeeds or fails alone, with the response,
-//     the error and the header revision that etcd gives.
-//   - An error that Apply or ApplyConf returns means that the log or the
-//     storage cannot be relied on, or that the entry needs a newer program.
-//     The Machine may be half-way through the entry: the process must end.
-//   - A View never changes and serves any goroutine.
+//   - Applying is deterministic. Two nodes that apply the same entries produce byte-identical
+//     batches, even if one was restored from its batches in between. Anything that depends on
+//     flags, time, file sizes or randomness is decided when the entry is proposed.
+//   - Each command in an entry succeeds or fails independently, with the same response, error and
+//     header revision as in etcd.
+//   - An error from Apply or ApplyConf means that the log or the storage is unreliable, or that the
+//     entry needs a newer release. The entry may be partly applied, so the process must exit.
+//   - A View is immutable and safe for concurrent use.
 //
-// # What it asks of its caller
+// # Caller requirements
 //
-//  1. One goroutine at a time calls the methods of a Machine.
-//  2. Every entry above the consistent index is passed on, in order and once,
-//     also the empty ones with which leaders begin, for which the Entry is nil.
-//     Anything else is answered with ErrIndex.
-//  3. Requests were checked at their proposal (see mvcc.CheckPut and its like):
-//     the shape of a request is not looked at again.
-//  4. The Batch is in the store, readable through mvcc.Values, before the next
-//     entry is applied or a View is handed out. The ConfState that raft answers
-//     to a configuration change is put into its Batch before.
-//  5. CompactStep is called between entries while Compacting. Its batches
-//     depend on when it is called; nothing else does.
-//  6. Cluster and member id are added to the response headers at the edge.
+//  1. Call a Machine's methods from one goroutine at a time.
+//  2. Pass every entry above the consistent index exactly once and in order, including the empty
+//     entry that starts a leader's term (as a nil Entry). Otherwise ErrIndex is returned.
+//  3. Validate requests before proposing them (see mvcc.CheckPut and related functions). They are
+//     not validated again.
+//  4. Make each Batch readable through mvcc.Values before applying the next entry or publishing a
+//     View. After a configuration change, first set the Batch's ConfState to the one Raft returned.
+//  5. Call CompactStep between entries while Compacting is true. Only its own batches depend on
+//     when it is called.
+//  6. Add the cluster and member IDs to response headers at the edge.
 //
-// Everything in a Result is shared with the Machine, the store and the feed,
-// and nobody changes it.
+// The contents of a Result are shared with the Machine, the store and the feed, and must not be
+// modified.
 package apply

@@ -10,9 +10,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 )
 
-// Fields of mvccpb.KeyValue. The encoding is written out here, and tested to
-// be what protobuf gives, because the same bytes must come out on every node
-// of a cluster, whatever protobuf version it was built with, and because it
+// Field numbers of mvccpb.KeyValue. The encoder is hand-written, and tested against protobuf's,
+// because every node must produce the same bytes regardless of its protobuf version, and because it
 // runs for every write.
 const (
 	fieldKey     protowire.Number = 1
@@ -23,7 +22,8 @@ const (
 	fieldLease   protowire.Number = 6
 )
 
-// deletedSize is the encodedSize of the key-value in the event of a deletion: it holds the key and the revision.
+// deletedSize returns the encoded size of the key-value in a delete event, which holds only the key
+// and the revision.
 func deletedSize(key string, rev int64) int {
 	return 1 + protowire.SizeBytes(len(key)) + intSize(rev)
 }
@@ -33,7 +33,8 @@ func encodedSize(kv *mvccpb.KeyValue) int {
 		intSize(kv.Version) + bytesSize(kv.Value) + intSize(kv.Lease)
 }
 
-// share has kv hold the bytes of its encoded form. Key and value that the request brought hold on to the whole entry.
+// share points kv's key and value into encoded. The request's own slices would keep the whole entry
+// alive.
 func share(kv *mvccpb.KeyValue, encoded []byte) {
 	keyEnd, valueEnd := bytesSize(kv.Key), len(encoded)-intSize(kv.Lease)
 	kv.Key = encoded[keyEnd-len(kv.Key) : keyEnd : keyEnd]
@@ -53,7 +54,8 @@ func appendKeyValue(dst []byte, kv *mvccpb.KeyValue) []byte {
 	return appendInt(dst, fieldLease, kv.Lease)
 }
 
-// bytesSize and intSize count one byte for the tag: all fields are below 16.
+// bytesSize returns the encoded size of a bytes field. Like intSize, it counts one byte for the
+// tag, because all field numbers are below 16.
 func bytesSize(b []byte) int {
 	if len(b) == 0 {
 		return 0
@@ -83,7 +85,7 @@ func appendInt(dst []byte, field protowire.Number, v int64) []byte {
 	return protowire.AppendVarint(dst, uint64(v))
 }
 
-// shape is what the feed's event of a change is like.
+// shape returns the type and field sizes of the feed event for a write.
 func shape(w *mvcc.Write, ev *mvcc.Event) packed.Event {
 	e := packed.Event{Deleted: w.Tombstone, PreviousModRevision: ev.Prev.Main}
 	if w.Tombstone {
@@ -97,8 +99,9 @@ func shape(w *mvcc.Write, ev *mvcc.Event) packed.Event {
 	return e
 }
 
-// publish turns what one request changed into a revision for the feed and rows for the store; both hold the same bytes, and so do the
-// key-values of the writes from then on. Writes and events are in step, one of each per change.
+// publish converts one request's changes into a feed revision and rows for the store. The two share
+// their bytes with each other and with the key-values of the writes. eff.Writes and eff.Events are
+// parallel slices with one element per change.
 func (s *step) publish(eff mvcc.Effects) {
 	size := 0
 	for i := range eff.Writes {
@@ -117,7 +120,8 @@ func (s *step) publish(eff mvcc.Effects) {
 	}
 }
 
-// fill writes key and key-value of an event, and gives what is stored of it. That of a deletion begins with it: the key alone.
+// fill writes an event's key and key-value into the reserved space and returns the bytes to store.
+// For a deletion, only the key field is stored, which is a prefix of the event's key-value.
 func fill(room packed.Room, w *mvcc.Write) (stored []byte) {
 	if w.Tombstone {
 		_ = append(room.Key, w.Key...) // in place

@@ -11,14 +11,14 @@ import (
 func (s *step) put(data []byte, env mvcc.Env) (answer, error) {
 	req := &s.m.putRequest
 	if err := unmarshal.Put(data, req); err != nil {
-		return refused(ErrRequest), nil //nolint:nilerr // the outcome is the error
+		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
 	}
 	resp, eff, err := s.m.kv.Put(req, env)
 	if err != nil {
 		return decided(err)
 	}
 	s.store(eff)
-	if resp == nil { // nobody waits for it
+	if resp == nil { // no local waiter
 		return answer{revision: eff.Revision}, nil
 	}
 	return s.answered(resp, resp.Header), nil
@@ -38,7 +38,7 @@ func (s *step) deleteRange(data []byte, env mvcc.Env) (answer, error) {
 func (s *step) txn(data []byte, env mvcc.Env) (answer, error) {
 	req, err := s.m.txns.Next(data)
 	if err != nil {
-		return refused(ErrRequest), nil //nolint:nilerr // the outcome is the error
+		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
 	}
 	if len(s.m.alarms) > 0 && s.m.alarms.Has(pb.AlarmType_NOSPACE) && puts(req) {
 		return refused(rpctypes.ErrGRPCNoSpace), nil
@@ -48,13 +48,13 @@ func (s *step) txn(data []byte, env mvcc.Env) (answer, error) {
 		return decided(err)
 	}
 	s.store(eff)
-	if resp == nil { // nobody waits for it
+	if resp == nil { // no local waiter
 		return answer{revision: s.m.kv.Revision()}, nil
 	}
 	return s.answered(resp, resp.Header), nil
 }
 
-// puts says whether any branch of a transaction, taken or not, holds a put.
+// puts reports whether any branch of a transaction, taken or not, contains a put.
 func puts(req *pb.TxnRequest) bool {
 	for _, ops := range [][]*pb.RequestOp{req.GetSuccess(), req.GetFailure()} {
 		for _, op := range ops {

@@ -14,7 +14,7 @@ import (
 
 func (s *step) changed(change *feedv1.LeaseChange) {
 	if len(s.span) > 0 {
-		change.SpanContext = bytes.Clone(s.span) // not the whole entry with it
+		change.SpanContext = bytes.Clone(s.span) // do not keep the whole entry alive
 	}
 	s.res.LeaseChanges = append(s.res.LeaseChanges, change)
 }
@@ -37,9 +37,8 @@ func (s *step) grant(req *pb.LeaseGrantRequest) (answer, error) {
 	return s.answered(resp, resp.Header), nil
 }
 
-// revoke carries out a client's revoke. One that says which grant it means
-// spares a lease that was granted later: the owner stopped no keepalives of
-// that.
+// revoke applies a client's revoke. If the request identifies a specific grant, a later grant of
+// the same ID is not revoked, because the owner has not blocked its keepalives.
 func (s *step) revoke(req *consensusv1.LeaseRevoke) (answer, error) {
 	l, ok := s.m.leases.Get(req.GetId())
 	if meant := req.GetGrantedSequence(); ok && meant != 0 && meant != l.GrantedSequence {
@@ -62,7 +61,7 @@ func (s *step) revokeLease(id int64, keys [][]byte, expired bool) error {
 	return s.removeLeases([]int64{id}, expired, eff.Revision)
 }
 
-// removeLeases removes leases whose keys are deleted, all in one change.
+// removeLeases removes, in a single change, leases whose keys are already deleted.
 func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 	change, err := s.m.leases.Revoke(ids, expired, revision)
 	if err != nil {
@@ -75,16 +74,15 @@ func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 	return nil
 }
 
-// expire revokes those of the leases that the speaker owns, each in a revision
-// of its own; those without keys, which make no revision, in one change. What
-// it does not own is for it to decide anew, or for another; so is a lease that
-// was granted after the decision, which was about an earlier one of the same
-// id.
+// expire revokes the listed leases that the requesting instance owns. Each lease with keys gets its
+// own revision; leases without keys create no revision and share one change. Leases that the
+// instance does not own are left for their owner to evaluate again. So are leases granted after the
+// expiry decision, which concerned an earlier lease with the same ID.
 func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	decided := cmd.GetDecidedSequence()
 	resp := &consensusv1.ExpireLeasesResponse{Outcomes: make([]consensusv1.ExpireOutcome, len(cmd.GetIds()))}
-	var bare []int64 // without keys
+	var bare []int64 // leases without keys
 	for i, id := range cmd.GetIds() {
 		l, ok := s.m.leases.Get(id)
 		switch {
@@ -111,9 +109,9 @@ func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 	return s.done(resp), nil
 }
 
-// checkpoint records all of the rests or none: the speaker must not believe
-// that it cleared one which stands. Leases that are gone are passed over, and
-// so are those of which a rest says nothing any more.
+// checkpoint records all of the remaining TTLs or none, so that the requesting instance cannot
+// believe it cleared a checkpoint that still exists. Missing leases and stale checkpoints are
+// skipped.
 func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (answer, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	for _, c := range cmd.GetCheckpoints() {
@@ -129,7 +127,7 @@ func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (answer, error) {
 	for _, c := range cmd.GetCheckpoints() {
 		change, err := s.m.leases.Checkpoint(c.GetId(), c.GetRemainingTtlS(), cmd.GetDecidedSequence())
 		if err != nil {
-			continue // gone or late; the rest was checked above
+			continue // lease missing or checkpoint stale; other errors were ruled out above
 		}
 		s.changed(change)
 		s.putLease(c.GetId())

@@ -21,22 +21,20 @@ import (
 const EntryVersion = uint32(feature.Base)
 
 var (
-	// ErrIndex is returned, wrapped, for an entry that is not the next one.
-	// Nothing was applied.
+	// ErrIndex is returned, wrapped, for an entry that is out of order. Nothing was applied.
 	ErrIndex = errors.New("apply: not the next entry of the log")
-	// ErrEntry is returned, wrapped, for an entry or command of a version that
-	// this program does not know. Nothing was applied.
+	// ErrEntry is returned, wrapped, for an entry or command that this release does not support.
+	// Nothing was applied.
 	ErrEntry = errors.New("apply: entry that is not understood")
 )
 
 // Machine is the replicated state of a node.
 type Machine struct {
-	// Waits says whether somebody on this node waits for the outcome of a
-	// command; Apply calls it, on its own goroutine. If nobody does, what only a response would show is not read.
-	// Nil: somebody waits for each. Batches do not depend on it.
+	// Waits reports whether a caller on this node is waiting for a command's outcome. Apply calls
+	// it synchronously, and skips reads needed only for the response if it returns false. Nil means
+	// that every command has a waiter. Batches do not depend on it.
 	Waits func(id uint64) bool
-	// Applied, if set, is told of each command when it is done, on Apply's
-	// goroutine.
+	// Applied, if set, is called on Apply's goroutine after each command.
 	Applied func(op Op, failed bool)
 
 	kv      *mvcc.State
@@ -44,14 +42,14 @@ type Machine struct {
 	members *member.List
 	alarms  Alarms
 
-	// level is the highest feature level applied, and supported the highest that may be.
+	// level is the highest feature level applied; supported is the highest allowed.
 	level, supported feature.Level
 
 	index, term uint64
-	finished    int64 // the compaction up to which everything is dropped
-	view        *View // of the present state, nil if none was asked for since
+	finished    int64 // revision of the last finished compaction
+	view        *View // cached view of the current state, or nil
 
-	// These hold the request that is carried out.
+	// Reused to decode the current request.
 	putRequest pb.PutRequest
 	txns       unmarshal.Txns
 }
@@ -64,7 +62,7 @@ func New() *Machine {
 	}
 }
 
-// View is everything that was applied up to an entry, for readers.
+// View is a read snapshot of the state as of one entry.
 type View struct {
 	KV      *mvcc.View
 	Leases  *lease.View
@@ -72,11 +70,11 @@ type View struct {
 	Alarms  Alarms
 	// Level is the highest feature level of any entry.
 	Level feature.Level
-	// Index and Term are those of the last entry.
+	// Index and Term identify the last applied entry.
 	Index, Term uint64
 }
 
-// View returns the state as it is now. It costs O(1).
+// View returns a snapshot of the current state in O(1) time.
 func (m *Machine) View() *View {
 	if m.view == nil {
 		m.view = &View{
@@ -91,39 +89,38 @@ func (m *Machine) View() *View {
 // index of the last Batch.
 func (m *Machine) Index() uint64 { return m.index }
 
-// Result is what an entry led to.
+// Result holds the effects of applying an entry.
 type Result struct {
-	// Outcomes has one for each command, in order.
+	// Outcomes holds one element per command, in order.
 	Outcomes []Outcome
 	// Revisions and LeaseChanges are for the feed, both in order, each with the
 	// span context of its command.
 	Revisions    []packed.Run
 	LeaseChanges []*feedv1.LeaseChange
 	Batch        Batch
-	// Ops are the operations on keys of all commands.
+	// Ops counts the key operations of all commands.
 	Ops mvcc.Ops
 }
 
-// Outcome is what came of one command.
+// Outcome is the result of one command.
 type Outcome struct {
-	// ID is the proposal's.
+	// ID is the proposal ID.
 	ID uint64
-	// Response is etcd's to the request, its header holding revision and term.
-	// LeaseExpire and LeaseCheckpoints get the consensusv1 response of their
-	// call, a ViewChange the new feedv1.View. Nil on error, and for commands
-	// that nobody gets an answer to.
+	// Response is the etcd response, with the revision and term set in its header. For LeaseExpire
+	// and LeaseCheckpoints it is the consensusv1 response, and for ViewChange the new feedv1.View.
+	// It is nil on error and for commands that need no response.
 	Response proto.Message
 	// Err is a gRPC status, with etcd's code and text where etcd has one.
 	Err error
-	// Revision is the one in the response's header, or the present one where a
-	// response has no header. 0 on error.
+	// Revision is the response header's revision, or the current revision if there is no header. It
+	// is 0 on error.
 	Revision int64
 }
 
-// Apply applies the entry at an index. A nil entry is an empty one. vals gives
-// what the batches before this one stored.
+// Apply applies the entry at index. A nil e is an empty entry. vals reads the values stored by
+// earlier batches.
 //
-// Errors end the process: ErrIndex, ErrEntry, and what vals returns.
+// All errors are fatal to the process: ErrIndex, ErrEntry, and errors from vals.
 func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values) (Result, error) {
 	if err := m.checkNext(index, term); err != nil {
 		return Result{}, err
@@ -158,7 +155,8 @@ func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values
 	return s.finish(), nil
 }
 
-// feedBytes is about what the revision of a command takes at most, if it deletes few keys and asks for no previous values.
+// feedBytes estimates the maximum feed size of a command's revision, assuming that it deletes few
+// keys and requests no previous values.
 func feedBytes(c *journalv1.Command) int {
 	const keyAndNumbers = 160
 	return len(c.GetPut()) + len(c.GetTxn()) + keyAndNumbers
@@ -174,7 +172,7 @@ func (m *Machine) checkNext(index, term uint64) error {
 	return nil
 }
 
-// checkEntry looks at the whole entry before any of it is applied.
+// checkEntry validates the whole entry before any of it is applied.
 func (m *Machine) checkEntry(index uint64, e *journalv1.Entry) error {
 	if e == nil {
 		return nil
@@ -191,14 +189,15 @@ func (m *Machine) checkEntry(index uint64, e *journalv1.Entry) error {
 	return nil
 }
 
-// step is one entry on its way.
+// step holds the state of the entry being applied.
 type step struct {
 	m        *Machine
 	vals     mvcc.Values
 	res      Result
-	sequence uint64 // of the leases, before the entry
+	sequence uint64 // lease sequence before the entry
 	feed     packed.Writer
-	// Of the command that is applied: its span context, and what those after it may add to the feed.
+	// span is the current command's span context. ahead estimates what the remaining commands will
+	// add to the feed.
 	span  []byte
 	ahead packed.Ahead
 }

@@ -15,8 +15,8 @@ import (
 // ErrMembers is returned by Bootstrap for a state that has members or entries.
 var ErrMembers = errors.New("apply: the cluster has begun already")
 
-// Bootstrap gives a new cluster its first members, as if by an entry at an
-// index, which must be above 0. Every first member does the same.
+// Bootstrap sets the initial members of a new cluster, as if by an entry at index, which must be
+// positive. Every initial member makes the same call.
 func (m *Machine) Bootstrap(index, term uint64, members []member.Member) (Batch, error) {
 	if m.index != 0 || index == 0 || len(m.members.Members()) != 0 {
 		return Batch{}, fmt.Errorf("%w: at index %d", ErrMembers, m.index)
@@ -40,25 +40,24 @@ func (s *step) putMember(mb member.Member) error {
 	return nil
 }
 
-// ConfResult is what a configuration change led to.
+// ConfResult holds the effects of a configuration change.
 type ConfResult struct {
-	// Outcome is the proposer's; its ID is 0 for a change of raft's own.
+	// Outcome is the result for the proposer. Its ID is 0 for a change that Raft proposed itself.
 	Outcome Outcome
-	// Kind and Member say what was done; Kind is 0 if nothing was.
+	// Kind and Member describe the change. Kind is 0 if nothing changed.
 	Kind   member.Kind
 	Member member.Member
-	// Change is what raft is to carry out: the one given, or one without effect
-	// if it was refused.
+	// Change is the change to pass to Raft: the original, or a no-op if it was rejected.
 	Change *raftpb.ConfChangeV2
-	// Batch awaits the ConfState that raft answers to Change.
+	// Batch still needs the ConfState that Raft returns for Change.
 	Batch Batch
 }
 
-// ApplyConf applies the configuration change entry at an index. What was
-// refused leaves an Outcome with an error and changes nothing.
+// ApplyConf applies the configuration change entry at index. A rejected change has no effect and is
+// reported in the Outcome.
 //
-// Errors end the process: ErrIndex, and member.ErrConfChange for an entry that
-// this program does not understand.
+// All errors are fatal to the process: ErrIndex, and member.ErrConfChange for an entry that this
+// release does not support.
 func (m *Machine) ApplyConf(index, term uint64, cc *raftpb.ConfChangeV2) (ConfResult, error) {
 	if err := m.checkNext(index, term); err != nil {
 		return ConfResult{}, err
@@ -83,7 +82,7 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 	if err != nil {
 		res.Outcome.Err = err
 		res.Change = member.Neutral(res.Change)
-		return nil //nolint:nilerr // the outcome holds it
+		return nil //nolint:nilerr // the error is reported in the outcome
 	}
 	s.m.members = list
 	res.Kind, res.Member = kind, mb
@@ -97,8 +96,8 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 	return nil
 }
 
-// memberResponse leaves the header's revision empty, as etcd does for all
-// calls about members.
+// memberResponse builds the response to a membership change. As in etcd, the header has no
+// revision.
 func (s *step) memberResponse(kind member.Kind, mb member.Member) proto.Message {
 	header, members := &pb.ResponseHeader{RaftTerm: s.m.term}, s.m.members.Proto()
 	switch kind {

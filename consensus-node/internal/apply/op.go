@@ -19,11 +19,11 @@ const (
 	OpAlarm
 	OpMemberAttributes
 	OpClusterVersion
-	// Ops is how many there are.
+	// Ops is the number of kinds.
 	Ops
 )
 
-// String is etcd's name of the kind, where etcd has it.
+// String returns the name of the kind, using etcd's name where one exists.
 func (o Op) String() string {
 	return [Ops]string{
 		OpPut: "Put", OpDeleteRange: "DeleteRange", OpTxn: "Txn", OpCompaction: "Compaction", OpLeaseGrant: "LeaseGrant",
@@ -32,7 +32,7 @@ func (o Op) String() string {
 	}[o]
 }
 
-// opOf gives the kind of a command that is known.
+// opOf returns the kind of c, which must be a known command.
 func opOf(c *journalv1.Command) Op {
 	switch c.GetCommand().(type) {
 	case *journalv1.Command_DeleteRange:

@@ -20,22 +20,21 @@ const (
 	TermKey            = "term"
 )
 
-// ErrRow is wrapped by the errors for rows that cannot be read: the database
-// is damaged.
+// ErrRow is wrapped by errors for malformed rows, which indicate a corrupt database.
 var ErrRow = errors.New("apply: malformed row")
 
-// Loader reads what batches have stored, all as of one transaction.
+// Loader reads the data stored by batches from a single transaction.
 type Loader interface {
-	// Revisions calls fn for every change of the key space in the order of
-	// revisions. kv is not used after fn returns.
+	// Revisions calls fn for every key space change in revision order. kv is not used after fn
+	// returns.
 	Revisions(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
-	// Rows calls fn for every row of a bucket in the order of keys; none if
-	// there is no such bucket. key and value are not used after fn returns.
+	// Rows calls fn for every row of bucket in key order. A missing bucket has no rows. key and
+	// value are not used after fn returns.
 	Rows(bucket string, fn func(key, value []byte) error) error
 }
 
-// Restore makes the Machine that the batches in a database came from. Errors
-// mean that the database cannot be read or is damaged.
+// Restore rebuilds a Machine from a database. It returns an error if the database is unreadable or
+// corrupt.
 func Restore(l Loader) (*Machine, error) {
 	m := New()
 	scheduled, err := m.restoreMeta(l)

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Value implements mvcc.Values: what earlier commands of the same entry wrote
-// is in no store yet.
+// Value implements mvcc.Values. It also covers writes by earlier commands of the same entry, which
+// are not in the store yet.
 func (s *step) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	writes := s.res.Batch.Writes
 	if len(writes) == 0 || rev.Less(writes[0].Rev) {
@@ -23,7 +23,7 @@ func (s *step) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return writes[i].KV, nil
 }
 
-// store takes over what a request changed in the key space.
+// store records a request's key space changes in the result and the lease table.
 func (s *step) store(eff mvcc.Effects) {
 	s.res.Ops.Add(eff.Ops)
 	if eff.Revision == 0 {
@@ -39,7 +39,8 @@ func (s *step) store(eff mvcc.Effects) {
 	}
 }
 
-// joined appends what a request changed to list, and takes over what an empty one has no room for: of a large deletion there is no second copy.
+// joined appends more to list. If list is empty and too small, it returns more itself, to avoid
+// copying a large deletion.
 func joined(list, more []mvcc.Write) []mvcc.Write {
 	if len(list) == 0 && len(more) > max(1, cap(list)) {
 		return more
