@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// A saved snapshot is a database, whose size is a multiple of the sector's, and the database's SHA-256 behind it.
+// A saved snapshot is a database, whose size is a multiple of sectorBytes, followed by its SHA-256.
 const sectorBytes = 512
 
 func hasHash(size int64) bool { return size%sectorBytes == sha256.Size }
@@ -25,13 +25,13 @@ func refuse(format string, args ...any) error {
 	return failure.New(failure.Config, fmt.Sprintf(format, args...))
 }
 
-// checkHash compares the hash at the file's end with its content.
+// checkHash verifies the hash at the end of the file, unless skip is set.
 func checkHash(path string, skip bool) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return unreadable(path, err)
 	}
-	defer func() { _ = file.Close() }() // it was only read
+	defer func() { _ = file.Close() }() // read-only
 	info, err := file.Stat()
 	switch {
 	case err != nil:
@@ -70,14 +70,14 @@ func unreadable(path string, err error) error {
 	return failure.Wrap(failure.Config, "snapshot "+path+" cannot be read", err)
 }
 
-// Rows of etcd's schema that decide whether a snapshot can be restored.
+// Rows of etcd's schema that determine whether a snapshot can be restored.
 const (
 	authEnabledKey    = "authEnabled"
 	storageVersionKey = "storageVersion"
-	minorMax          = 7 // of the storage versions that this program knows
+	minorMax          = 7 // highest supported minor storage version
 )
 
-// checkContent refuses what a node could not serve as it is meant.
+// checkContent rejects a snapshot that a node could not serve correctly.
 func checkContent(path string, source *store.Foreign) error {
 	known, err := source.Has(store.BucketKey)
 	switch {
@@ -111,7 +111,7 @@ func checkContent(path string, source *store.Foreign) error {
 	return nil
 }
 
-// knownVersion tells whether a storage version can be read. Before 3.6 none is stored.
+// knownVersion reports whether a storage version is supported. etcd before 3.6 stores no version.
 func knownVersion(version string) bool {
 	if version == "" {
 		return true

@@ -12,16 +12,16 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// firstTerm is the term of the entry that a restored log begins behind.
+// firstTerm is the term of the snapshot record that a restored log starts with.
 const firstTerm = 1
 
-// conversion makes the rows of a new cluster from those of an old one.
+// conversion converts the rows of the old cluster into rows for the new one.
 type conversion struct {
 	plan   Plan
-	latest mvcc.Revision // stored
+	latest mvcc.Revision // latest stored revision
 }
 
-// importOf says what becomes of the snapshot's rows.
+// importOf returns the store.Import that converts the snapshot's rows.
 func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 	var rows []store.Row
 	for _, m := range c.plan.Members {
@@ -37,8 +37,9 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 	}, nil
 }
 
-// index is that of the same entry: one more than a member has that begins without data. So one that was forgotten lacks something that only an
-// image has; with as many, as in etcd, it would be taken for one that has everything.
+// index returns the index of the log's snapshot record, one more than that of a member bootstrapped
+// without data. A member that was mistakenly not restored therefore lags and needs a database
+// snapshot. With equal indexes, as in etcd, it would appear up to date.
 func (c *conversion) index() uint64 { return uint64(len(c.plan.Members)) + 1 }
 
 func (c *conversion) confState() *raftpb.ConfState {
@@ -49,7 +50,7 @@ func (c *conversion) confState() *raftpb.ConfState {
 	return conf
 }
 
-// row decides over one row of the snapshot.
+// row converts one row of the snapshot and reports whether to keep it.
 func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep bool, err error) {
 	switch bucket {
 	case store.BucketKey:
@@ -58,7 +59,7 @@ func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep 
 			return nil, false, err
 		}
 		c.latest = rev
-		if c.latest.Main > math.MaxInt64/2-c.plan.bump() { // there must be room for the revisions to come
+		if c.latest.Main > math.MaxInt64/2-c.plan.bump() { // leave headroom for future revisions
 			return nil, false, refuse("--bump-revision %d is too large: the latest revision is %d", c.plan.BumpRevision, rev.Main)
 		}
 	case lease.Bucket:
@@ -66,17 +67,19 @@ func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep 
 		if err != nil {
 			return nil, false, err
 		}
-		// What was left of it belongs to clocks that are gone, and the number of its grant to a sequence that begins anew.
+		// Drop the remaining TTL and grant sequence number: both are meaningless in the new
+		// cluster.
 		_, stored = lease.Row(lease.Lease{ID: l.ID, TTLS: l.TTLS})
 		return stored, true, nil
 	case member.Bucket, member.RemovedBucket, member.ClusterBucket:
-		return nil, false, nil // the new cluster agrees on its members and version anew
+		return nil, false, nil // the new cluster has its own members and version
 	}
 	return value, true, nil
 }
 
-// raised are the rows that raise the revision: an entry without a key, far above what clients have seen, and a compaction at it. So a
-// client that saw revisions which the snapshot lacks is told that they are compacted, instead of waiting for what was already.
+// raised returns the rows that bump the revision: a keyless entry far above any revision that
+// clients have seen, and a compaction at that revision. A client that saw revisions missing from
+// the snapshot then gets a compaction error instead of waiting for revisions it has already seen.
 func (c *conversion) raised() []store.Row {
 	if c.plan.BumpRevision == 0 {
 		return nil
@@ -88,7 +91,7 @@ func (c *conversion) raised() []store.Row {
 	}
 }
 
-// checkPlan reports a plan that is the caller's mistake.
+// checkPlan returns an error if Self is not among the plan's members, which is a caller bug.
 func checkPlan(p Plan) error {
 	for _, m := range p.Members {
 		if m.ID == p.Self {

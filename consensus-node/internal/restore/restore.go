@@ -19,26 +19,28 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// Plan says what to make.
+// Plan describes a restore.
 type Plan struct {
-	// Snapshot is the file; Dir is the data directory, which does not exist or is empty.
+	// Snapshot is the snapshot file. Dir is the data directory, which must be missing or empty.
 	Snapshot, Dir string
-	// SkipHash takes a file without looking at its hash, or without one.
+	// SkipHash skips the hash check and accepts a file without a hash.
 	SkipHash bool
-	// Members are those of the new cluster, in the order of their ids; Self is the one whose directory this is.
+	// Members are the members of the new cluster, sorted by ID. Self is the ID of the member that
+	// Dir belongs to.
 	Members []member.Member
 	Self    uint64
-	// BumpRevision is how much to raise the revision, to mark all up to it as compacted; 0: neither. At most math.MaxInt64.
+	// BumpRevision, if non-zero, is added to the revision, and all earlier revisions are marked
+	// compacted. It must not exceed math.MaxInt64.
 	BumpRevision uint64
-	// MapBytes is the least address space to map for the new database; 0: its need.
+	// MapBytes is the minimum mmap size of the new database; 0 maps only what it needs.
 	MapBytes int
-	// Log are the options of the new raft log.
+	// Log holds the options of the new Raft log.
 	Log wal.Options
 }
 
 func (p Plan) bump() int64 { return int64(p.BumpRevision) }
 
-// Result is what a restored directory holds.
+// Result describes a restored directory.
 type Result struct {
 	ClusterID, MemberID       uint64
 	Revision, CompactRevision int64
@@ -46,20 +48,20 @@ type Result struct {
 	Leases                    int
 }
 
-// halfName is what the directory's content is called until it is whole.
+// halfName is the name of the member directory until it is complete.
 const halfName = "member.restoring"
 
-// CheckNotInterrupted refuses a directory that holds the remains of an interrupted restore.
+// CheckNotInterrupted returns an error if dir holds the remains of an interrupted restore.
 func CheckNotInterrupted(dir string) error {
 	half := filepath.Join(dir, halfName)
 	if _, err := os.Lstat(half); err != nil {
-		return nil //nolint:nilerr // nothing is there
+		return nil //nolint:nilerr // no partial restore exists
 	}
 	return refuse("data directory %s holds what an interrupted restore left: remove %s and restore again", dir, half)
 }
 
-// Run carries out the plan. Errors are one line each: of kind Config for a snapshot or directory that cannot be used, of kind Storage
-// where writing failed.
+// Run executes the plan. Errors are a single line, of kind Config if the snapshot or directory is
+// unusable and of kind Storage if a write failed.
 func Run(ctx context.Context, p Plan) (Result, error) {
 	if err := checkPlan(p); err != nil {
 		return Result{}, err
@@ -74,7 +76,7 @@ func Run(ctx context.Context, p Plan) (Result, error) {
 	if err != nil {
 		return Result{}, unreadable(p.Snapshot, err)
 	}
-	defer func() { _ = source.Close() }() // it was only read
+	defer func() { _ = source.Close() }() // read-only
 	if err := checkContent(p.Snapshot, source); err != nil {
 		return Result{}, err
 	}
@@ -87,7 +89,7 @@ var volumeEntries = []string{
 	".fseventsd", ".Spotlight-V100", ".Trashes", "System Volume Information",
 }
 
-// checkDir refuses a directory that holds more than a freshly formatted volume does.
+// checkDir rejects a directory that holds more than a freshly formatted volume does.
 func checkDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -104,7 +106,8 @@ func checkDir(dir string) error {
 	return nil
 }
 
-// build writes the directory under another name and gives it its own when it is whole. What it made is gone after an error.
+// build writes the member directory under a temporary name and renames it when complete. On error
+// it removes what it created.
 func build(ctx context.Context, p Plan, source *store.Foreign) (result Result, err error) {
 	const private = 0o700
 	_, statErr := os.Lstat(p.Dir)
@@ -121,7 +124,7 @@ func build(ctx context.Context, p Plan, source *store.Foreign) (result Result, e
 		}
 		err = errors.Join(err, os.RemoveAll(half))
 		if errors.Is(statErr, fs.ErrNotExist) {
-			_ = os.Remove(p.Dir) // it was made here; if it is not empty now it stays
+			_ = os.Remove(p.Dir) // created above; kept if it is no longer empty
 		}
 	}()
 	if result, err = fill(ctx, p, source, half); err != nil {
@@ -140,7 +143,7 @@ func written(p Plan, err error) error {
 	return failure.Wrap(failure.Storage, fmt.Sprintf("data directory %s could not be written", p.Dir), err)
 }
 
-// fill makes database and log in the directory.
+// fill creates the database and the log in the directory half.
 func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Result, error) {
 	snap := filepath.Join(half, "snap")
 	if err := (vfs.OS{}).MkdirAll(snap); err != nil {
@@ -178,7 +181,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	}, nil
 }
 
-// importError tells what the snapshot is to blame for from what the disk is.
+// importError classifies err as a corrupt snapshot or a disk failure.
 func importError(p Plan, err error) error {
 	if _, ours := errors.AsType[*failure.Error](err); ours {
 		return err
@@ -191,7 +194,7 @@ func importError(p Plan, err error) error {
 	return failure.Wrap(failure.Config, "snapshot "+p.Snapshot+" is damaged, save it again", err)
 }
 
-// read makes the state of the database as a node does at its start.
+// read loads the database as a node does at startup and returns its state.
 func read(ctx context.Context, p Plan, database string) (view *apply.View, err error) {
 	s, err := store.Open(database, store.Options{})
 	if err != nil {
@@ -205,7 +208,7 @@ func read(ctx context.Context, p Plan, database string) (view *apply.View, err e
 	return machine.View(), nil
 }
 
-// createLog makes a log that begins behind the database.
+// createLog creates a log that starts at the database's consistent index.
 func createLog(p Plan, dir string, clusterID uint64, c *conversion) error {
 	log, err := wal.Create(vfs.OS{}, dir, wal.Metadata{
 		ClusterID: clusterID, NodeID: p.Self, Incarnation: uint64(time.Now().UnixNano()),

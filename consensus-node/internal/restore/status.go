@@ -10,19 +10,20 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// Status is what a snapshot file says of itself, by etcdutl's names and arithmetic.
+// Status summarizes a snapshot file. Its fields are named and computed as in etcdutl.
 type Status struct {
 	// Hash is a CRC-32C over every bucket's name, keys and values.
 	Hash     uint32 `json:"hash"`
 	Revision int64  `json:"revision"`
 	TotalKey int    `json:"totalKey"`
-	// TotalSize is that of the database, in bytes.
+	// TotalSize is the database size in bytes.
 	TotalSize int64 `json:"totalSize"`
-	// Version is etcd's name of the schema; empty before 3.6.
+	// Version is etcd's storage version, or empty before 3.6.
 	Version string `json:"version"`
 }
 
-// ReadStatus reads the whole file. A hash at its end is checked. Its errors are of kind Config.
+// ReadStatus reads the whole file, verifies its trailing hash if it has one, and returns its
+// Status. Errors are of kind Config.
 func ReadStatus(path string) (Status, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -35,7 +36,7 @@ func ReadStatus(path string) (Status, error) {
 	if err != nil {
 		return Status{}, unreadable(path, err)
 	}
-	defer func() { _ = source.Close() }() // it was only read
+	defer func() { _ = source.Close() }() // read-only
 	var s Status
 	if s.TotalSize, err = source.Size(); err != nil {
 		return Status{}, unreadable(path, err)
@@ -51,7 +52,8 @@ func ReadStatus(path string) (Status, error) {
 	return s, nil
 }
 
-// sum goes over all rows. The names of empty buckets count too.
+// sum computes Hash, Revision and TotalKey from all rows. The hash includes the names of empty
+// buckets.
 func (s *Status) sum(source *store.Foreign) error {
 	hash, keys := crc32.New(crc32.MakeTable(crc32.Castagnoli)), map[string]struct{}{}
 	last := mvcc.Revision{Sub: -1}
@@ -59,7 +61,7 @@ func (s *Status) sum(source *store.Foreign) error {
 		_, err := hash.Write([]byte(bucket))
 		return err
 	}, func(bucket string, key, value []byte) error {
-		_, _ = hash.Write(key) // it cannot fail
+		_, _ = hash.Write(key) // cannot fail
 		_, _ = hash.Write(value)
 		if bucket != store.BucketKey {
 			return nil
