@@ -1,15 +1,17 @@
-// Package quota says what a request may add to the database and whether there is room for it, as etcd 3.7 does
-// (server/storage/quota.go): the costs, the default and the bounds are etcd's.
+// Package quota estimates how much a request may add to the database and checks whether it fits.
+// The costs, the default and the limits match etcd 3.7 (server/storage/quota.go).
 //
-// It is a pure core: sizes come in as arguments. It is asked before a write is proposed, never by apply: the sizes of
-// files differ between nodes, and what is in the log is applied the same everywhere.
+// The package does no I/O; sizes are passed as arguments. The quota is checked before a write is
+// proposed, never during apply, because file sizes differ between nodes and apply must be
+// deterministic.
 //
 // # What counts
 //
-// etcd counts the size of its file, free pages included, so that a cluster that ran out of space needs a defragment after
-// its compaction. Here the quota bounds the bytes in use: pages that a compaction freed are used again, so room is there as
-// soon as they are free. What the file may grow to beyond that, for pages that are free but do not fit or that a reader
-// still holds, is bounded too (Usage.FileMax), since the file must not outgrow its memory map.
+// etcd counts its file size, including free pages, so a cluster that runs out of space must be
+// defragmented after compaction. Holdfast counts the bytes in use: pages freed by compaction are
+// reused and count as available immediately. The file can exceed the quota because of free pages
+// that are too fragmented to use or still held by a reader. Usage.FileMax limits that growth,
+// because the file must not outgrow its memory map.
 package quota
 
 import (
@@ -19,19 +21,20 @@ import (
 )
 
 const (
-	// DefaultBytes is the quota where none is given: 2 GiB.
+	// DefaultBytes is the default quota, 2 GiB.
 	DefaultBytes = 2 << 30
-	// SuggestedMaxBytes is where etcd begins to warn: 8 GiB.
+	// SuggestedMaxBytes is the quota above which etcd logs a warning, 8 GiB.
 	SuggestedMaxBytes = 8 << 30
 )
 
-// What etcd reckons for the metadata of a key and for a lease, in bytes.
+// etcd's estimates, in bytes, for the metadata of a key and for a lease.
 const (
 	keyOverhead   = 256
 	leaseOverhead = 64
 )
 
-// Bytes gives the quota that a --quota-backend-bytes means: 0 is the default; negative, returned as it is, means none.
+// Bytes returns the quota for a --quota-backend-bytes value. Zero selects the default. A negative
+// value disables the quota and is returned unchanged.
 func Bytes(flag int64) int64 {
 	if flag == 0 {
 		return DefaultBytes
@@ -39,15 +42,15 @@ func Bytes(flag int64) int64 {
 	return flag
 }
 
-// Put is what a put may add, in bytes.
+// Put returns the cost of a put in bytes.
 func Put(r *pb.PutRequest) int64 {
 	return keyOverhead + int64(len(r.GetKey())) + int64(len(r.GetValue()))
 }
 
-// Txn is what the costlier branch of a transaction may add, in bytes; 0 if it holds no put.
+// Txn returns the cost in bytes of a transaction's costlier branch, or 0 if it contains no put.
 func Txn(r *pb.TxnRequest) int64 { return max(branch(r.GetSuccess()), branch(r.GetFailure())) }
 
-// Grant is what a lease may add, in bytes.
+// Grant returns the cost of a lease in bytes.
 func Grant() int64 { return leaseOverhead }
 
 func branch(ops []*pb.RequestOp) (bytes int64) {
@@ -62,15 +65,17 @@ func branch(ops []*pb.RequestOp) (bytes int64) {
 	return bytes
 }
 
-// Usage is how full a node is.
+// Usage describes a node's database space usage.
 type Usage struct {
-	// InUse is the size of the database without its free pages, with what waits to be written. File includes them.
+	// InUse is the database size excluding free pages and including pending writes. File also
+	// includes the free pages.
 	InUse, File int64
-	// FileMax is what the file may grow to; 0: no bound.
+	// FileMax is the maximum file size; 0 means no limit.
 	FileMax int64
 }
 
-// Fits tells whether a request of a cost fits. What costs nothing always does. quota is negative for none.
+// Fits reports whether a request with the given cost fits. A zero cost always fits. A negative
+// quota means no quota.
 func (u Usage) Fits(quota, cost int64) bool {
 	if cost == 0 {
 		return true
@@ -78,7 +83,8 @@ func (u Usage) Fits(quota, cost int64) bool {
 	return (quota < 0 || below(u.InUse, cost, quota)) && (u.FileMax == 0 || below(u.File, cost, u.FileMax))
 }
 
-// Full tells whether not even the smallest write fits, so that the node need not wait for one to say so.
+// Full reports whether even the smallest write would not fit, so that a node can detect this
+// without waiting for a write.
 func (u Usage) Full(quota int64) bool { return !u.Fits(quota, 1) }
 
 func below(size, cost, bound int64) bool { return size < math.MaxInt64-cost && size+cost < bound }
