@@ -6,7 +6,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 )
 
-// ActiveSince tells since when messages to member id can be delivered without a break; zero if they cannot now, or if id is not known.
+// ActiveSince returns the start of the current uninterrupted connection to member id, or the zero
+// time if the member is disconnected or unknown.
 func (t *Transport) ActiveSince(id uint64) time.Time {
 	p, err := t.peer(id)
 	if err != nil {

@@ -15,79 +15,88 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-// Version is the protocol version that this package speaks.
+// Version is the peer protocol version that this package implements.
 const Version = 1
 
 const (
-	// batchBytesMax closes a batch; one message may be larger alone.
+	// batchBytesMax limits the size of a batch. A single larger message is sent alone.
 	batchBytesMax = 1 << 20
-	// A lane to a member holds at most this much; appends may fill raft's own bound of bytes in flight.
+	// Limits of a member's send queues. The append queue can hold Raft's maximum in-flight bytes.
 	urgentCountMax, urgentBytesMax = 4096, 4 << 20
 	appendCountMax, appendBytesMax = 4096, 64 << 20
-	// messageOverhead is what a message or an entry costs beside its data.
+	// messageOverhead is the estimated size of a message or entry, excluding its data.
 	messageOverhead = 64
 
 	chunkBytes = 512 << 10
 )
 
-// ServerMessageBytes is the message size that the gRPC server must take, for entries of at most entryBytesMax: a batch, or one append of
-// raft, which holds at least one entry whatever its size.
+// ServerMessageBytes returns the message size that the gRPC server must accept for entries of up to
+// entryBytesMax. It covers a batch or one Raft append, which holds at least one entry of any size.
 func ServerMessageBytes(entryBytesMax int) int { return 2*batchBytesMax + entryBytesMax + 64<<10 }
 
-// Node is what the transport delivers to; raftnode.Node is the real one.
+// Node receives messages from the transport. raftnode.Node implements it.
 type Node interface {
-	// Step takes a message. It may wait; the sender is held up meanwhile.
+	// Step delivers a message. It may block, which applies backpressure to the sender.
 	Step(ctx context.Context, m *raftpb.Message) error
-	// ReportUnreachable says that a message to member id was lost. It does not wait.
+	// ReportUnreachable reports that a message to member id was lost. It does not block.
 	ReportUnreachable(id uint64)
-	// ReportGone says that all addresses of member id refuse connections: nothing listens there. It does not wait.
+	// ReportGone reports that all addresses of member id refuse connections. It does not block.
 	ReportGone(id uint64)
-	// ReceiveSnapshot takes the image at path; after an error that is raftnode.ErrSnapshotRefused the file is still the transport's.
+	// ReceiveSnapshot takes ownership of the database snapshot at path. If it returns
+	// raftnode.ErrSnapshotRefused, the transport still owns the file.
 	ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error
-	// Silence is raftnode.Node's.
+	// Silence is documented at raftnode.Node.Silence.
 	Silence(ctx context.Context, term uint64) (time.Duration, error)
 }
 
 // Config is common to the sending and the receiving side of one member.
 type Config struct {
 	ID, ClusterID uint64
-	// Name is what Identify tells beside the id.
+	// Name is the member name that Identify returns.
 	Name string
-	// PeerURLs are where this member listens: a receiver that does not know them yet learns them from the hello.
+	// PeerURLs are this member's peer addresses. They are sent in the hello, for receivers that do
+	// not know them yet.
 	PeerURLs []string
-	// Dir takes received images.
+	// Dir is the directory for received snapshots.
 	Dir string
 	// Credentials secure the connections to https URLs; nil allows http URLs only.
 	Credentials credentials.TransportCredentials
-	// DialOptions are added to every connection that is made.
+	// DialOptions are added to every outgoing connection.
 	DialOptions []grpc.DialOption
-	// SnapshotBytesPerSecond bounds the rate at which all images together are sent, to no less than 1 MiB/s; 0 means no bound.
+	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
+	// MiB/s; 0 means no limit.
 	SnapshotBytesPerSecond int64
-	// KeepRate holds urgent images to that rate too: more would leave nothing of a thin network to the messages that keep a leader.
+	// KeepRate applies the rate limit to urgent snapshots too, so that they cannot starve the
+	// leader's heartbeats on a slow network.
 	KeepRate bool
-	// ClaimCopy takes room on the disk for an image of so many bytes until release, or refuses it; nil: there is room.
+	// ClaimCopy reserves disk space for a snapshot until release is called, or returns an error. If
+	// nil, space is not checked.
 	ClaimCopy func(bytes int64) (release func(), err error)
-	// StallTimeout ends a stream that makes no progress although there is something to carry; default 10 s.
+	// StallTimeout aborts a stream that has data to send but makes no progress. The default is 10s.
 	StallTimeout time.Duration
-	// InstallTimeout is how long the sender of an image waits for it to be installed after its last byte; default 5 min.
+	// InstallTimeout is how long a sender waits, after the last byte of a snapshot, for it to be
+	// installed. The default is 5m.
 	InstallTimeout time.Duration
-	// Removed, if set, says whether a member was removed for good: it is refused with PermissionDenied.
+	// Removed, if set, reports whether a member was permanently removed. Such a member is rejected
+	// with PermissionDenied.
 	Removed func(id uint64) bool
-	// OnHello, if set, is told whose messages are taken from now on, and where that member says it listens. It must not block.
+	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
+	// stream is accepted. It must not block.
 	OnHello func(id uint64, peerURLs []string)
-	// OnRemoved, if set, is called when a peer says that this member was removed. It must not block.
+	// OnRemoved, if set, is called when a peer reports that this member was removed. It must not
+	// block.
 	OnRemoved func()
-	// Logger takes changes of reachability; nil discards it.
+	// Logger logs reachability changes. Nil disables logging.
 	Logger *slog.Logger
-	// Metrics count the traffic; nil: nobody looks.
+	// Metrics records the traffic. It may be nil.
 	Metrics *Metrics
 
-	// syncDir makes the names in a directory durable.
+	// syncDir makes a directory's entries durable.
 	syncDir func(dir string) error
 }
 
 func (c Config) withDefaults() Config {
-	if c.SnapshotBytesPerSecond > 0 { // slower than that a chunk would look like a stall
+	if c.SnapshotBytesPerSecond > 0 { // at a lower rate, one chunk would look like a stall
 		c.SnapshotBytesPerSecond = max(c.SnapshotBytesPerSecond, 1<<20)
 	}
 	if c.StallTimeout == 0 {
@@ -108,12 +117,12 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// hello is how this member opens a stream to member to.
+// hello returns the handshake that opens a stream to member to.
 func (c *Config) hello(to uint64) *peerv1.Hello {
 	return &peerv1.Hello{Version: Version, ClusterId: c.ClusterID, From: c.ID, To: to, PeerUrls: c.PeerURLs}
 }
 
-// checkHello says why a stream is not for this member.
+// checkHello returns an error if this member must reject the stream.
 func (c *Config) checkHello(h *peerv1.Hello) error {
 	refuse := func(format string, args ...any) error {
 		return status.Error(codes.FailedPrecondition, fmt.Sprintf(format, args...))
@@ -133,7 +142,7 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	return c.checkMember(h.GetFrom())
 }
 
-// checkMember refuses a member that was removed.
+// checkMember returns PermissionDenied for a removed member.
 func (c *Config) checkMember(id uint64) error {
 	if c.Removed != nil && c.Removed(id) {
 		return status.Errorf(codes.PermissionDenied, "member %x was removed from cluster %016x", id, c.ClusterID)

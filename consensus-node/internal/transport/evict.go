@@ -2,16 +2,17 @@ package transport
 
 import "sync"
 
-// Evict ends the streams of a member that was removed, which is how it hears of it: one that has nothing to send would never ask.
+// Evict closes the streams from a removed member. This notifies the member of its removal even if
+// it has nothing to send.
 func (s *Server) Evict(id uint64) { s.evictions.evict(id) }
 
-// evictions are the channels that end the streams of each member.
+// evictions holds, per member, the channel that terminates its streams.
 type evictions struct {
 	mu      sync.Mutex
 	members map[uint64]chan struct{}
 }
 
-// of gives the channel that is closed when the member is evicted.
+// of returns a channel that is closed when the member is evicted.
 func (e *evictions) of(id uint64) <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -6,10 +6,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// lane is the queue of one stream to one member: bounded, closed while the member is not connected.
+// lane is the bounded send queue of one stream. It is closed while the member is disconnected.
 type lane struct {
 	countMax, bytesMax int
-	wake               chan struct{} // one value says that something may have changed
+	wake               chan struct{} // signals that the state may have changed
 
 	mu    sync.Mutex
 	open  bool
@@ -21,7 +21,7 @@ func newLane(countMax, bytesMax int) *lane {
 	return &lane{countMax: countMax, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
 }
 
-// messageBytes estimates what a message holds in memory and on the wire.
+// messageBytes estimates the size of a message in memory and on the wire.
 func messageBytes(m *raftpb.Message) int {
 	n := messageOverhead + len(m.GetContext())
 	for _, e := range m.GetEntries() {
@@ -30,7 +30,8 @@ func messageBytes(m *raftpb.Message) int {
 	return n
 }
 
-// push queues a message, or returns false. A message larger than the bound is taken by an empty lane.
+// push queues a message and reports whether it was accepted. An empty queue accepts a message
+// larger than the limit.
 func (l *lane) push(m *raftpb.Message) bool {
 	size := messageBytes(m)
 	l.mu.Lock()
@@ -46,7 +47,7 @@ func (l *lane) push(m *raftpb.Message) bool {
 	return true
 }
 
-// take moves what makes one batch into batch.
+// take dequeues one batch of messages and appends them to batch.
 func (l *lane) take(batch []*raftpb.Message) []*raftpb.Message {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,7 +67,7 @@ func (l *lane) take(batch []*raftpb.Message) []*raftpb.Message {
 	return batch
 }
 
-// reset empties the lane and opens or closes it.
+// reset empties the queue and opens or closes it.
 func (l *lane) reset(open bool) {
 	l.mu.Lock()
 	l.open, l.msgs, l.bytes = open, nil, 0

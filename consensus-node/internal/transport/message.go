@@ -14,10 +14,10 @@ const (
 	messageEntries protowire.Number = 7 // of raftpb.Message
 )
 
-// outgoing is a peerv1.MessageBatch whose messages are encoded where they are sent from, once.
+// outgoing encodes as a peerv1.MessageBatch, writing each message directly into the send buffer.
 type outgoing struct {
 	messages []*raftpb.Message
-	// bytes is the size of the encoded messages, after SizeVT.
+	// bytes is the size of the encoded messages. SizeVT sets it.
 	bytes int
 }
 
@@ -32,7 +32,7 @@ func (o *outgoing) SizeVT() (size int) {
 	return size
 }
 
-// MarshalToSizedBufferVT implements codec.Encoder. The messages have not changed since SizeVT.
+// MarshalToSizedBufferVT implements codec.Encoder. The messages must not change after SizeVT.
 func (o *outgoing) MarshalToSizedBufferVT(buffer []byte) (int, error) {
 	options := proto.MarshalOptions{UseCachedSize: true}
 	b := buffer[:0]
@@ -47,11 +47,11 @@ func (o *outgoing) MarshalToSizedBufferVT(buffer []byte) (int, error) {
 	return len(b), nil
 }
 
-// decodeMessage decodes a raft message. The data of its entries, which is nearly all of it, stays where it is: in raw.
+// decodeMessage decodes a Raft message. Entry data, which is most of the message, aliases raw.
 func decodeMessage(raw []byte) (*raftpb.Message, error) {
 	m := &raftpb.Message{}
 	others := proto.UnmarshalOptions{Merge: true}
-	from := 0 // what is before is decoded
+	from := 0 // raw[:from] is decoded
 	for at := 0; at < len(raw); {
 		field, kind, n := protowire.ConsumeTag(raw[at:])
 		if n < 0 {

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics are what a member counts of its traffic with the others, under etcd's names and labels; ids are hexadecimal. What belongs to one
-// peer or stream is looked up when that begins: a batch costs two additions.
+// Metrics holds the peer traffic metrics, with etcd's names and labels. IDs are hexadecimal. Labels
+// are resolved once per peer or stream, so a batch costs only two additions.
 type Metrics struct {
 	active, known                                          *prometheus.GaugeVec
 	disconnected                                           *prometheus.CounterVec
@@ -18,7 +18,7 @@ type Metrics struct {
 	imageSaved, imageSynced                                prometheus.Histogram
 }
 
-// imageMetrics are those of one direction.
+// imageMetrics holds the snapshot metrics for one direction.
 type imageMetrics struct {
 	success, failures *prometheus.CounterVec
 	inflight          *prometheus.GaugeVec
@@ -53,7 +53,7 @@ func newImageMetrics(verb, past, label string) imageMetrics {
 	}
 }
 
-// NewMetrics makes the metrics; Register shows them.
+// NewMetrics returns unregistered metrics. Call Register to export them.
 func NewMetrics() *Metrics {
 	image := func(name, help string) prometheus.Histogram {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -77,7 +77,7 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Register shows the metrics.
+// Register registers the metrics with registerer.
 func (m *Metrics) Register(registerer prometheus.Registerer) error {
 	for _, c := range []prometheus.Collector{
 		m.active, m.known, m.disconnected, m.sentBytes, m.receivedBytes, m.sentFailures, m.receivedFailed, m.roundTrip,
@@ -93,7 +93,7 @@ func (m *Metrics) Register(registerer prometheus.Registerer) error {
 
 func label(id uint64) string { return fmt.Sprintf("%x", id) }
 
-// peerMetrics are those of one member that messages go to.
+// peerMetrics holds the metrics for one destination member.
 type peerMetrics struct {
 	active, known           prometheus.Gauge
 	disconnected            prometheus.Counter
@@ -110,7 +110,8 @@ func (m *Metrics) peer(local, remote uint64) peerMetrics {
 	}
 }
 
-// begin counts an image that is under way to or from a member; what it returns is called with what came of it.
+// begin records the start of a snapshot transfer to or from a member. Call the returned function
+// with the transfer's result.
 func (m *imageMetrics) begin(id uint64) func(error) {
 	began, name := time.Now(), label(id)
 	m.inflight.WithLabelValues(name).Inc()

@@ -22,35 +22,37 @@ const (
 	backoffLeast    = 20 * time.Millisecond
 	backoffMost     = time.Second
 	identifyTimeout = 2 * time.Second
-	// How often the round trip to a member is measured, as etcd does.
+	// roundTripEvery is the interval between round-trip measurements.
 	roundTripEvery = 4 * time.Second
-	// How often a member that stays unreachable is logged again, for the same reason and for another.
+	// Minimum intervals between logs about an unreachable member, for the same and a different
+	// reason.
 	sameReasonEvery, otherReasonEvery = time.Minute, 10 * time.Second
 )
 
-// peer is one other member: its addresses, its two lanes and the goroutine that keeps them connected.
+// peer is a remote member: its addresses, its two send queues and the goroutine that keeps it
+// connected.
 type peer struct {
 	id     uint64
 	cfg    *Config
 	counts peerMetrics
 
-	gone            func(id uint64) // is told that nothing listens where the member should be
+	gone            func(id uint64) // called when all addresses refuse connections
 	urgent, appends *lane
 	cancel          context.CancelFunc
 	ended           chan struct{}
 
 	mu      sync.Mutex
 	targets []target
-	turn    int // which target to try next
+	turn    int // index of the last target tried, modulo len(targets)
 	moved   context.CancelFunc
-	active  time.Time     // connected without a break since then; zero while it is not
+	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
 
-	refusals int    // sessions in a row that ended by one
-	reason   string // why it was unreachable last, as logged
+	refusals int    // consecutive sessions whose connection was refused
+	reason   string // last logged reason for being unreachable
 	reasonAt time.Time
-	told     bool      // the log says that it is unreachable
-	since    time.Time // when it was connected last
+	told     bool      // the member has not been logged as reachable since its last logged failure
+	since    time.Time // when the member last connected
 }
 
 func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
@@ -61,7 +63,7 @@ func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *pe
 	}
 }
 
-// send queues m, or returns false.
+// send queues m and reports whether it was accepted.
 func (p *peer) send(m *raftpb.Message) bool {
 	lane := p.urgent
 	if m.GetType() == raftpb.MsgApp {
@@ -107,12 +109,13 @@ func (p *peer) run(ctx context.Context) {
 	}
 }
 
-// backOff gives the pause after a session that failed, and the backoff after the next one.
+// backOff returns the jittered delay after a failed session, and the next backoff.
 func backOff(backoff time.Duration) (pause, next time.Duration) {
 	return backoff/2 + rand.N(backoff/2), min(2*backoff, backoffMost)
 }
 
-// session connects to one address, checks who answers, and carries both lanes until something ends.
+// session connects to one address, verifies the member's identity, and sends from both queues until
+// a stream fails or ctx is done.
 func (p *peer) session(ctx context.Context) error {
 	to := p.nextTarget()
 	var refused atomic.Bool
@@ -120,7 +123,7 @@ func (p *peer) session(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() //nolint:errcheck // nothing is left to do with it
+	defer conn.Close() //nolint:errcheck // a close error is not actionable
 	client := peerv1.NewPeerClient(conn)
 	if err := p.identify(ctx, client, to); err != nil {
 		p.noteRefused(refused.Load())
@@ -142,20 +145,20 @@ func (p *peer) session(ctx context.Context) error {
 	p.connected(to)
 	ended := make(chan error, len(senders))
 	var running sync.WaitGroup
-	for _, s := range senders { // all are open before the member hears anything
+	for _, s := range senders { // open both queues before sending anything
 		s.lane.reset(true)
 	}
 	for _, s := range senders {
 		running.Go(func() { ended <- s.run(cancel) })
 	}
 	running.Go(func() { p.measure(ctx, client) })
-	err = reason(ctx, <-ended) // the first is the one that counts
+	err = reason(ctx, <-ended) // the first error is the cause
 	cancel(nil)
 	running.Wait()
 	return err
 }
 
-// noteRefused tells that the member is gone when each of its addresses has refused in turn.
+// noteRefused reports the member as gone once all its addresses have refused connections in a row.
 func (p *peer) noteRefused(refused bool) {
 	if !refused {
 		p.refusals = 0
@@ -166,7 +169,7 @@ func (p *peer) noteRefused(refused bool) {
 	}
 }
 
-// measure takes the time of a round trip now and then, on the connection that carries the messages.
+// measure periodically records the round-trip time on the message connection.
 func (p *peer) measure(ctx context.Context, client peerv1.PeerClient) {
 	next := time.NewTicker(roundTripEvery)
 	defer next.Stop()
@@ -183,7 +186,8 @@ func (p *peer) measure(ctx context.Context, client peerv1.PeerClient) {
 	}
 }
 
-// identify makes sure that the address is the member's: a message to another one must not leave this process.
+// identify verifies that the address belongs to the member, so that no message is sent to the wrong
+// one.
 func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
@@ -211,14 +215,14 @@ func (p *peer) nextTarget() target {
 	return p.targets[p.turn%len(p.targets)]
 }
 
-// current is the address that was tried last.
+// current returns the address that was tried last.
 func (p *peer) current() target {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.targets[max(0, p.turn)%len(p.targets)]
 }
 
-// move gives the member new addresses and leaves the old one.
+// move replaces the member's addresses and ends the current session.
 func (p *peer) move(targets []target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -234,7 +238,7 @@ func (p *peer) addresses() []target {
 	return p.targets
 }
 
-// connected logs that the member is reachable, unless the log never said otherwise.
+// connected marks the member as active and logs it, unless it is already logged as reachable.
 func (p *peer) connected(to target) {
 	p.since = time.Now()
 	if p.told {
@@ -244,8 +248,8 @@ func (p *peer) connected(to target) {
 	p.setActive(time.Now())
 }
 
-// note logs that the member is unreachable: once, and now and then while it stays so. A connection that ends as soon as it is made is
-// no news either.
+// note logs that the member is unreachable, and repeats that periodically. A connection that fails
+// soon after it is established does not reset the log rate limit.
 func (p *peer) note(err error) {
 	reason := "connection closed"
 	if err != nil && !errors.Is(err, context.Canceled) {
@@ -267,7 +271,7 @@ func (p *peer) note(err error) {
 	p.cfg.Logger.Warn("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
 }
 
-// dial makes a connection that connects when it is first used.
+// dial returns a client connection that connects on first use.
 func (c *Config) dial(to target, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	opts, err := c.dialOptions(to)
 	if err != nil {

@@ -6,19 +6,19 @@ import (
 )
 
 const (
-	// How often the same is said again, and how many different things are remembered for that.
+	// The minimum interval between identical log messages, and the number of messages tracked.
 	quietFor     = time.Minute
 	quietKeysMax = 256
 )
 
-// quiet keeps what repeats itself out of the log: each text is said once, and then once a minute while it goes on. It remembers a
-// bounded number of texts, since strangers may choose them.
+// quiet limits repeated log messages to one per minute for each text. It tracks a bounded number of
+// texts, because untrusted clients can choose them.
 type quiet struct {
 	mu   sync.Mutex
 	said map[string]time.Time
 }
 
-// may tells whether the text may be said now.
+// may reports whether text may be logged now.
 func (q *quiet) may(text string, now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

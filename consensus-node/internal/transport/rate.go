@@ -8,16 +8,17 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// burstBytes is what may be sent at once after a pause: a few chunks, so that a pause is not made up for by a burst that is felt.
+// burstBytes is the token bucket's capacity. It is only a few chunks, so that the burst after an
+// idle period does not disturb other traffic.
 const burstBytes = 4 * chunkBytes
 
-// bucket is a token bucket over all images that this member sends: what one member may take from its disk, network and processor
-// for others that lag does not grow with their number. Its methods may be called at the same time.
+// bucket is a token bucket shared by all outgoing snapshots, so that their disk, network and CPU
+// cost does not grow with the number of lagging members. It is safe for concurrent use.
 type bucket struct {
-	perSecond float64 // 0 for no bound
+	perSecond float64 // 0 means no limit
 
 	mu     sync.Mutex
-	tokens float64 // may be below zero: what was taken in advance
+	tokens float64 // negative if tokens were taken in advance
 	at     time.Time
 }
 
@@ -25,7 +26,7 @@ func newBucket(perSecond int64) *bucket {
 	return &bucket{perSecond: float64(perSecond), tokens: burstBytes}
 }
 
-// take takes n bytes and says how long to wait before they are sent.
+// take consumes n tokens and returns how long to wait before sending n bytes.
 func (b *bucket) take(n int, now time.Time) time.Duration {
 	if b.perSecond <= 0 {
 		return 0
@@ -43,7 +44,7 @@ func (b *bucket) take(n int, now time.Time) time.Duration {
 	return time.Duration(-b.tokens / b.perSecond * float64(time.Second))
 }
 
-// wait takes n bytes and returns when they may be sent, or with the context's error.
+// wait blocks until n bytes may be sent, or returns the context's error.
 func (b *bucket) wait(ctx context.Context, n int) error {
 	return clock.Pause(ctx, b.take(n, time.Now()))
 }

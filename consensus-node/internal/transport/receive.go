@@ -25,8 +25,8 @@ import (
 
 type snapshotStream = grpc.ClientStreamingServer[peerv1.SnapshotChunk, peerv1.SnapshotReply]
 
-// Snapshot implements peerv1.PeerServer. It answers after the image is installed or refused; an image that does not arrive whole ends
-// with an error status and leaves nothing behind.
+// Snapshot implements peerv1.PeerServer. It replies after the snapshot is installed or refused. An
+// incomplete snapshot fails with an error status and leaves no file behind.
 func (s *Server) Snapshot(stream snapshotStream) (err error) {
 	chunks := receiveChunks(stream)
 	first, err := s.nextChunk(stream.Context(), chunks)
@@ -55,7 +55,7 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 		return err
 	}
 	defer release()
-	if s.cfg.ClaimCopy != nil { // without what an older leader's image had taken
+	if s.cfg.ClaimCopy != nil { // after claim, so that a superseded snapshot has released its space
 		giveBack, err := s.cfg.ClaimCopy(int64(min(first.GetSize(), math.MaxInt64/2)))
 		if err != nil {
 			return status.Error(codes.ResourceExhausted, err.Error())
@@ -72,7 +72,7 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 	return stream.SendAndClose(s.install(stream.Context(), m, path))
 }
 
-// install hands the image to the node, and removes it if the node leaves it to us.
+// install passes the snapshot to the node and removes the file if the node refuses it.
 func (s *Server) install(ctx context.Context, m *raftpb.Message, path string) *peerv1.SnapshotReply {
 	err := s.node.ReceiveSnapshot(ctx, m, path)
 	if err == nil {
@@ -89,13 +89,14 @@ func (s *Server) install(ctx context.Context, m *raftpb.Message, path string) *p
 	return &peerv1.SnapshotReply{Reason: err.Error()}
 }
 
-// chunkOrError is one Recv.
+// chunkOrError is the result of one Recv.
 type chunkOrError struct {
 	chunk *peerv1.SnapshotChunk
 	err   error
 }
 
-// receiveChunks reads the stream beside its handler, which could not leave a Recv that never returns. It ends with the handler.
+// receiveChunks reads the stream in a separate goroutine, so that the handler can abandon a blocked
+// Recv. The goroutine exits when the handler returns.
 func receiveChunks(stream snapshotStream) <-chan chunkOrError {
 	out := make(chan chunkOrError)
 	go func() {
@@ -115,9 +116,9 @@ func receiveChunks(stream snapshotStream) <-chan chunkOrError {
 	return out
 }
 
-// nextChunk waits for a chunk, until ctx ends: the image is given up then.
+// nextChunk waits for the next chunk. It fails if the stream stalls or ctx is done.
 func (s *Server) nextChunk(ctx context.Context, chunks <-chan chunkOrError) (*peerv1.SnapshotChunk, error) {
-	// Longer than the sender waits for itself, so that its reason is the one that is told.
+	// Wait longer than the sender's own timeout, so that the sender's error is the one reported.
 	late := time.NewTimer(2 * s.cfg.StallTimeout)
 	defer late.Stop()
 	select {
@@ -127,13 +128,14 @@ func (s *Server) nextChunk(ctx context.Context, chunks <-chan chunkOrError) (*pe
 		}
 		return c.chunk, c.err
 	case <-ctx.Done():
-		return nil, errSuperseded // or the stream has ended, and nobody is told
+		return nil, errSuperseded // or the stream has ended and the error is discarded
 	case <-late.C:
 		return nil, status.Error(codes.DeadlineExceeded, "the snapshot stalled")
 	}
 }
 
-// receive writes the image to a file beside the database, durably and under the name that stands for its index.
+// receive durably writes the snapshot to a file next to the database, named after its index, and
+// returns the path.
 func (s *Server) receive(ctx context.Context, index uint64, first *peerv1.SnapshotChunk, chunks <-chan chunkOrError) (path string, err error) {
 	f, err := os.CreateTemp(s.cfg.Dir, raftnode.PartialPattern)
 	if err != nil {
@@ -180,11 +182,11 @@ func (s *Server) copyChunks(ctx context.Context, image *imageFile, c *peerv1.Sna
 	}
 }
 
-// syncEveryBytes is how much of an image is written before it is synced: left to the end, one sync of a whole database would hold up
-// every other on that disk for seconds.
+// syncEveryBytes is the interval between syncs of an incoming snapshot. A single sync of a whole
+// database would delay all other syncs on the disk for seconds.
 const syncEveryBytes = 8 << 20
 
-// imageFile checks an image while it is written.
+// imageFile verifies a snapshot while writing it.
 type imageFile struct {
 	file          *os.File
 	size, written uint64
@@ -194,7 +196,7 @@ type imageFile struct {
 	bytes         prometheus.Counter // received
 }
 
-// add writes one chunk and says whether it was the last.
+// add writes one chunk and reports whether it was the last.
 func (f *imageFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
 	f.crc = crc32.Update(f.crc, castagnoli, c.GetData())
 	f.sum.Write(c.GetData())
@@ -227,7 +229,7 @@ func (f *imageFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
 	return true, nil
 }
 
-// syncDir makes the names in dir durable.
+// syncDir makes the entries of dir durable.
 func syncDir(dir string) error {
 	d, err := os.Open(filepath.Clean(dir))
 	if err != nil {

@@ -8,20 +8,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// reception is the place of the one image that is received at a time.
+// reception is the single slot for an incoming snapshot.
 type reception struct {
 	mu      sync.Mutex
-	term    uint64             // of the leader whose image it is
-	abandon context.CancelFunc // nil while none is received, or while one is being installed
-	free    chan struct{}      // closed when the place is free; nil while it is
+	term    uint64             // term of the sending leader
+	abandon context.CancelFunc // nil while idle or installing
+	free    chan struct{}      // closed when the slot is released; nil while it is free
 }
 
-// errSuperseded ends an image whose leader was succeeded by another that sends one too.
+// errSuperseded aborts a transfer because a later leader is also sending a snapshot.
 var errSuperseded = status.Error(codes.Aborted, "a later leader sends a snapshot")
 
-// claim takes the place for an image of term's leader. The image of an earlier one is given up for it: its sender may be cut off, and would
-// hold the place until its stream stalls. Any other image is refused while one is received. The context ends when this one is given up in
-// turn; received says that from now on it is not, and release that it is over.
+// claim acquires the slot for a snapshot from the leader of term. It aborts a transfer from an
+// earlier term, whose sender may be partitioned and would hold the slot until its stream stalls.
+// Any other transfer in progress makes claim fail. The returned context is canceled if this
+// transfer is superseded in turn. Calling received prevents that, and release frees the slot.
 func (r *reception) claim(ctx context.Context, term uint64) (_ context.Context, received, release func(), err error) {
 	for {
 		r.mu.Lock()

@@ -22,7 +22,8 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-// SendSnapshot implements raftnode.Transport. It uses a connection of its own, so that messages do not queue behind the image.
+// SendSnapshot implements raftnode.Transport. It uses a dedicated connection, so that messages do
+// not queue behind the snapshot.
 func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raftnode.Image, urgent func() bool) (err error) {
 	p, err := t.peer(m.GetTo())
 	if err != nil {
@@ -36,14 +37,14 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	}()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	//nolint:contextcheck // two contexts end this: the caller's and the transport's
+	//nolint:contextcheck // both the caller's and the transport's context cancel the transfer
 	defer context.AfterFunc(t.ctx, func() { cancel(errors.New("the transport is closed")) })()
 	to := p.nextTarget()
 	conn, err := t.cfg.dial(to)
 	if err != nil {
 		return err
 	}
-	defer conn.Close() //nolint:errcheck // nothing is left to do with it
+	defer conn.Close() //nolint:errcheck // a close error is not actionable
 	client := peerv1.NewPeerClient(conn)
 	if err := p.identify(ctx, client, to); err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
@@ -65,12 +66,13 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	return nil
 }
 
-// errVanished ends the wait for a member that does not answer any more.
+// errVanished aborts the wait for a member that has stopped responding.
 var errVanished = errors.New("the member does not answer while it installs the snapshot")
 
-// awaitInstall waits for the answer to an image that was sent. Nothing is left to send meanwhile, so TCP would not notice that the member's
-// machine is gone, and the member would get no other image until InstallTimeout has passed, however soon it is back. So it is asked now and
-// then whether it is there; a member that installs answers that at once.
+// awaitInstall waits for the reply to a sent snapshot. The connection is idle meanwhile, so TCP
+// would not detect that the member's machine is down, and the member would get no new snapshot
+// until InstallTimeout even if it returned sooner. awaitInstall therefore polls the member with
+// Identify, which responds immediately even during an install.
 func (t *Transport) awaitInstall(ctx context.Context, client peerv1.PeerClient,
 	stream grpc.ClientStreamingClient[peerv1.SnapshotChunk, peerv1.SnapshotReply], cancel context.CancelCauseFunc,
 ) error {
@@ -106,7 +108,7 @@ func (t *Transport) awaitInstall(ctx context.Context, client peerv1.PeerClient,
 	return nil
 }
 
-// reason prefers why this side gave up to the cancellation that it shows as.
+// reason returns the cause of ctx's cancellation if it has a specific one, and err otherwise.
 func reason(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause
@@ -114,7 +116,7 @@ func reason(ctx context.Context, err error) error {
 	return err
 }
 
-// stream sends the whole image.
+// stream sends the whole snapshot.
 func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClient[peerv1.SnapshotChunk, peerv1.SnapshotReply],
 	m *raftpb.Message, img raftnode.Image, urgent func() bool, stalled *time.Timer, sent prometheus.Counter,
 ) error {
@@ -136,22 +138,22 @@ func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClien
 	if err == nil {
 		err = w.finish()
 	}
-	if err != nil && !errors.Is(err, io.EOF) { // EOF: the receiver has ended the stream and says why
+	if err != nil && !errors.Is(err, io.EOF) { // on EOF the receiver ended the stream; CloseAndRecv returns why
 		return err
 	}
 	return nil
 }
 
-// chunkWriter cuts an image into chunks.
+// chunkWriter splits a snapshot into chunks.
 type chunkWriter struct {
 	ctx  context.Context
 	send func(*peerv1.SnapshotChunk) error
-	next *peerv1.SnapshotChunk // what the next chunk carries beside data
+	next *peerv1.SnapshotChunk // fields of the next chunk other than its data
 	buf  []byte
 	crc  uint32
 	sum  hash.Hash
 	rate *bucket
-	// urgent: without regard to rate, unless that is to be kept.
+	// urgent reports whether to bypass the rate limit. It is ignored if keepRate is set.
 	urgent   func() bool
 	keepRate bool
 }
@@ -190,12 +192,12 @@ func (w *chunkWriter) flush() error {
 	c := w.next
 	c.Data, c.Crc = w.buf, w.crc
 	w.next = &peerv1.SnapshotChunk{}
-	err := w.send(c) // encodes: buf may be used again
+	err := w.send(c) // send encodes the chunk, so buf can be reused
 	w.buf = w.buf[:0]
 	return err
 }
 
-// finish sends what is left, with the checksum of all.
+// finish sends the last chunk, with the SHA-256 of the whole snapshot.
 func (w *chunkWriter) finish() error {
 	if err := w.wait(); err != nil {
 		return err

@@ -17,20 +17,21 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-// Server is the receiving side, to be registered on the gRPC server of the peer URLs. Its streams end with that server.
+// Server is the receiving side of the transport. Register it on the gRPC server for the peer URLs;
+// its streams end when that server stops.
 type Server struct {
 	peerv1.UnimplementedPeerServer
 	cfg  Config
 	node Node
 
-	reception reception // of one image at a time
+	reception reception // admits one snapshot at a time
 	refusals  quiet
 	evictions evictions
 }
 
 var _ peerv1.PeerServer = (*Server)(nil)
 
-// NewServer makes the receiving side of node n.
+// NewServer returns a Server that delivers to n.
 func NewServer(cfg Config, n Node) *Server { return &Server{cfg: cfg.withDefaults(), node: n} }
 
 // Identify implements peerv1.PeerServer.
@@ -52,8 +53,8 @@ func (s *Server) Silence(ctx context.Context, request *peerv1.SilenceRequest) (*
 	return &peerv1.SilenceResponse{SilentUs: uint64(silent.Microseconds())}, nil
 }
 
-// Messages implements peerv1.PeerServer. It marks batches as taken once the node has them, so that a node that is busy holds up the sender,
-// whose bounded lane then overflows.
+// Messages implements peerv1.PeerServer. It acknowledges batches only after the node has accepted
+// them, so a busy node blocks the sender, whose bounded queue then overflows.
 func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck]) error {
 	batch, err := stream.Recv()
 	if err != nil {
@@ -70,7 +71,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 		s.cfg.OnHello(hello.GetFrom(), hello.GetPeerUrls())
 	}
 	evicted := s.evictions.of(hello.GetFrom())
-	// Who was removed before evicted was asked for is not evicted again.
+	// Check again: a removal before the call to evictions.of does not close evicted.
 	if err := s.cfg.checkMember(hello.GetFrom()); err != nil {
 		return err
 	}
@@ -84,7 +85,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 	}
 }
 
-// takeAll takes batches until the stream ends.
+// takeAll delivers and acknowledges batches until the stream ends.
 func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck], from uint64, batch *peerv1.MessageBatch) (err error) {
 	var unmarked window
 	bytes, failed := s.cfg.Metrics.receivedBytes.WithLabelValues(label(from)), s.cfg.Metrics.receivedFailed.WithLabelValues(label(from))
@@ -110,7 +111,7 @@ func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, pe
 	}
 }
 
-// checkHello refuses a stream that is not for this member, with a line in the log for the first of its kind.
+// checkHello validates a hello and logs rejections, at a limited rate.
 func (s *Server) checkHello(h *peerv1.Hello) error {
 	err := s.cfg.checkHello(h)
 	if err != nil {
@@ -135,13 +136,13 @@ func (s *Server) take(ctx context.Context, from uint64, batch *peerv1.MessageBat
 	return nil
 }
 
-// decode reads a raft message of member from.
+// decode decodes a Raft message received from member from.
 func (s *Server) decode(from uint64, raw []byte) (*raftpb.Message, error) {
 	m, err := decodeMessage(raw)
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "malformed raft message: %v", err)
 	}
-	// A follower hands on what other members ask of the leader, so the message's own sender may be another one.
+	// Followers forward requests to the leader, so m.From may differ from the stream's sender.
 	if m.GetTo() != s.cfg.ID {
 		return nil, status.Errorf(codes.InvalidArgument, "a message from %x for member %x came to %x", from, m.GetTo(), s.cfg.ID)
 	}

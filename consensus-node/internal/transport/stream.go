@@ -15,18 +15,19 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-// errStalled ends a stream whose receiver takes nothing any more.
+// errStalled aborts a stream whose receiver has stopped accepting data.
 var errStalled = errors.New("the member takes no messages")
 
 type messageStream = grpc.BidiStreamingClient[peerv1.MessageBatch, peerv1.MessageAck]
 
-// sender writes one lane to one stream. What awaits the receiver's mark is bounded by a window: a gRPC send returns at once, so without
-// that bound a slow receiver would fill this process instead of the lane.
+// sender writes one send queue to one stream. A window limits unacknowledged data: a gRPC send
+// returns before delivery, so a slow receiver would otherwise fill this process's memory instead of
+// the bounded queue.
 type sender struct {
 	lane    *lane
 	stream  messageStream
 	stall   time.Duration
-	moves   atomic.Uint64 // counts what was sent and what was marked
+	moves   atomic.Uint64 // counts sent batches and received acknowledgements
 	sending atomic.Bool
 	batch   []*raftpb.Message
 	bytes   prometheus.Counter // sent
@@ -41,10 +42,10 @@ func newSender(lane *lane, stream messageStream, stall time.Duration, bytes prom
 	return s
 }
 
-// acceptedKey is in the header that a receiver sends once it has accepted the hello.
+// acceptedKey is the header key that a receiver sends after accepting the hello.
 const acceptedKey = "holdfast-peer"
 
-// open opens a stream for a lane and returns once the receiver has accepted the hello.
+// open opens a message stream and returns once the receiver has accepted the hello.
 func open(ctx context.Context, client peerv1.PeerClient, hello *peerv1.Hello) (messageStream, error) {
 	stream, err := client.Messages(ctx)
 	if err != nil {
@@ -65,7 +66,8 @@ func open(ctx context.Context, client peerv1.PeerClient, hello *peerv1.Hello) (m
 	return stream, nil
 }
 
-// run carries the lane until the stream ends. It cancels the stream, whose context cancel ends, if it stalls.
+// run sends queued messages until the stream ends. If the stream stalls, run calls cancel, which
+// must cancel the stream's context.
 func (s *sender) run(cancel context.CancelCauseFunc) error {
 	ended := make(chan error, 1)
 	go func() { ended <- s.readAcks() }() // ends with the stream
@@ -76,7 +78,7 @@ func (s *sender) run(cancel context.CancelCauseFunc) error {
 	watch.Go(func() { s.watch(over, cancel) })
 	for {
 		if err := s.sendWaiting(); err != nil {
-			if errors.Is(err, io.EOF) { // the reason comes from the receiving side
+			if errors.Is(err, io.EOF) { // Recv returns the actual error
 				return <-ended
 			}
 			return err
@@ -89,8 +91,9 @@ func (s *sender) run(cancel context.CancelCauseFunc) error {
 	}
 }
 
-// watch cancels the stream if for the length of stall nothing moves although something should: a send waits, or marks are due. It runs
-// beside the sending, which waits inside gRPC when the receiver reads nothing.
+// watch cancels the stream if it makes no progress for s.stall while a send is blocked or an
+// acknowledgement is due. It runs in its own goroutine, because a send blocks inside gRPC when the
+// receiver stops reading.
 func (s *sender) watch(over <-chan struct{}, cancel context.CancelCauseFunc) {
 	look := time.NewTicker(s.stall)
 	defer look.Stop()
@@ -122,7 +125,7 @@ func (s *sender) room() bool {
 	return s.window.room()
 }
 
-// sendWaiting sends batches while there are messages and the window has room.
+// sendWaiting sends batches until the queue is empty or the window is full.
 func (s *sender) sendWaiting() error {
 	for s.room() {
 		s.batch = s.lane.take(s.batch[:0])

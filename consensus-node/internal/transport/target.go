@@ -21,11 +21,11 @@ import (
 // target is one address of a member.
 type target struct {
 	url    string
-	dial   string // as gRPC takes it
+	dial   string // gRPC dial target
 	secure bool
 }
 
-// parseTargets reads peer URLs, http://host:port or https://host:port.
+// parseTargets parses peer URLs of the form http://host:port or https://host:port.
 func parseTargets(urls []string) ([]target, error) {
 	if len(urls) == 0 {
 		return nil, errors.New("a member without a peer URL")
@@ -47,15 +47,17 @@ func parseTargets(urls []string) ([]target, error) {
 	return targets, nil
 }
 
-// receiveWindow bounds what a peer may send before it is read. It sends marks and answers alone, and with a fixed window gRPC spares the ping
-// by which it would find one.
+// receiveWindow is the flow-control window for data from the peer, which sends only
+// acknowledgements and replies. A fixed window disables gRPC's bandwidth estimation pings.
 const receiveWindow = 1 << 20
 
-// A connection on which nothing has come for keepaliveTime is left when it does not answer within keepaliveTimeout: without that TCP tries again
-// at longer and longer intervals, and votes on it would come long after the network is back.
+// A connection that has received nothing for keepaliveTime is pinged, and closed if there is no
+// reply within keepaliveTimeout. Otherwise TCP's retransmission backoff would delay votes until
+// long after the network recovers.
 const keepaliveTime, keepaliveTimeout = 10 * time.Second, 5 * time.Second
 
-// dialer connects as gRPC does by itself, and notes whether it was refused: whoever is there, nothing listens.
+// dialer returns a TCP dial option that records in refused whether the connection was refused,
+// meaning that nothing listens at the address.
 func dialer(refused *atomic.Bool) grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)

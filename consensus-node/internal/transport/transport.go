@@ -15,23 +15,23 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-// Transport is the sending side. Its methods may be called at the same time.
+// Transport is the sending side. It is safe for concurrent use.
 type Transport struct {
 	cfg    Config
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	node   atomic.Pointer[boundNode]
-	images *bucket // what all images together may send
+	images *bucket // rate limit shared by all snapshots
 
 	mu    sync.RWMutex
-	peers map[uint64]*peer // replaced as a whole; nil once closed
+	peers map[uint64]*peer // nil once closed
 }
 
 type boundNode struct{ Node }
 
 var _ raftnode.Transport = (*Transport)(nil)
 
-// New makes a transport without peers.
+// New returns a Transport with no peers.
 func New(cfg Config) *Transport {
 	t := &Transport{cfg: cfg.withDefaults(), peers: map[uint64]*peer{}}
 	t.images = newBucket(t.cfg.SnapshotBytesPerSecond)
@@ -40,11 +40,11 @@ func New(cfg Config) *Transport {
 	return t
 }
 
-// Start names the node that hears of lost messages.
+// Start sets the node to notify of lost messages.
 func (t *Transport) Start(n Node) { t.node.Store(&boundNode{n}) }
 
-// AddPeer makes member id reachable at urls, any of which may answer; for a member that is known it is UpdatePeer. This member itself is
-// left out. The error says which URL is malformed; nothing changes then.
+// AddPeer connects to member id at any of urls, or updates the URLs of a known member. The local
+// member is ignored. If a URL is malformed, AddPeer returns an error naming it and changes nothing.
 func (t *Transport) AddPeer(id uint64, urls []string) error {
 	targets, err := parseTargets(urls)
 	if err != nil {
@@ -73,10 +73,10 @@ func (t *Transport) AddPeer(id uint64, urls []string) error {
 	return nil
 }
 
-// UpdatePeer gives member id other URLs.
+// UpdatePeer replaces the URLs of member id.
 func (t *Transport) UpdatePeer(id uint64, urls []string) error { return t.AddPeer(id, urls) }
 
-// RemovePeer forgets member id and waits until nothing runs for it any more.
+// RemovePeer removes member id and waits for its goroutines to exit.
 func (t *Transport) RemovePeer(id uint64) {
 	t.mu.Lock()
 	p := t.peers[id]
@@ -110,8 +110,8 @@ func (t *Transport) reportGone(id uint64) {
 	}
 }
 
-// Silence asks member id since how long it has helped no leader of a term below the given one, over a connection of its own: no message
-// of raft's holds the question up.
+// Silence asks member id how long ago it last supported a leader of a term below term. It uses a
+// dedicated connection, so that Raft messages cannot delay the request.
 func (t *Transport) Silence(ctx context.Context, id, term uint64) (time.Duration, error) {
 	p, err := t.peer(id)
 	if err != nil {
@@ -121,7 +121,7 @@ func (t *Transport) Silence(ctx context.Context, id, term uint64) (time.Duration
 	if err != nil {
 		return 0, err
 	}
-	defer conn.Close() //nolint:errcheck // nothing is left to do with it
+	defer conn.Close() //nolint:errcheck // a close error is not actionable
 	answer, err := peerv1.NewPeerClient(conn).Silence(ctx, &peerv1.SilenceRequest{Hello: t.cfg.hello(id), Term: term})
 	return time.Duration(answer.GetSilentUs()) * time.Microsecond, err
 }
@@ -135,7 +135,7 @@ func (t *Transport) peer(id uint64) (*peer, error) {
 	return nil, fmt.Errorf("member %x is not known here", id)
 }
 
-// Close ends all connections and waits for their goroutines. Send drops everything from then on.
+// Close closes all connections and waits for their goroutines. Send then drops all messages.
 func (t *Transport) Close() {
 	t.cancel()
 	t.mu.Lock()
