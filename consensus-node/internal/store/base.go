@@ -12,12 +12,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// base is what is committed, as of one bbolt transaction that all Readers of a
-// generation share. The Store holds one reference, each Reader and Image one.
+// base is the committed state, read through one bbolt transaction that all Readers of a generation
+// share. The Store and each Reader and Image hold one reference.
 //
-// A bbolt transaction is not made for several goroutines, since looking up a
-// bucket caches it. Reading in a bucket that was looked up before is: it
-// changes nothing but atomic counters.
+// A bbolt transaction is not safe for concurrent use, because a bucket lookup caches the bucket.
+// Reading from a bucket that was already looked up is safe: it modifies only atomic counters.
 type base struct {
 	file       *file
 	tx         *bbolt.Tx
@@ -29,7 +28,7 @@ type base struct {
 	lookups    sync.Pool // of *lookup
 }
 
-// openBase begins a transaction on the file's present content.
+// openBase begins a read transaction on the file's current content.
 func openBase(f *file, generation uint64) (*base, error) {
 	tx, err := f.db.Begin(false)
 	if err != nil {
@@ -46,7 +45,7 @@ func openBase(f *file, generation uint64) (*base, error) {
 	return b, nil
 }
 
-// acquire takes a reference unless the last one has gone already.
+// acquire takes a reference. It returns false if the last one was already released.
 func (b *base) acquire() bool {
 	for {
 		n := b.refs.Load()
@@ -61,24 +60,24 @@ func (b *base) acquire() bool {
 
 func (b *base) release() {
 	if b.refs.Add(-1) == 0 {
-		_ = b.tx.Rollback() // it only fails if done twice
+		_ = b.tx.Rollback() // fails only if called twice
 		b.file.release()
 	}
 }
 
-// lookup is what finding a revision needs, reused: a cursor allocates a stack
-// as deep as the tree, and keys that are passed to it escape to the heap.
+// lookup holds reusable state for finding a revision. It is pooled because a cursor allocates a
+// stack as deep as the tree, and keys passed to it escape to the heap.
 type lookup struct {
 	cursor *bbolt.Cursor
 	key    [bucketKeyLen + 1]byte
 }
 
-// bucketKeyLen is the length of a key in the revision bucket; that of a
-// tombstone has one byte more and sorts right behind.
+// bucketKeyLen is the length of a key in the revision bucket. A tombstone's key is one byte longer
+// and sorts immediately after.
 const bucketKeyLen = 17
 
-// get returns the stored bytes of a revision, which live as long as the base.
-// Errors: ErrNoRevision, ErrCorrupt.
+// get returns the stored bytes of a revision, valid for the lifetime of the base. It returns
+// ErrNoRevision or ErrCorrupt on failure.
 func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	l, ok := b.lookups.Get().(*lookup)
 	if !ok {
@@ -96,8 +95,8 @@ func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	return data, nil
 }
 
-// value returns a copy of what is stored under a revision: the pages it lies
-// in may be written anew once the base is gone.
+// value returns a copy of the key-value at rev, because its pages may be overwritten once the base
+// is released.
 func (b *base) value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	data, err := b.get(rev)
 	if err != nil {
@@ -110,7 +109,7 @@ func decodeCopy(data []byte) (*mvccpb.KeyValue, error) {
 	return Decode(append(make([]byte, 0, len(data)), data...))
 }
 
-// last returns the highest stored revision, or the one below all.
+// last returns the highest stored revision, or a revision below all valid ones if there is none.
 func (b *base) last() (mvcc.Revision, error) {
 	key, _ := b.keys.Cursor().Last()
 	if key == nil {
@@ -120,7 +119,7 @@ func (b *base) last() (mvcc.Revision, error) {
 	return rev, err
 }
 
-// scan calls fn for the stored changes from from to to, both included. ErrClosed ends it when the Store is to close.
+// scan calls fn for the stored changes in [from, to]. It returns ErrClosed if the Store is closing.
 func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone bool, key, data []byte) error) error {
 	var buf [bucketKeyLen + 1]byte
 	c := b.keys.Cursor()

@@ -11,40 +11,38 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Batch is what one entry of the log changes. The Store owns all of it from
-// Apply on, and shares the key-values with Readers.
+// Batch holds the changes of one log entry. Apply takes ownership of its contents and shares the
+// key-values with Readers.
 type Batch struct {
-	// Index is the entry's, above that of all batches before. A batch that only
-	// drops, and notes in rows how far that is, may repeat the last Index:
-	// physical compaction is no entry's own.
+	// Index is the entry's index and must exceed that of all earlier batches. A batch with only
+	// drops and rows may repeat the last Index, because physical compaction does not belong to an
+	// entry.
 	Index uint64
 	// Term is the entry's term.
 	Term uint64
-	// ConfState is set if the entry has changed it.
+	// ConfState is set if the entry changed it.
 	ConfState *raftpb.ConfState
-	// Writes go in the order of their revisions, above all those before.
+	// Writes must be in revision order and above all earlier revisions.
 	Writes []mvcc.Write
-	// Encoded holds Encode of each write if the caller has it, or is nil.
+	// Encoded optionally holds the result of Encode for each write.
 	Encoded [][]byte
-	// Drop are revisions that compaction frees, in any order.
+	// Drop lists the revisions that compaction removes, in any order.
 	Drop []mvcc.Drop
-	// Rows are done in their order: an entry may hold a revoke and a new grant of
-	// the same lease.
+	// Rows are applied in order, because an entry may revoke a lease and grant it again.
 	Rows []Row
 }
 
-// Row puts a key into one of etcd's buckets other than BucketKey, or into one
-// of ours, which is made if it does not exist; or it deletes the key, which
-// need not exist. The index, term and ConfState are no rows but part of the
-// Batch.
+// Row puts or deletes a key in an etcd bucket other than BucketKey, or in a Holdfast bucket, which
+// is created if needed. Deleting a missing key is a no-op. The index, term and ConfState are fields
+// of Batch and cannot be written as rows.
 type Row struct {
 	Bucket     string
 	Key, Value []byte
 	Delete     bool
 }
 
-// check returns ErrBatch for what a commit would stumble over: there it would
-// be too late to refuse it.
+// check returns ErrBatch for a batch that would make a commit fail, when it would be too late to
+// reject it.
 func (b *Batch) check(applied uint64, last mvcc.Revision) error {
 	switch again := b.Index == applied; {
 	case b.Index < applied || b.Index == 0:
@@ -73,8 +71,8 @@ func (b *Batch) check(applied uint64, last mvcc.Revision) error {
 	return checkLevel(b.Rows)
 }
 
-// checkLevel keeps rows from a database that an older release would open and misread. The first
-// release does not look at the auth buckets, so only a higher level keeps it from serving them.
+// checkLevel rejects rows that an older release would accept and misinterpret. The first release
+// ignores the auth buckets, so only a higher feature level stops it from serving such a database.
 func checkLevel(rows []Row) error {
 	raised := false
 	for i := range rows {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Flush returns when all that was applied before the call is durable, which it
-// brings about at once. Errors: that of ctx, ErrClosed, ErrDiskFull, what ended the Store.
+// Flush starts a commit immediately and waits until everything applied before the call is durable.
+// It returns ctx's error, ErrClosed, ErrDiskFull or the Store's fatal error.
 func (s *Store) Flush(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,10 +41,9 @@ func (s *Store) flush(ctx context.Context) error {
 	return s.err
 }
 
-// Close commits what is pending and closes the file once all Readers and
-// Images are closed, for which it waits; those that go through all changes end with ErrClosed. If ctx ends first, its error is
-// returned, and Close may be called again to wait on. The Store takes nothing
-// any more from the first call on.
+// Close commits pending changes, waits for all Readers and Images to be closed, and closes the
+// file. Scans in progress fail with ErrClosed. If ctx is done first, Close returns its error and
+// may be called again to keep waiting. The Store accepts no writes after the first call.
 func (s *Store) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
@@ -54,12 +53,12 @@ func (s *Store) Close(ctx context.Context) error {
 	unfinished := s.err == nil && s.done < s.seq
 	s.mu.Unlock()
 	if unfinished {
-		return err // ctx has ended
+		return err // ctx is done
 	}
 	s.wake()
-	<-s.stopped // nothing is left to commit, or it has failed
+	<-s.stopped // everything is committed, or a commit failed
 	select {
-	case s.copying <- struct{}{}: // a Defragment has ended, or will before it begins
+	case s.copying <- struct{}{}: // no Defragment is running, and a later one fails immediately
 		<-s.copying
 	case <-ctx.Done():
 		return errors.Join(err, fmt.Errorf("close: the file is being copied: %w", ctx.Err()))
@@ -73,9 +72,9 @@ func (s *Store) Close(ctx context.Context) error {
 	}
 }
 
-// letGo ends new Readers and gives the Store's own references back, once.
+// letGo prevents new Readers and releases the Store's own references. It is idempotent.
 func (s *Store) letGo() *file {
-	s.commitMu.Lock() // an install that has begun ends first
+	s.commitMu.Lock() // wait for an install in progress
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
 	b, f := s.base, s.file

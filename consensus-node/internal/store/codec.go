@@ -17,8 +17,8 @@ const (
 	fieldLease   protowire.Number = 6
 )
 
-// Encode returns kv as it is stored, which is also its protobuf wire form:
-// byte for byte what proto.Marshal gives, at a fraction of its cost.
+// Encode returns the stored form of kv. The result is identical to proto.Marshal's but much cheaper
+// to produce.
 func Encode(kv *mvccpb.KeyValue) []byte {
 	return AppendEncoded(make([]byte, 0, EncodedSize(kv)), kv)
 }
@@ -39,7 +39,7 @@ func AppendEncoded(dst []byte, kv *mvccpb.KeyValue) []byte {
 	return appendInt(dst, fieldLease, kv.GetLease())
 }
 
-// All tags above are below 16, so they take one byte; proto3 leaves out zeros.
+// All field numbers are below 16, so a tag takes one byte. proto3 omits zero values.
 func sizeBytes(b []byte) int {
 	if len(b) == 0 {
 		return 0
@@ -69,8 +69,7 @@ func appendInt(dst []byte, field protowire.Number, v int64) []byte {
 	return protowire.AppendVarint(dst, uint64(v))
 }
 
-// Decode reads what Encode, or etcd, has written. The key and value of the
-// result point into data.
+// Decode decodes a key-value written by Encode or by etcd. The result's key and value alias data.
 func Decode(data []byte) (*mvccpb.KeyValue, error) {
 	kv := &mvccpb.KeyValue{}
 	if err := decodeInto(kv, data); err != nil {
@@ -79,7 +78,7 @@ func Decode(data []byte) (*mvccpb.KeyValue, error) {
 	return kv, nil
 }
 
-// decodeInto fills a zero kv. Fields that it does not know are left out.
+// decodeInto decodes data into kv, which must be zero. Unknown fields are skipped.
 func decodeInto(kv *mvccpb.KeyValue, data []byte) error {
 	for len(data) > 0 {
 		field, wire, n := protowire.ConsumeTag(data)
@@ -109,7 +108,7 @@ func decodeInto(kv *mvccpb.KeyValue, data []byte) error {
 }
 
 func setInt(kv *mvccpb.KeyValue, field protowire.Number, v int64) {
-	switch field { //nolint:exhaustive // others are left out
+	switch field { //nolint:exhaustive // unknown fields are skipped
 	case fieldCreate:
 		kv.CreateRevision = v
 	case fieldMod:

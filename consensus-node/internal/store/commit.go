@@ -15,14 +15,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// fillPercent packs the revision bucket tight: it is only appended to.
+// fillPercent packs the revision bucket tightly, because new keys are only appended.
 const fillPercent = 0.9
 
-// slowCommit is when a commit deserves a line in the log.
+// slowCommit is the duration at which a commit is logged as slow.
 const slowCommit = time.Second
 
-// capacities of a new generation's records and rows: a guess from the last one, so that
-// they are seldom copied while they grow.
+// Limits on the initial capacity of a generation's records and rows. The capacity is estimated from
+// the previous generation to avoid reallocation.
 const (
 	recordsMin = 64
 	recordsMax = 16 << 10
@@ -58,10 +58,10 @@ func (s *Store) run() {
 	}
 }
 
-// idle is how long the committer sleeps when it waits for a kick alone.
+// idle is the committer's sleep time when nothing is pending.
 const idle = time.Hour
 
-// due says how long the committer may still wait, or that it is done.
+// due returns how long the committer may wait before the next commit, and whether it should exit.
 func (s *Store) due() (wait time.Duration, end bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,42 +77,42 @@ func (s *Store) due() (wait time.Duration, end bool) {
 	return time.Until(s.slot(g.since)), false
 }
 
-// slot is the next moment after one at which a commit by time begins.
+// slot returns the start of the first commit slot after the given time.
 func (s *Store) slot(after time.Time) time.Time {
 	interval := int64(s.opts.CommitInterval)
 	past := (after.UnixNano() - s.turn.Load()) % interval
-	if past < 0 { // a clock that has just begun
+	if past < 0 { // the clock is close to the Unix epoch
 		past += interval
 	}
 	return after.Add(time.Duration(interval - past))
 }
 
-// SetTurn says that this is the store with that number, from 0, of so many that take the same changes at the same time. As far as their
-// clocks agree their commits then begin as far apart as CommitInterval allows, and most of them are free at any time. May be called at
-// any time.
+// SetTurn assigns this store the commit slot number (from 0) out of a total of "of", one per
+// replica. If the replicas' clocks agree, their commits are spread evenly over CommitInterval, so
+// most replicas are not committing at any given time. It may be called at any time.
 func (s *Store) SetTurn(number, of int) {
 	s.turn.Store(int64(s.opts.CommitInterval) / int64(max(of, 1)) * int64(number))
 }
 
-// Turn is by how much commits begin later than the multiples of CommitInterval.
+// Turn returns the offset of this store's commit slot from the multiples of CommitInterval.
 func (s *Store) Turn() time.Duration { return time.Duration(s.turn.Load()) }
 
-// full says whether a generation is worth a commit by its size alone.
+// full reports whether g should be committed because of its size alone.
 func (s *Store) full(g *generation) bool {
 	return g.count >= s.opts.CommitOps || g.bytes >= s.opts.CommitBytes || s.Pressure() >= 1
 }
 
-// commit writes all that was applied until now, and publishes it as committed.
+// commit writes everything applied so far and publishes it as committed.
 func (s *Store) commit() error {
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
 	g, last := s.cur, s.base
-	if g.seq == 0 || s.err != nil { // an install has come first
+	if g.seq == 0 || s.err != nil { // an install came first, or the Store failed
 		defer s.mu.Unlock()
 		return s.err
 	}
-	// The published view stays right: it holds the same records as cur.
+	// The published view remains valid: it holds the same records as cur.
 	s.frozen, s.cur = g, newGeneration(len(g.recs), len(g.rows))
 	s.mu.Unlock()
 
@@ -143,9 +143,10 @@ func (s *Store) commit() error {
 	return nil
 }
 
-// replaceBase publishes b, which holds g.
+// replaceBase publishes b, which includes the changes of g.
 func (s *Store) replaceBase(b *base, g *generation) {
-	// In this order, so that nobody who adds the two up counts g twice.
+	// Reduce the pending size first, so that a caller adding Pending and SizeInUse never counts g
+	// twice.
 	s.bytes.Add(-int64(g.bytes))
 	s.grows.Add(-int64(g.grows))
 	s.measure(b)
@@ -157,10 +158,10 @@ func (s *Store) replaceBase(b *base, g *generation) {
 	s.publish()
 	s.broadcast()
 	s.mu.Unlock()
-	old.release() // only now: a Reader that misses it finds the new view
+	old.release() // after publish, so a Reader that fails to acquire old finds the new view
 }
 
-// fail ends the Store.
+// fail records a fatal error and stops the Store.
 func (s *Store) fail(err error) {
 	s.opts.Logger.Error("database commit failed", slog.Any("error", err))
 	s.mu.Lock()
@@ -168,7 +169,7 @@ func (s *Store) fail(err error) {
 	if first {
 		s.err = err
 		s.broadcast()
-		s.wake() // the committer, if it is not the one that failed
+		s.wake() // stop the committer if the failure happened elsewhere
 	}
 	s.mu.Unlock()
 	if first {
@@ -176,12 +177,12 @@ func (s *Store) fail(err error) {
 	}
 }
 
-// CommitTimes are how long a commit took, and how long bbolt did at parts of it:
-// at merging pages, at laying out new ones, and at writing and syncing them.
+// CommitTimes holds the total duration of a commit and the time bbolt spent merging pages
+// (Rebalance), laying out new pages (Spill), and writing and syncing them (Write).
 type CommitTimes struct{ Whole, Rebalance, Spill, Write time.Duration }
 
-// write commits g on top of b, the newest base, in one fsynced transaction and
-// returns the new checksum. It leaves the time for the whole to its caller.
+// write commits g on top of b, the newest base, in one fsynced transaction and returns the new
+// checksum. The caller sets times.Whole.
 func (b *base) write(g *generation) (times CommitTimes, sum checksum, err error) {
 	sum = b.sum
 	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sum) }); damage != nil {
@@ -220,11 +221,13 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 	return CommitTimes{Rebalance: stats.GetRebalanceTime(), Spill: stats.GetSpillTime(), Write: stats.GetWriteTime()}, err
 }
 
-// yieldEvery is how many drops or rows the committer does before it lets others have the processor: on few processors a
-// commit of ten thousand would be in everybody's way for as long as it takes. Writes it does at once: Apply may be waiting for room.
+// yieldEvery is the number of drops or rows after which the committer yields the CPU. With few
+// CPUs, a large commit would otherwise delay other goroutines for its whole duration. The committer
+// does not yield during writes, because Apply may be waiting for capacity.
 const yieldEvery = 128
 
-// writeRevisions leaves out what was dropped before it was ever committed.
+// writeRevisions writes the records of s and deletes its drops. Records that were dropped before
+// being committed are skipped.
 func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 	keys.FillPercent = fillPercent
 	var buf [bucketKeyLen + 1]byte
@@ -261,7 +264,8 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 	return nil
 }
 
-// writeRows looks a bucket up once for all rows of it that follow each other, which may be thousands.
+// writeRows writes rows, looking up the bucket once for each run of rows in the same bucket. A run
+// may have thousands of rows.
 func writeRows(tx *bbolt.Tx, rows []Row) error {
 	for i := 0; i < len(rows); {
 		n := i + 1
@@ -280,7 +284,8 @@ func writeRows(tx *bbolt.Tx, rows []Row) error {
 	return nil
 }
 
-// writeBucket deletes with one cursor, where bbolt makes a new one for each row.
+// writeBucket writes rows to bucket. Deletes share one cursor, because bbolt's Delete allocates a
+// new one each time.
 func writeBucket(bucket *bbolt.Bucket, rows []Row) error {
 	cursor := bucket.Cursor()
 	for i := range rows {
@@ -301,7 +306,7 @@ func writeBucket(bucket *bbolt.Bucket, rows []Row) error {
 	return nil
 }
 
-// writeProgress says up to which entry the transaction goes.
+// writeProgress stores the index, term and ConfState of the transaction's last entry.
 func writeProgress(meta *bbolt.Bucket, g *generation) error {
 	if g.conf != nil {
 		conf, err := encodeConfState(g.conf)

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// copyRevisions copies what is stored above d.last. Revisions only grow, so nothing is ever added below it.
+// copyRevisions copies the revisions above d.last. Revisions only increase, so none is ever added
+// below it.
 func (d *defragmentation) copyRevisions(src *bbolt.Tx, rests bool) (bytes int, err error) {
 	defer recoverDamage(d.src.db.Path(), &err)()
 	w := &chunkWriter{d: d, rests: rests}
@@ -32,13 +33,13 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, rests bool) (bytes int, e
 	return bytes, w.flush()
 }
 
-// copyRows copies all buckets but that of the revisions, which it only makes if none was copied.
+// copyRows copies all buckets except the revision bucket, which it only creates if missing.
 func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 	defer recoverDamage(d.src.db.Path(), &err)()
 	w := &chunkWriter{d: d, rests: true}
 	defer w.abandon()
 	err = src.ForEach(func(name []byte, b *bbolt.Bucket) error {
-		if err := w.open(string(name)); err != nil { // also if it is empty
+		if err := w.open(string(name)); err != nil { // create empty buckets too
 			return err
 		}
 		if string(name) == BucketKey {
@@ -54,22 +55,23 @@ func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 	return errors.Join(err, w.flush())
 }
 
-// chunkWriter writes to the copy in transactions of a bounded size. Keys and values live as long as the source's transaction.
+// chunkWriter writes to the copy in transactions of bounded size. Keys and values are valid for the
+// lifetime of the source transaction.
 type chunkWriter struct {
 	d     *defragmentation
 	rests bool
 
-	tx          *bbolt.Tx // nil between two
+	tx          *bbolt.Tx // nil between transactions
 	name        string
 	bucket      *bbolt.Bucket
 	keys, bytes int
 	since       time.Time
 
 	unsynced int    // bytes
-	applied  uint64 // the last entry when the last chunk ended
+	applied  uint64 // applied index at the end of the previous chunk
 }
 
-// open makes a bucket the one to write to.
+// open selects the bucket to write to, creating it if needed.
 func (w *chunkWriter) open(name string) (err error) {
 	if w.tx == nil {
 		w.since = time.Now()
@@ -102,7 +104,8 @@ func (w *chunkWriter) put(name string, key, value []byte) error {
 	return w.flush()
 }
 
-// flush ends the transaction, rests, and says whether to go on.
+// flush commits the transaction and, if throttled, pauses. It returns an error if the copy must
+// stop.
 func (w *chunkWriter) flush() error {
 	if w.tx == nil {
 		return nil
@@ -129,7 +132,7 @@ func (w *chunkWriter) flush() error {
 	return w.d.store.mayInstall()
 }
 
-// rest makes way for entries, if some have come since the last chunk.
+// rest pauses the copy if entries were applied since the previous chunk.
 func (w *chunkWriter) rest(took time.Duration) error {
 	w.d.store.mu.Lock()
 	applied := w.d.store.applied
@@ -143,6 +146,6 @@ func (w *chunkWriter) rest(took time.Duration) error {
 
 func (w *chunkWriter) abandon() {
 	if w.tx != nil {
-		_ = w.tx.Rollback() // what it wrote is not wanted
+		_ = w.tx.Rollback() // the writes are being discarded
 	}
 }

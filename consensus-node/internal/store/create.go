@@ -12,12 +12,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 )
 
-// newSuffix names a file that is being made. One that a crash left behind is
-// overwritten.
+// newSuffix is the suffix of a database file being created. A file left by a crash is overwritten.
 const newSuffix = ".new"
 
-// createFile makes an empty database under another name and gives it its own
-// when it is whole, so that no crash leaves half of one.
+// createFile creates an empty database under a temporary name and renames it when complete, so that
+// a crash cannot leave a partial database at path.
 func createFile(path string, opts Options) (f *file, err error) {
 	temp := path + newSuffix
 	if err := removeStale(temp); err != nil {
@@ -56,10 +55,9 @@ func initialize(tx *bbolt.Tx) error {
 	)
 }
 
-// CreateFromImage writes the bytes of an Image to a new database at path and
-// returns what it holds. It returns fs.ErrExist, wrapped, if there is a file at
-// path; ErrForeign, ErrFormat or ErrCorrupt for what is no whole image of ours.
-// After an error there is none.
+// CreateFromImage writes the bytes of an Image to a new database at path and returns its metadata.
+// It returns a wrapped fs.ErrExist if path exists, and ErrForeign, ErrFormat or ErrCorrupt if the
+// input is not a complete, supported Holdfast snapshot. In those cases no database is created.
 func CreateFromImage(path string, image io.Reader) (meta Meta, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {

@@ -12,40 +12,46 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// copySuffix names the copy that a Defragment makes. Open removes one that a crash left behind.
+// copySuffix is the suffix of the copy that Defragment writes. Open removes a copy left by a crash.
 const copySuffix = ".defrag"
 
-// How a Defragment gets on.
+// Pacing of Defragment.
 const (
-	// chunkBytes and chunkKeys bound one transaction on the copy: about a millisecond of a processor.
+	// chunkBytes and chunkKeys limit one transaction on the copy to about a millisecond of CPU
+	// time.
 	chunkBytes = 256 << 10
 	chunkKeys  = 500
-	// chunkRests is how long it rests after a chunk while entries come, as a multiple of what the chunk took; chunkRestMax is the most: what
-	// a chunk took is also what it waited for a processor.
+	// While entries are being applied, the copy pauses after each chunk for chunkRests times the
+	// chunk's duration. chunkRestMax caps the pause, because the duration includes waiting for a
+	// CPU.
 	chunkRests   = 3
 	chunkRestMax = 12 * time.Millisecond
-	// syncBytes is how much goes to the disk at once: a sync of the log waits behind no more.
+	// syncBytes is the interval between syncs of the copy. It limits the data that a log sync can
+	// queue behind.
 	syncBytes = 1 << 20
-	// A round that copied less than roundBytes is followed by the last one; no more than roundsMax go before it, of which the last few do
-	// not rest, lest they never catch up with those who write.
+	// The final round starts after a round that copied less than roundBytes, or after roundsMax
+	// rounds. The last roundsEager of those are not throttled, so that they can catch up with
+	// writers.
 	roundBytes  = 1 << 20
 	roundsMax   = 8
 	roundsEager = 4
 )
 
-// errReplaced says that an Install took the place of the file that was being copied.
+// errReplaced means that Install replaced the file being copied.
 var errReplaced = errors.New("the database was replaced while it was copied")
 
-// Defragment writes the database anew, without its free pages, while Apply, commits and Readers go on; for the last few changes and
-// the change of files commits wait, and Apply does not. Readers and Images opened before keep the old file, which is gone with the
-// last of them. A second call waits for the first. If an Install comes meanwhile it starts again.
+// Defragment rewrites the database without its free pages while Apply, commits and Readers
+// continue. Commits, but not Apply, wait while the last changes are copied and the files are
+// swapped. Existing Readers and Images keep the old file until the last one is closed. Concurrent
+// calls run one at a time, and an Install restarts the copy.
 //
-// It needs room on the disk for a second copy. A crash at any time leaves the old file or the new one, both whole, and at most a copy
-// that the next Open removes. What is dropped meanwhile (Batch.Drop) is remembered until the end, at 24 bytes each: the caller
-// had better hold compaction back while Defragmenting.
+// It needs disk space for a second copy. A crash leaves either the old or the new file intact, and
+// possibly a partial copy that the next Open removes. Revisions dropped meanwhile (Batch.Drop) use
+// 24 bytes of memory each until the end, so the caller should pause compaction while Defragmenting.
 //
-// After an error, such as that of ctx, ErrClosed, ErrCorrupt or a full disk, the Store goes on with the old file; the exception is that the new
-// name cannot be made durable, which ends the Store like a failed commit.
+// After an error, such as ctx's error, ErrClosed, ErrCorrupt or a full disk, the Store continues
+// with the old file. The exception is a failure to make the rename durable, which is fatal like a
+// failed commit.
 func (s *Store) Defragment(ctx context.Context) error {
 	select {
 	case s.copying <- struct{}{}:
@@ -73,7 +79,7 @@ func (s *Store) Defragment(ctx context.Context) error {
 	}
 }
 
-// OpenReads is how many transactions of the database are open for reading.
+// OpenReads returns the number of open read transactions.
 func (s *Store) OpenReads() int {
 	s.mu.Lock()
 	f := s.file
@@ -81,13 +87,13 @@ func (s *Store) OpenReads() int {
 	return f.db.Stats().OpenTxN
 }
 
-// Defragmenting tells whether a Defragment is at work.
+// Defragmenting reports whether a Defragment is running.
 func (s *Store) Defragmenting() bool { return len(s.copying) > 0 }
 
-// notes are what a copy does not have yet although it has read past it.
+// notes records committed changes to data that has already been copied.
 type notes struct {
 	drops []mvcc.Drop
-	// rows are noted from when withRows is set: once the buckets of rows are being copied.
+	// rows are recorded only once withRows is set, when copying of the row buckets starts.
 	rows     []Row
 	withRows bool
 }
@@ -99,14 +105,14 @@ func (n *notes) add(g *generation) {
 	}
 }
 
-// defragmentation is one copy on its way.
+// defragmentation is the state of one copy attempt.
 type defragmentation struct {
 	store *Store
-	ctx   context.Context // lives as long as the call
+	ctx   context.Context // context of the Defragment call
 	temp  string
-	src   *file // with a reference of its own
+	src   *file // holds its own reference
 	dst   *file
-	last  mvcc.Revision // copied up to and with it
+	last  mvcc.Revision // last revision copied
 }
 
 func (s *Store) defragment(ctx context.Context) (err error) {
@@ -122,7 +128,7 @@ func (s *Store) defragment(ctx context.Context) (err error) {
 	return d.finish()
 }
 
-// begin makes the empty copy; from then on what is dropped is noted.
+// begin creates the empty copy and starts recording drops.
 func (d *defragmentation) begin() error {
 	s := d.store
 	if err := removeStale(d.temp); err != nil {
@@ -140,7 +146,7 @@ func (d *defragmentation) begin() error {
 		return err
 	}
 	opts := s.opts
-	opts.NoSync = true // until the end, when all of it is synced at once
+	opts.NoSync = true // the copy is synced explicitly
 	if d.dst, err = openChecked(d.temp, s.size.Load(), opts); err != nil {
 		return err
 	}
@@ -148,7 +154,7 @@ func (d *defragmentation) begin() error {
 	return nil
 }
 
-// end lets the source go, and after an error the copy too.
+// end releases the source and, after an error, removes the copy.
 func (d *defragmentation) end(err error) error {
 	s := d.store
 	s.commitMu.Lock()
@@ -166,7 +172,8 @@ func (d *defragmentation) end(err error) error {
 	return errors.Join(err, removeStale(d.temp))
 }
 
-// copyAhead copies what it can while commits go on: the revisions in rounds, each up to the newest, then the rows.
+// copyAhead copies as much as possible without blocking commits: first the revisions, in rounds
+// that each reach the newest revision, then the rows.
 func (d *defragmentation) copyAhead() error {
 	for i := range roundsMax {
 		copied, err := d.round(false, i < roundsMax-roundsEager)
@@ -182,24 +189,26 @@ func (d *defragmentation) copyAhead() error {
 		return err
 	}
 	d.step("rows")
-	// The pages go to the disk before the last sync, for which commits wait.
+	// Sync now to shorten the final sync, which blocks commits.
 	return d.dst.db.Sync()
 }
 
-// round copies the revisions above d.last as of one transaction, and with rows the other buckets. One that rests makes way for entries.
+// round copies the revisions above d.last from one transaction, and the other buckets if rows is
+// set. If rests is set, the copy is throttled under write load.
 func (d *defragmentation) round(rows, rests bool) (bytes int, err error) {
 	tx, err := d.snapshot(rows)
 	if err != nil {
 		return 0, err
 	}
-	defer tx.Rollback() //nolint:errcheck // it only reads
+	defer tx.Rollback() //nolint:errcheck // read-only
 	if bytes, err = d.copyRevisions(tx, rests); err != nil || !rows {
 		return bytes, err
 	}
 	return bytes, d.copyRows(tx)
 }
 
-// snapshot begins a transaction on the source between two commits. With rows they are noted from here on.
+// snapshot begins a read transaction on the source between two commits. If rows is set, later row
+// changes are recorded.
 func (d *defragmentation) snapshot(rows bool) (*bbolt.Tx, error) {
 	s := d.store
 	s.commitMu.Lock()
@@ -211,7 +220,7 @@ func (d *defragmentation) snapshot(rows bool) (*bbolt.Tx, error) {
 	return d.src.db.Begin(false)
 }
 
-// mayGoOn returns why not. The caller holds commitMu.
+// mayGoOn returns an error if the copy must stop. The caller holds commitMu.
 func (d *defragmentation) mayGoOn() error {
 	if err := d.store.mayInstall(); err != nil {
 		return err
@@ -222,7 +231,7 @@ func (d *defragmentation) mayGoOn() error {
 	return d.ctx.Err()
 }
 
-// finish copies the rest while no commit is under way, and puts the copy in the place of the file.
+// finish blocks commits, copies the remaining changes, and replaces the file with the copy.
 func (d *defragmentation) finish() error {
 	s := d.store
 	s.commitMu.Lock()
@@ -266,14 +275,14 @@ func (d *defragmentation) finish() error {
 	return nil
 }
 
-// copyRest brings the copy up to the last commit, which the caller keeps the last. The notes have no row older than the last round, so
-// they end with what the source holds.
+// copyRest brings the copy up to the last commit. The caller holds commitMu. The recorded rows are
+// all newer than the last round, so replaying them reproduces the source.
 func (d *defragmentation) copyRest() error {
 	src, err := d.src.db.Begin(false)
 	if err != nil {
 		return err
 	}
-	defer src.Rollback() //nolint:errcheck // it only reads
+	defer src.Rollback() //nolint:errcheck // read-only
 	if _, err := d.copyRevisions(src, false); err != nil {
 		return err
 	}
@@ -289,7 +298,7 @@ func (d *defragmentation) copyRest() error {
 	if err := writeRows(tx, n.rows); err != nil {
 		return err
 	}
-	// The consistent index, the term and the ConfState are no rows.
+	// The consistent index, term and ConfState are not recorded as rows.
 	if err := src.Bucket([]byte(BucketMeta)).ForEach(tx.Bucket([]byte(BucketMeta)).Put); err != nil {
 		return err
 	}
@@ -306,7 +315,8 @@ func dropRevisions(keys *bbolt.Bucket, drops []mvcc.Drop) error {
 	return nil
 }
 
-// swapFile publishes f and its base, which hold what the present ones do. The caller holds commitMu.
+// swapFile publishes f and b, which have the same content as the current file and base. The caller
+// holds commitMu.
 func (s *Store) swapFile(f *file, b *base) {
 	s.mu.Lock()
 	oldFile, oldBase := s.file, s.base

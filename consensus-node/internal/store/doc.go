@@ -1,85 +1,75 @@
-// Package store is the database file of one consensus node: a bbolt file in
-// etcd's bucket and key schema, with what is ours in buckets that begin with
-// "holdfast_". It knows nothing of keys and their meaning; package mvcc does.
+// Package store manages the database file of a consensus node: a bbolt file with etcd's bucket and
+// key schema, plus Holdfast's own buckets, whose names start with "holdfast_". It does not
+// interpret keys; package mvcc does.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Apply does not wait for the disk. What it took is visible to every
-//     Reader opened after it returned, and a committer goroutine writes it to
-//     bbolt behind it, many entries in one transaction.
-//   - A transaction ends only at an entry boundary and holds the index, term
-//     and ConfState of the last entry it covers. So at any crash the file is
-//     the result of a prefix of the log, and says which.
-//   - Durable is the index up to which the file is fsynced. The log may be cut
-//     at or below it and nowhere else.
-//   - A Reader is an immutable picture of committed and uncommitted changes.
-//     Neither taking nor using it takes a lock that the writer holds.
-//   - An Image is one bbolt transaction; its index, term and ConfState are
-//     read inside it.
-//   - Defragment writes the file anew without its free pages, while everything
-//     else goes on, and puts the new file in the old one's place in one step.
-//     At any crash one of the two is there, whole.
-//   - A failed commit or fsync is final: it goes to OnFailure once, and every
-//     later call that writes returns it. Nothing is tried again, since after a
-//     failed fsync the kernel may count lost pages as clean. The exception is a
-//     write refused for lack of space, which is retried until there is space.
-//   - Image.Verify and VerifyFile check every page and row. Damage that a
-//     verification or a read finds in the open file is reported by Damage.
+//   - Apply does not wait for the disk. Its changes are visible to every Reader opened after it
+//     returns. A committer goroutine writes them to bbolt in the background, many entries per
+//     transaction.
+//   - A transaction ends at an entry boundary and stores the index, term and ConfState of its last
+//     entry. After a crash, the file therefore reflects a known prefix of the log.
+//   - Durable is the index up to which the file is fsynced. The log must not be truncated beyond
+//     it.
+//   - A Reader is an immutable snapshot of committed and uncommitted changes. Opening and using one
+//     takes no lock that the writer holds.
+//   - An Image is a database snapshot from one bbolt transaction, which also supplies its index,
+//     term and ConfState.
+//   - Defragment rewrites the file without its free pages while the Store stays in use, and
+//     replaces the old file atomically. A crash leaves one of the two intact.
+//   - A failed commit or fsync is fatal: OnFailure is called once, and every later write returns
+//     the error. There is no retry, because after a failed fsync the kernel may treat lost pages as
+//     clean. The exception is a write that fails for lack of space, which is retried until space is
+//     available.
+//   - Image.Verify and VerifyFile check every page and row. Damage reports corruption that a
+//     verification or a read found in the open file.
 //
-// # What it asks of its caller
+// # Caller requirements
 //
-//  1. One goroutine calls Apply and Install, and no two at a time.
-//  2. The process holds a lock on the data directory before Open creates a
-//     file in it. (An existing file is locked by Open itself.)
-//  3. Proposals are refused while Pressure is 1 or more: Apply then blocks
-//     until the committer has caught up.
-//  4. Readers are closed, and soon. One that stays open keeps every page alive
-//     that was freed since, and the records that were uncommitted when it was
-//     opened: the file and the memory grow. Who publishes a Reader for others
-//     takes a new one after each OnDurable, also when no entries come.
-//  5. The process ends after OnFailure.
-//  6. Options.MapBytes exceeds what the file may ever grow to while the
-//     process runs: twice the space quota is a good value. SizeMax says where
-//     the caller had better stop writing.
-//  7. Nothing is dropped while Defragmenting, or not much: what is, is
-//     remembered until the end.
+//  1. Call Apply and Install from one goroutine at a time.
+//  2. Lock the data directory before Open creates a file in it. Open locks an existing file itself.
+//  3. Reject proposals while Pressure is 1 or more, because Apply then blocks until the committer
+//     catches up.
+//  4. Close Readers promptly. An open Reader pins every page freed since it was opened and the
+//     records that were uncommitted then, so the file and memory grow. A caller that shares a
+//     Reader must replace it after each OnDurable, even if no entries arrive.
+//  5. Exit the process after OnFailure.
+//  6. Set Options.MapBytes above the largest size the file can reach while open; twice the space
+//     quota is a good value. Stop writing at SizeMax.
+//  7. Avoid drops while Defragmenting, because each is kept in memory until the end.
 //
-// # Why the map must be large
+// # Memory map size
 //
-// bbolt can move its memory map only when no read transaction is open, and
-// here one always is: that of the newest generation, shared by all Readers.
-// So the map never moves. Address space costs nothing until it is used; a file
-// that would outgrow the map fails the commit with a clear error, and the next
-// Open makes the map twice the file's size.
+// bbolt can remap only when no read transaction is open, and here one always is: the newest
+// generation's, shared by all Readers. The map therefore never moves and must be large from the
+// start. Unused address space costs nothing. A commit that would outgrow the map fails with a clear
+// error, and the next Open maps at least twice the file's size.
 //
-// # Why the list of free pages is a map that is not written
+// # Freelist
 //
-// bbolt would write the whole list with each commit: a database of 8 GiB that
-// was compacted down to 1 has about two million free pages, or 14 MiB a
-// commit. Left out, the list is made at Open by a walk over all pages in use,
-// which a start reads anyway to build the index. And as a map by length it
-// finds a run of pages at once, where the array looks from its begin on.
+// The freelist is not persisted, because bbolt would write all of it with each commit. A database
+// compacted from 8 GiB to 1 GiB has about two million free pages, or 14 MiB per commit. Instead,
+// Open rebuilds the list by scanning the pages in use, which startup reads anyway to build the
+// index. The list is a map keyed by run length, which finds a run of free pages without the linear
+// search of bbolt's array type.
 //
-// # How a Defragment catches up
+// # Online defragmentation
 //
-// The copy is made in rounds, each from one read transaction of the old file
-// and in small transactions of the new one. Revisions only grow and their
-// content never changes, so each round goes on behind the last revision of
-// the one before; nothing has to be kept for it. The other buckets are small
-// and are copied last. What commits change behind the copy's back is noted:
-// drops from the begin on, rows from when their buckets are copied. Then
-// commits wait, the last of it is copied, the file synced, renamed and its
-// directory synced, and the next transaction for Readers is one of the new
-// file. Apply does not wait for any of that: what it takes meanwhile is
-// committed to the new file.
+// The copy proceeds in rounds. Each round reads one transaction of the old file and writes small
+// transactions to the new one. Revisions only increase and never change, so each round simply
+// resumes after the last revision copied. The other buckets are small and are copied last. Commits
+// record their changes to data already copied: drops from the start, and rows from when their
+// buckets are copied.
 //
-// # How a Reader sees what is not committed
+// Finally, commits are blocked while the remaining changes are copied, the file is synced and
+// renamed, and its directory is synced. New Readers then use the new file. Apply does not wait for
+// this; changes applied meanwhile are committed to the new file.
 //
-// Revisions only grow, so uncommitted changes form sorted slices that are only
-// appended to: one that the committer is writing and one that Apply fills.
-// Apply publishes the slice headers, with the shared bbolt transaction, through
-// an atomic pointer. A Reader holds such headers; what is appended later lies
-// beyond its length. After a commit a new transaction is opened and published
-// without the slice that it now contains. The old one closes with its last
-// Reader.
+// # Reading uncommitted changes
+//
+// Revisions only increase, so uncommitted changes form two sorted, append-only slices: one that the
+// committer is writing and one that Apply is filling. Apply publishes the slice headers and the
+// shared bbolt transaction through an atomic pointer. A Reader holds these headers, so later
+// appends are beyond its length. After a commit, a new transaction is published without the
+// committed slice. The old transaction closes with its last Reader.
 package store

@@ -6,26 +6,26 @@ import "errors"
 const DamageRemedy = "remove this member from the cluster, empty its data directory and add it again; " +
 	"if it is the only member, restore a backup"
 
-// The errors that callers tell apart, wrapped with the path where there is one.
+// Errors that callers can test for. They are wrapped with the path where there is one.
 var (
-	// ErrInUse: another process, or this one, has the file open.
+	// ErrInUse means that this or another process has the file open.
 	ErrInUse = errors.New("database is in use by another process")
-	// ErrForeign: a database without Holdfast's mark, such as etcd writes it.
-	// It becomes ours by restoring a snapshot of it into a new directory.
+	// ErrForeign means that the database lacks Holdfast's marker bucket, for example because etcd
+	// wrote it. To convert it, restore a snapshot of it into a new directory.
 	ErrForeign = errors.New("database was not written by holdfast: " +
 		"save a snapshot of it and run 'holdfast snapshot restore SNAPSHOT --data-dir NEW-DIRECTORY'")
-	// ErrFormat: a database of a later Holdfast.
+	// ErrFormat means that a later Holdfast release wrote the database.
 	ErrFormat = errors.New("database has a format that this version does not know")
-	// ErrCorrupt: the file is shorter than it says, or is not as bbolt and we have written it.
+	// ErrCorrupt means that the file is truncated or its pages or rows are invalid.
 	ErrCorrupt = errors.New("the database is damaged")
 	// ErrDiskFull is returned by Flush while a commit is waiting for disk space.
 	ErrDiskFull = errors.New("the database cannot be written until the disk has free space")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("store is closed")
-	// ErrNoRevision: no change is stored under that revision, or it was dropped.
+	// ErrNoRevision means that the revision was never stored or has been dropped.
 	ErrNoRevision = errors.New("no such revision in the database")
-	// ErrStale: an image that is not newer than what was applied.
+	// ErrStale means that a snapshot is not ahead of the applied index.
 	ErrStale = errors.New("image is not ahead of the database")
-	// ErrBatch: a Batch that breaks Apply's rules. Nothing of it was taken.
+	// ErrBatch means that a Batch is invalid. None of it was applied.
 	ErrBatch = errors.New("malformed batch")
 )

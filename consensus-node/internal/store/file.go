@@ -16,13 +16,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 )
 
-// file is an open database file. The Store and every base hold a reference;
-// the last one to go closes it, which lets go of its lock.
+// file is an open database file. The Store and every base hold a reference. Releasing the last one
+// closes and unlocks the file.
 type file struct {
 	db *bbolt.DB
 	// handle is bbolt's descriptor of the file, for reads that bypass the memory map.
 	handle *os.File
-	// path is the name that the file has once it is the Store's database.
+	// path is the file's name once it is the Store's database.
 	path string
 	// openedSum is the checksum of the content when the file was opened.
 	openedSum checksum
@@ -30,27 +30,30 @@ type file struct {
 	onDamage  func()
 	refs      atomic.Int64
 	closed    chan struct{}
-	err       error // of the close, once closed is closed
-	// mapBytes is the address space that it may grow into.
+	err       error // result of the close; valid once closed is closed
+	// mapBytes is the size of the memory map.
 	mapBytes int
-	// ending tells those who go through many rows that the Store waits for them.
+	// ending is set when the Store is closing, to abort long scans.
 	ending atomic.Bool
 	order  order
 }
 
-// order is who goes through the file in the order of its revisions. What was written at the same time lies side by side, so the system is to read
-// what lies around a page that has left its cache. bbolt tells it not to, which is right for all others: each page would cost a wait for the disk.
+// order counts the users that are reading the file in revision order, and so benefit from kernel
+// readahead: data written together is adjacent on disk. bbolt disables readahead, which suits
+// random access but makes a scan wait for the disk on every uncached page.
 type order struct {
 	mu    sync.Mutex
 	going int
-	// dropping is for how many commits the one who drops revisions still counts as going; it belongs to the committer.
+	// dropping is the number of further commits for which compaction counts as a sequential reader.
+	// Only the committer uses it.
 	dropping int
 }
 
-// droppingCommits is after how many commits without a drop a compaction is taken to be over.
+// droppingCommits is the number of commits without a drop after which a compaction is considered
+// finished.
 const droppingCommits = 100
 
-// goInOrder is called by who begins to, and the function that it gives when that is over.
+// goInOrder enables readahead for a sequential read until done is called.
 func (f *file) goInOrder() (done func()) {
 	f.goesInOrder(1)
 	return func() { f.goesInOrder(-1) }
@@ -66,7 +69,7 @@ func (f *file) goesInOrder(change int) {
 	}
 }
 
-// drops takes in whether a commit drops revisions.
+// drops records whether a commit drops revisions, to enable readahead during compaction.
 func (f *file) drops(some bool) {
 	switch {
 	case some && f.order.dropping == 0:
@@ -81,7 +84,7 @@ func (f *file) drops(some bool) {
 	}
 }
 
-// sizeMax is what the file should stay below, see Store.SizeMax.
+// sizeMax returns the size that the file should stay below; see Store.SizeMax.
 func (f *file) sizeMax() int64 { return int64(f.mapBytes / 4 * 3) }
 
 func (f *file) acquire() { f.refs.Add(1) }
@@ -93,9 +96,8 @@ func (f *file) release() {
 	}
 }
 
-// openFile opens an existing database of ours, or says why it is none. Its
-// content stays as it is, and is durable afterwards. Every page is checked first,
-// because bbolt panics on a damaged one in a goroutine of its own.
+// openFile opens an existing Holdfast database and makes its content durable without changing it.
+// It checks every page first, because bbolt panics on a corrupt page in a goroutine of its own.
 func openFile(path string, opts Options) (*file, error) {
 	var sum checksum
 	err := inspect(path, opts, func(tx *bbolt.Tx) error {
@@ -128,11 +130,11 @@ func openFile(path string, opts Options) (*file, error) {
 	return f, nil
 }
 
-// confirmRoots makes durable what is seen of the file. A process that ended
-// between a root and its sync, or whose sync failed, has left one that may be in
-// the system's memory alone: after a power cut the log would begin behind it,
-// and pages that the root before it needs would be written over. They are
-// written again, since the system may take a page whose sync failed for clean.
+// confirmRoots makes the file's visible meta pages durable. If a process exited between writing and
+// syncing a meta page, or the sync failed, the page may exist only in the page cache. After a power
+// loss the file would then revert to the previous meta page, although the log was truncated past it
+// and its pages were overwritten. The meta pages are rewritten before the sync, because the kernel
+// may treat a page as clean after a failed sync.
 func confirmRoots(path string, pageSize int) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -148,13 +150,13 @@ func confirmRoots(path string, pageSize int) error {
 	return errors.Join(err, f.Close(), syncDir(path))
 }
 
-// metaBytes is how long the two pages with the metadata are at least.
+// metaBytes is the minimum size of the two meta pages.
 const metaBytes = 2 * 4096
 
-// inspect looks at a database through a read-only handle, which touches only
-// the pages it is asked for. Opening for writing walks all of them, and beyond
-// the end of a file that was cut short that is a fault, not an error.
-// check, if not nil, runs before bbolt reads any page; its error is reported as damage.
+// inspect validates a database through a read-only handle, which reads pages only on demand.
+// Opening for writing reads all pages, and on a truncated file that causes a memory fault instead
+// of an error. check, if not nil, runs before bbolt reads any data page; its error is reported as
+// corruption.
 func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error) {
 	defer recoverDamage(path, &err)()
 	info, err := os.Stat(path)
@@ -163,7 +165,7 @@ func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error)
 		return err
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("%s: not a regular file: %w", path, fs.ErrInvalid)
-	case info.Size() == 0: // bbolt would make a database of it
+	case info.Size() == 0: // bbolt would initialize it as a new database
 		return damaged(path, errors.New("the file is empty"))
 	case info.Size() < metaBytes:
 		return damaged(path, fmt.Errorf("pages 0 and 1, of which one must be whole: the file has %d bytes", info.Size()))
@@ -186,7 +188,7 @@ func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error)
 	})
 }
 
-// checkSize names the first page that a file which was cut short has lost.
+// checkSize returns a PageError for the first missing page of a truncated file.
 func checkSize(tx *bbolt.Tx, size int64) error {
 	if tx.Size() <= size {
 		return nil
@@ -198,8 +200,8 @@ func checkSize(tx *bbolt.Tx, size int64) error {
 	}
 }
 
-// checkPagesOf is checkPages of a file that is read beside its memory map: a
-// page that the disk cannot read is an error then and no fault.
+// checkPagesOf runs checkPages on the file at path. It bypasses the memory map, so that an
+// unreadable page is an error instead of a memory fault.
 func checkPagesOf(path string, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -209,10 +211,10 @@ func checkPagesOf(path string, tx *bbolt.Tx, row func(bucket string, key, value 
 	return checkPages(file, tx, row)
 }
 
-// damaged says what is wrong with the database at path.
+// damaged wraps err with path and ErrCorrupt.
 func damaged(path string, err error) error { return fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err) }
 
-// checkMark tells our databases from etcd's and from later ones of ours.
+// checkMark rejects a database that etcd or a later Holdfast release wrote, or that lacks a bucket.
 func checkMark(path string, tx *bbolt.Tx) error {
 	mark := tx.Bucket([]byte(markBucket))
 	if mark == nil {
@@ -247,8 +249,8 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: mapBytes,
-		// A commit that would have to move the map fails instead of waiting for
-		// Readers that do not end: see the package comment.
+		// Fail a commit that needs a remap, which would wait forever for Readers. See the package
+		// comment.
 		MaxSize: mapBytes - 1,
 	})
 	if err != nil {
@@ -259,8 +261,8 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 	return f, nil
 }
 
-// recoverDamage turns what bbolt and the memory map do on impossible pages
-// into ErrCorrupt.
+// recoverDamage returns a function to defer that converts bbolt panics and memory faults on corrupt
+// pages into ErrCorrupt.
 func recoverDamage(path string, err *error) func() {
 	before := debug.SetPanicOnFault(true)
 	return func() {
@@ -281,7 +283,7 @@ func openError(path string, err error) error {
 	return fmt.Errorf("open database %s: %w", path, err)
 }
 
-// syncFile makes the content of a file durable that somebody else wrote.
+// syncFile fsyncs the file at path.
 func syncFile(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -290,7 +292,7 @@ func syncFile(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// syncDir makes the names in the directory of path durable.
+// syncDir fsyncs the directory that contains path.
 func syncDir(path string) error {
 	d, err := os.Open(filepath.Dir(path))
 	if err != nil {

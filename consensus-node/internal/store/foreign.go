@@ -14,20 +14,19 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// ErrUnreadable is wrapped by the errors for a file that is no whole database.
+// ErrUnreadable is wrapped by errors for a file that is not an intact database.
 var ErrUnreadable = errors.New("the file is no database, or is damaged")
 
-// Foreign is a database in etcd's schema that is only read: one that etcd
-// wrote, or a saved snapshot of ours. What follows its pages, such as the hash
-// of a snapshot, is passed over. It is for one goroutine.
+// Foreign is a read-only database in etcd's schema: one written by etcd, or a saved Holdfast
+// snapshot. Data after its pages, such as a snapshot's hash, is ignored. It is not safe for
+// concurrent use.
 type Foreign struct {
 	path string
 	db   *bbolt.DB
 }
 
-// OpenForeign opens the database at path, which nobody may have open for
-// writing, and checks its pages. The caller closes it. Errors: ErrUnreadable, ErrInUse, those of the
-// os package.
+// OpenForeign opens the database at path, which must not be open for writing, and checks its pages.
+// The caller must close it. It returns ErrUnreadable, ErrInUse or an os error on failure.
 func OpenForeign(path string) (f *Foreign, err error) {
 	defer recoverUnreadable(path, &err)()
 	info, err := os.Stat(path)
@@ -36,7 +35,7 @@ func OpenForeign(path string) (f *Foreign, err error) {
 		return nil, err
 	case !info.Mode().IsRegular():
 		return nil, fmt.Errorf("%s: not a regular file: %w", path, fs.ErrInvalid)
-	case info.Size() == 0: // bbolt waits for it to become a database
+	case info.Size() == 0: // bbolt would treat it as a new database
 		return nil, fmt.Errorf("%s: %w (it is empty)", path, ErrUnreadable)
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: DefaultLockTimeout})
@@ -64,16 +63,16 @@ func OpenForeign(path string) (f *Foreign, err error) {
 	return f, nil
 }
 
-// Close lets go of the file.
+// Close closes the file.
 func (f *Foreign) Close() error { return f.db.Close() }
 
-// Size is how many bytes the database's pages take.
+// Size returns the total size of the database's pages in bytes.
 func (f *Foreign) Size() (size int64, err error) {
 	err = f.view(func(tx *bbolt.Tx) error { size = tx.Size(); return nil })
 	return size, err
 }
 
-// Get returns a copy of a row's value; nil if there is none.
+// Get returns a copy of a row's value, or nil if the row does not exist.
 func (f *Foreign) Get(bucket, key string) (value []byte, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
 		if b := tx.Bucket([]byte(bucket)); b != nil {
@@ -84,14 +83,13 @@ func (f *Foreign) Get(bucket, key string) (value []byte, err error) {
 	return value, err
 }
 
-// ForEach calls begin for each bucket and row for each of its rows, the buckets
-// by name and the rows by key. Key and value are valid during the call. An
-// error of either ends it and is returned.
+// ForEach calls begin for each bucket in name order, and row for each of its rows in key order. The
+// key and value are valid only during the call. ForEach stops at the first error and returns it.
 func (f *Foreign) ForEach(begin func(bucket string) error, row func(bucket string, key, value []byte) error) error {
 	return f.view(func(tx *bbolt.Tx) error { return forEachRow(tx, begin, row) })
 }
 
-// Has tells whether there is a bucket.
+// Has reports whether the bucket exists.
 func (f *Foreign) Has(bucket string) (has bool, err error) {
 	err = f.view(func(tx *bbolt.Tx) error { has = tx.Bucket([]byte(bucket)) != nil; return nil })
 	return has, err
@@ -120,8 +118,8 @@ func (f *Foreign) view(fn func(tx *bbolt.Tx) error) (err error) {
 	return f.db.View(fn)
 }
 
-// recoverUnreadable turns what bbolt and the memory map do on impossible pages
-// into ErrUnreadable.
+// recoverUnreadable returns a function to defer that converts bbolt panics and memory faults on
+// corrupt pages into ErrUnreadable.
 func recoverUnreadable(path string, err *error) func() {
 	before := debug.SetPanicOnFault(true)
 	return func() {
@@ -132,27 +130,26 @@ func recoverUnreadable(path string, err *error) func() {
 	}
 }
 
-// Import says what becomes of a Foreign database.
+// Import describes how to convert a Foreign database.
 type Import struct {
-	// Row decides over each row: what is stored as its value, and whether it is
-	// kept at all. Its error ends the import and is returned.
+	// Row returns the value to store for a row and whether to keep the row. An error aborts the
+	// import and is returned.
 	Row func(bucket string, key, value []byte) (stored []byte, keep bool, err error)
-	// End gives further rows when all were seen.
+	// End returns additional rows to write after all source rows.
 	End func() []Row
-	// Index, Term and ConfState are those of the entry that the new log begins behind.
+	// Index, Term and ConfState describe the snapshot record that the new log starts with.
 	Index, Term uint64
 	ConfState   *raftpb.ConfState
-	// MapBytes is the least address space to map while writing; 0 is the file's need.
+	// MapBytes is the minimum mmap size while writing; 0 maps only what the file needs.
 	MapBytes int
 }
 
-// importBatchBytes bounds one transaction of an import.
+// importBatchBytes limits the size of one import transaction.
 const importBatchBytes = 8 << 20
 
-// Import writes the rows to a new database of ours at path, durably. Buckets of
-// ours are left out. Free pages are not carried over. Errors: ErrUnreadable for
-// the source, that of Row, those of the os package for the new file, which is
-// left as it is.
+// Import durably writes the rows to a new Holdfast database at path, omitting the source's Holdfast
+// buckets and free pages. It returns ErrUnreadable for a corrupt source, an error from im.Row, or
+// an os error for the new file. The new file is not removed on error.
 func (f *Foreign) Import(path string, im Import) error {
 	conf, err := encodeConfState(im.ConfState)
 	if err != nil {
@@ -189,7 +186,7 @@ func (f *Foreign) Import(path string, im Import) error {
 // importer writes rows in transactions of bounded size.
 type importer struct {
 	db    *bbolt.DB
-	tx    *bbolt.Tx // nil between two
+	tx    *bbolt.Tx // nil between transactions
 	bytes int
 }
 
@@ -238,7 +235,7 @@ func (w *importer) put(bucket string, key, value []byte) error {
 	}
 	b.FillPercent = 0.9 // rows come in order
 	if err := b.Put(key, value); err != nil {
-		return fmt.Errorf("%w (%w)", ErrUnreadable, err) // a key that cannot be
+		return fmt.Errorf("%w (%w)", ErrUnreadable, err) // invalid key
 	}
 	if w.bytes += len(key) + len(value); w.bytes >= importBatchBytes {
 		return w.commit()
@@ -246,8 +243,8 @@ func (w *importer) put(bucket string, key, value []byte) error {
 	return nil
 }
 
-// commit leaves the transaction where it panics, as it does over rows of a damaged source: it must be rolled back, or the database could
-// not be closed.
+// commit commits the open transaction. If Commit panics, as it does on rows of a corrupt source,
+// w.tx stays set so that it can be rolled back; otherwise the database could not be closed.
 func (w *importer) commit() error {
 	if w.tx == nil {
 		return nil

@@ -8,10 +8,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Hash commits all that was applied before the call and returns the CRC-32C of every bucket: of the names, keys and values, in order,
-// without what differs between nodes of the same state, which is the consistent index and the term. How far a physical compaction is
-// does differ, as in etcd. The buckets are not all etcd's, so the hash is not etcd's either. Errors: that of ctx, ErrClosed, what
-// ended the Store.
+// Hash commits everything applied before the call and returns the CRC-32C of all bucket names, keys
+// and values, in order. It excludes the consistent index and term, which can differ between nodes
+// with the same state. As in etcd, the hash depends on the progress of physical compaction. It
+// covers Holdfast's own buckets, so it differs from etcd's hash. Hash returns ctx's error, an error
+// from Flush, or ErrCorrupt.
 func (s *Store) Hash(ctx context.Context) (uint32, error) {
 	if err := s.Flush(ctx); err != nil {
 		return 0, fmt.Errorf("hash: %w", err)
@@ -24,7 +25,7 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	hash := func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
-			_, _ = sum.Write(name) // a hash takes everything
+			_, _ = sum.Write(name) // cannot fail
 			return b.ForEach(func(k, v []byte) error {
 				switch {
 				case r.v.base.file.ending.Load():

@@ -10,15 +10,15 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Image is the whole database as of one transaction, for a snapshot. Close it
-// soon: until then no page that is freed can be used again.
+// Image is a snapshot of the whole database as of one transaction. Close it promptly: pages freed
+// while it is open cannot be reused.
 type Image struct {
-	// Index, Term and ConfState are what the image itself says.
+	// Index, Term and ConfState are read from the snapshot itself.
 	Index, Term uint64
 	ConfState   *raftpb.ConfState
-	// StorageVersion is etcd's name of the schema.
+	// StorageVersion is etcd's schema version.
 	StorageVersion string
-	// Size is how many bytes WriteTo writes.
+	// Size is the number of bytes that WriteTo writes.
 	Size int64
 
 	base      *base
@@ -30,8 +30,8 @@ type Image struct {
 
 var _ io.WriterTo = (*Image)(nil)
 
-// Image commits all that was applied before the call and returns an image with
-// at least that. Errors: that of ctx, ErrClosed, what ended the Store.
+// Image commits everything applied before the call and returns a snapshot that includes it. Its
+// errors are those of Flush.
 func (s *Store) Image(ctx context.Context) (*Image, error) {
 	if err := s.Flush(ctx); err != nil {
 		return nil, fmt.Errorf("image: %w", err)
@@ -40,8 +40,8 @@ func (s *Store) Image(ctx context.Context) (*Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("image: %w", err)
 	}
-	// The Reader's reference to the base becomes the Image's. The base has read
-	// its meta data in its own transaction.
+	// The Image takes over the Reader's reference to the base, whose metadata was read in the same
+	// transaction.
 	b := r.v.base
 	return &Image{
 		Index: b.meta.Index, Term: b.meta.Term, ConfState: cloneConfState(b.meta.ConfState),
@@ -50,8 +50,8 @@ func (s *Store) Image(ctx context.Context) (*Image, error) {
 	}, nil
 }
 
-// WriteTo writes the image: a bbolt file that CreateFromImage and Install
-// take. Pages are copied unchecked; see Verify.
+// WriteTo writes the snapshot as a bbolt file that CreateFromImage and Install accept. Pages are
+// copied unchecked; see Verify.
 func (i *Image) WriteTo(w io.Writer) (int64, error) {
 	if i.closed.Load() {
 		return 0, ErrClosed
@@ -59,8 +59,7 @@ func (i *Image) WriteTo(w io.Writer) (int64, error) {
 	return i.base.tx.WriteTo(w)
 }
 
-// Close ends the use of the image; a second call does nothing. It must not run
-// at the same time as WriteTo.
+// Close releases the snapshot. It is idempotent and must not run concurrently with WriteTo.
 func (i *Image) Close() {
 	if !i.closed.Swap(true) {
 		i.base.release()

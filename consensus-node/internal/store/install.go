@@ -7,16 +7,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Install puts the image in the file at path, which must be on the same file
-// system and whole, in the place of the database. What is pending is dropped:
-// the image holds it. Readers and Images opened before go on reading the old
-// file, which is gone with the last of them. It is called by the goroutine that
-// calls Apply.
+// Install replaces the database with the snapshot file at path, which must be complete and on the
+// same file system. Pending changes are discarded, because the snapshot includes them. Existing
+// Readers and Images keep the old file until the last one is closed. Install must be called from
+// the goroutine that calls Apply.
 //
-// Until the file has its new name an error leaves all as it was, and the file
-// where it was: ErrForeign, ErrFormat, ErrCorrupt, ErrInUse, ErrStale if it is
-// not ahead of what was applied, ErrClosed, and those of the os package. A
-// failure after that ends the Store.
+// An error before the rename leaves the Store and the file unchanged: ErrForeign, ErrFormat,
+// ErrCorrupt, ErrInUse, ErrStale if the snapshot is not ahead of the applied index, ErrClosed, or
+// an os error. A failure after the rename is fatal to the Store.
 func (s *Store) Install(path string) error {
 	f, err := openFile(path, s.opts)
 	if err != nil {
@@ -34,7 +32,7 @@ func (s *Store) install(path string, f *file) error {
 	if err := syncFile(path); err != nil {
 		return err
 	}
-	s.commitMu.Lock() // no commit is under way, so nothing is frozen
+	s.commitMu.Lock() // excludes commits, so s.frozen is nil
 	defer s.commitMu.Unlock()
 	if err := s.mayInstall(); err != nil {
 		return err
@@ -43,7 +41,7 @@ func (s *Store) install(path string, f *file) error {
 	if err != nil {
 		return err
 	}
-	if b.meta.Index <= s.applied { // which only this goroutine changes
+	if b.meta.Index <= s.applied { // only this goroutine modifies s.applied
 		b.release()
 		return fmt.Errorf("%w: index %d, applied %d", ErrStale, b.meta.Index, s.applied)
 	}
@@ -71,7 +69,7 @@ func (s *Store) mayInstall() error {
 	return s.err
 }
 
-// replaceFile publishes the new file and forgets what was pending.
+// replaceFile publishes the new file and discards pending changes.
 func (s *Store) replaceFile(f *file, b *base, last mvcc.Revision) {
 	s.mu.Lock()
 	oldFile, oldBase := s.file, s.base

@@ -11,24 +11,24 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Meta is what a database says of itself.
+// Meta is a database's metadata.
 type Meta struct {
-	// Index and Term are those of the last entry in it; 0 if there is none.
+	// Index and Term identify the last stored entry. They are 0 if there is none.
 	Index, Term uint64
-	// ConfState as of Index; nil if no entry has set one.
+	// ConfState is the configuration as of Index, or nil if no entry has set one.
 	ConfState *raftpb.ConfState
-	// ScheduledCompact and FinishedCompact are -1 if there was none. A restart
-	// counts the higher one as the compact revision.
+	// ScheduledCompact and FinishedCompact are compaction revisions, or -1 for none. On restart,
+	// the higher one is the compact revision.
 	ScheduledCompact, FinishedCompact int64
-	// StorageVersion is etcd's name of the schema.
+	// StorageVersion is etcd's schema version.
 	StorageVersion string
 }
 
-// CompactRevision is the newest compaction that the database knows of, -1 for none.
+// CompactRevision returns the revision of the latest recorded compaction, or -1 if there is none.
 func (m Meta) CompactRevision() int64 { return max(m.ScheduledCompact, m.FinishedCompact) }
 
-// ReadMeta returns what the database at path holds, without changing it. Its
-// errors are those of Open.
+// ReadMeta returns the metadata of the database at path without modifying it. Its errors are those
+// of Open.
 func ReadMeta(path string) (meta Meta, err error) {
 	err = peek(path, func(tx *bbolt.Tx) (err error) {
 		meta, err = readMeta(tx)
@@ -37,8 +37,8 @@ func ReadMeta(path string) (meta Meta, err error) {
 	return meta, err
 }
 
-// ReadRows calls fn for each row of one bucket of the database at path, like ForEach, without changing it. Its errors are those of Open
-// and of fn.
+// ReadRows is like Store.ForEach for the database at path, which it does not modify. Its errors are
+// those of Open and fn.
 func ReadRows(path, bucket string, fn func(key, value []byte) error) error {
 	return peek(path, func(tx *bbolt.Tx) error {
 		if b := tx.Bucket([]byte(bucket)); b != nil {
@@ -99,7 +99,7 @@ func readMeta(tx *bbolt.Tx) (m Meta, err error) {
 	return m, err
 }
 
-// Meta returns what the committed part of the database says of itself.
+// Meta returns the metadata as of the last commit.
 func (s *Store) Meta() (Meta, error) {
 	r, err := s.Reader()
 	if err != nil {
@@ -114,11 +114,10 @@ func (m Meta) clone() Meta {
 	return m
 }
 
-// ForEach calls fn for each key of a bucket in key order, in the committed
-// part of the database: it is there for the start, before the first Apply, and
-// for the time after Install. A bucket that does not exist is empty. Keys and
-// values are valid only during the call. An error of fn ends it and is
-// returned.
+// ForEach calls fn for each committed row of a bucket in key order. It does not see uncommitted
+// rows, so use it only before the first Apply or right after Install. A missing bucket has no rows.
+// Keys and values are valid only during the call. An error from fn stops the iteration and is
+// returned wrapped in ErrCorrupt.
 func (s *Store) ForEach(bucket string, fn func(key, value []byte) error) error {
 	r, err := s.Reader()
 	if err != nil {

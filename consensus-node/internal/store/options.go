@@ -5,11 +5,10 @@ import (
 	"time"
 )
 
-// Defaults of Options. The map on Linux is etcd's. Nobody waits for a commit,
-// the log has the same changes; each one costs two syncs that those of the log
-// wait for, and processor time in one go that grows with what it writes. So the
-// interval is longer than etcd's 100 ms, and at usual loads it alone decides,
-// which keeps the turns of several nodes apart.
+// Defaults for Options. The map size matches etcd's on Linux. The commit interval is longer than
+// etcd's 100 ms: requests do not wait for commits, because the log holds the same changes, and each
+// commit costs two syncs that delay log syncs, plus a CPU burst proportional to its size. Under
+// normal load only the interval triggers commits, which keeps the nodes' commit slots staggered.
 const (
 	DefaultMapBytes        = 10 << 30
 	DefaultCommitInterval  = 250 * time.Millisecond
@@ -19,46 +18,42 @@ const (
 	DefaultLockTimeout     = time.Second
 )
 
-// Options of a Store. The zero value of each field means its default.
+// Options configures a Store. A zero field selects its default.
 type Options struct {
-	// MapBytes is the least address space to map. The map is never moved, so
-	// the file cannot outgrow it while open; at Open it is at least twice the
-	// file's size. At least 64 KiB.
+	// MapBytes is the minimum mmap size. The map never moves, so the file cannot outgrow it while
+	// open. Open raises it to at least 64 KiB and twice the file's size.
 	MapBytes int
-	// CommitInterval is how long a change waits at most for others before it
-	// is committed: commits by time begin at multiples of it on the clock,
-	// later by what SetTurn says.
+	// CommitInterval is the longest a change waits for a commit to start. Timed commits start at
+	// wall-clock multiples of it, plus the offset set by SetTurn.
 	CommitInterval time.Duration
-	// CommitOps and CommitBytes commit earlier.
+	// CommitOps and CommitBytes are the pending amounts that trigger an early commit.
 	CommitOps   int
 	CommitBytes int
-	// MaxPendingBytes is how much Apply takes ahead of the disk before it
-	// blocks. One batch may exceed it.
+	// MaxPendingBytes is the amount of uncommitted data at which Apply blocks. One batch may exceed
+	// it.
 	MaxPendingBytes int
-	// LockTimeout is how long Open waits for another process to let go of the
-	// file before it returns ErrInUse.
+	// LockTimeout is how long Open waits for the file lock before returning ErrInUse.
 	LockTimeout time.Duration
-	// NoSync leaves out fsync. Durable then promises nothing.
+	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool
 
 	// CheckRows, if set, is run by Image.Verify and Defragment.
 	CheckRows RowCheck
 
-	// OnDurable is called after each commit, Install and Defragment, in order,
-	// with the new Durable index. It may call Reader; it must not block and not call
-	// Apply, Flush, Image, Install or Close of the Store.
+	// OnDurable is called after each commit, Install and Defragment, in order, with the new Durable
+	// index. It may call Reader. It must not block or call Apply, Flush, Image, Install or Close.
 	OnDurable func(index uint64)
-	// ObserveCommit, if set, is told how long each commit took, ObserveDefragment how long each Defragment that came to its end did, and
-	// ObserveImage for how long each Image was open. They must not block.
+	// ObserveCommit, ObserveDefragment and ObserveImage, if set, receive the duration of each
+	// commit, of each successful Defragment, and for which each Image was open. They must not
+	// block.
 	ObserveCommit     func(CommitTimes)
 	ObserveDefragment func(time.Duration)
 	ObserveImage      func(time.Duration)
-	// OnFailure is called at most once, from a goroutine of the Store, with the
-	// error that ended it.
+	// OnFailure is called at most once, with the Store's fatal error, on the goroutine that hit it.
 	OnFailure func(error)
 	// OnDamage is called each time damage is found; see Store.Damage. It must not block.
 	OnDamage func()
-	// Logger gets one line for each slow or failed commit; nil means none.
+	// Logger logs slow and failed commits. Nil disables logging.
 	Logger *slog.Logger
 }
 

@@ -13,23 +13,24 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// PageError says which page of a database is not as bbolt wrote it.
+// PageError identifies a corrupt database page.
 type PageError struct {
 	Page   uint64
-	Offset int64 // of the page in the file, in bytes
-	Err    error // what is wrong with it
+	Offset int64 // byte offset of the page in the file
+	Err    error // the problem with the page
 }
 
-// Error implements error, on one line.
+// Error returns a single-line description.
 func (e *PageError) Error() string {
 	return fmt.Sprintf("page %d at byte %d: %v", e.Page, e.Offset, e.Err)
 }
 
-// Unwrap gives what is wrong with the page.
+// Unwrap returns e.Err.
 func (e *PageError) Unwrap() error { return e.Err }
 
-// What bbolt writes: a page begins with its id, type, count of elements and of pages that follow and belong to it. Then come the
-// elements, each with where its data lies, and then the data. Numbers have the order of the machine's bytes.
+// bbolt's page layout. The header holds the page ID, type, element count and overflow page count.
+// It is followed by the elements, each with the offset of its data, and then by the data. Integers
+// are in native byte order.
 const (
 	pageHeader   = 16
 	pageElement  = 16
@@ -37,20 +38,21 @@ const (
 	leafFlag     = 0x02
 	bucketFlag   = 0x01
 	bucketHeader = 16
-	firstPage    = 2 // behind the two with the metadata
-	// windowBytes is how much of the file is read at once where leaves that were written together lie side by side.
+	firstPage    = 2 // after the two meta pages
+	// windowBytes is the maximum read-ahead window for consecutive pages.
 	windowBytes = 256 << 10
-	// prefetchBytes is how much the system is told to read at a time.
+	// prefetchBytes is the size of each kernel readahead request.
 	prefetchBytes = 1 << 20
 )
 
-// checkPages follows every page of the tree that the transaction reads and checks that it is one that bbolt has written: bbolt keeps
-// no checksums of them and believes what it reads. Its writer leaves no room between the data of two elements, so that a changed
-// count, place or length shows; so do keys out of order. Changed bytes within a value do not show here. The error is a *PageError, or
-// one of the file's. The check reads every page in use once, as a start does anyway.
+// checkPages validates the structure of every page reachable from tx, because bbolt has no page
+// checksums and trusts what it reads. bbolt leaves no gaps between elements' data, so a changed
+// count, offset or length is detected, as are keys out of order. Changed bytes within a value are
+// not. checkPages reads each page in use once, as startup does anyway, and returns a *PageError or
+// an I/O error.
 //
 // row, if not nil, is called for each row, in key order within its bucket. Its error is reported as
-// damage of the row's page.
+// corruption of the row's page.
 func checkPages(file io.ReaderAt, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
 	c := newPageCheck(file, tx)
 	c.row = row
@@ -77,14 +79,14 @@ func newPageCheck(file io.ReaderAt, tx *bbolt.Tx) *pageCheck {
 
 type pageCheck struct {
 	file  io.ReaderAt
-	size  int64  // of a page
-	pages uint64 // as many as the database has
+	size  int64  // page size
+	pages uint64 // number of pages in the database
 	seen  []uint64
-	// The window is what was read last, ahead how much of it was to be.
+	// window holds the bytes last read, from offset at. ahead is the size requested for that read.
 	window []byte
 	at     int64
 	ahead  int64
-	// fetched are the regions of prefetchBytes each that the system was told to read.
+	// fetched records the regions of prefetchBytes for which readahead was requested.
 	fetched []bool
 	// row, if set, receives the rows of bucket, which is the one being checked.
 	row    func(bucket string, key, value []byte) error
@@ -95,7 +97,8 @@ func (c *pageCheck) bad(id uint64, format string, args ...any) error {
 	return &PageError{Page: id, Offset: int64(id) * c.size, Err: fmt.Errorf(format, args...)}
 }
 
-// tree checks the pages from a root down. All keys must be at least low and below high, where those are given.
+// tree checks the subtree rooted at page id. All keys must be in [low, high); a nil bound is
+// ignored.
 func (c *pageCheck) tree(id uint64, low, high []byte) error {
 	data, err := c.page(id)
 	if err != nil {
@@ -111,7 +114,7 @@ func (c *pageCheck) tree(id uint64, low, high []byte) error {
 	if err := c.rows(id, p); err != nil || p.leaf && !p.buckets {
 		return err
 	}
-	p.data = slices.Clone(p.data) // the window moves on
+	p.data = slices.Clone(p.data) // reading the children overwrites the window
 	for i := range p.count {
 		if err := c.below(id, p, i, high); err != nil {
 			return err
@@ -136,7 +139,7 @@ func (c *pageCheck) rows(id uint64, p page) error {
 	return nil
 }
 
-// below checks what an element leads to: a page of the same tree, or the tree of a bucket.
+// below checks the child page or nested bucket that element i refers to.
 func (c *pageCheck) below(id uint64, p page, i int, high []byte) error {
 	if !p.leaf {
 		if i+1 < p.count {
@@ -160,7 +163,7 @@ func (c *pageCheck) bucketTree(id uint64, name string, value []byte) error {
 	if root := binary.NativeEndian.Uint64(value); root != 0 {
 		return c.tree(root, nil, nil)
 	}
-	// A small bucket lies in the value itself, as a page without a number.
+	// A small bucket is stored inline in the value, as a page with ID 0.
 	inline, reason := parsePage(value[bucketHeader:], 0)
 	if reason == "" {
 		reason = inline.order(nil, nil)
@@ -174,7 +177,8 @@ func (c *pageCheck) bucketTree(id uint64, name string, value []byte) error {
 	return c.rows(id, inline)
 }
 
-// find gives the page in which a key of the tree below a root lies, or would lie, and the key's value.
+// find searches the tree at root and returns the page that holds or would hold key, and the key's
+// value.
 func (c *pageCheck) find(root uint64, key []byte) (id uint64, value []byte, err error) {
 	for id = root; ; {
 		data, err := c.page(id)
@@ -198,7 +202,7 @@ func (c *pageCheck) find(root uint64, key []byte) (id uint64, value []byte, err 
 	}
 }
 
-// locate gives the page in which a row lies. That of a bucket so small that it lies in another's page is that page.
+// locate returns the page that holds a row. For an inline bucket, that is the enclosing page.
 func (c *pageCheck) locate(root uint64, bucket string, key []byte) (uint64, error) {
 	id, value, err := c.find(root, []byte(bucket))
 	if err != nil || len(value) < bucketHeader {
@@ -211,7 +215,7 @@ func (c *pageCheck) locate(root uint64, bucket string, key []byte) (uint64, erro
 	return id, err
 }
 
-// damaged says that a row of the base is not what we have stored there: in which page it lies, and what is wrong.
+// damaged records that a row is corrupt and returns an error that names its page and the cause.
 func (b *base) damaged(bucket string, key []byte, wrong error) error {
 	c := newPageCheck(b.file.handle, b.tx)
 	id, err := c.locate(uint64(b.tx.Cursor().Bucket().Root()), bucket, key)
@@ -221,7 +225,7 @@ func (b *base) damaged(bucket string, key []byte, wrong error) error {
 	return b.file.markDamaged(c.bad(id, "bucket %q: %w", bucket, wrong))
 }
 
-// page reads a page with those that belong to it. The bytes are valid until the next call.
+// page reads a page and its overflow pages. The bytes are valid until the next call.
 func (c *pageCheck) page(id uint64) ([]byte, error) {
 	if id < firstPage || id >= c.pages {
 		return nil, c.bad(id, "a page leads to it, and the database has the pages %d to %d", firstPage, c.pages-1)
@@ -246,7 +250,7 @@ func (c *pageCheck) page(id uint64) ([]byte, error) {
 func (c *pageCheck) bytes(id, pages uint64) ([]byte, error) {
 	from, length := int64(id)*c.size, int64(pages)*c.size
 	if from < c.at || from+length > c.at+int64(len(c.window)) {
-		// More than is asked for only where pages follow each other, twice as much each time: elsewhere the rest would be for nothing.
+		// Double the read size while access is sequential. Otherwise extra bytes would be wasted.
 		if c.ahead = min(2*c.ahead, windowBytes); from < c.at || from > c.at+int64(len(c.window)) {
 			c.ahead = 0
 		}
@@ -268,8 +272,9 @@ func (c *pageCheck) bytes(id, pages uint64) ([]byte, error) {
 	return c.window[from-c.at:][:length], nil
 }
 
-// prefetch has the system read all around a page, the first time that one is read there: the others there will be wanted too, in some order, and a
-// disk that is asked for each by itself takes a hundred times as long.
+// prefetch requests kernel readahead for the region containing offset at, on its first access. The
+// region's other pages will be needed too, and reading them one by one takes about a hundred times
+// as long.
 func (c *pageCheck) prefetch(at int64) {
 	region := at / prefetchBytes
 	if c.fetched[region] {
@@ -285,7 +290,7 @@ func (c *pageCheck) prefetch(at int64) {
 	}
 }
 
-// page is one that was found to be whole.
+// page is a page whose layout has been validated.
 type page struct {
 	data    []byte
 	count   int
@@ -293,7 +298,7 @@ type page struct {
 	buckets bool // some element is a bucket
 }
 
-// parsePage checks a page's own bytes; the reason is empty if they are as bbolt writes them.
+// parsePage validates the layout of one page. reason is empty if it is valid.
 func parsePage(data []byte, id uint64) (p page, reason string) {
 	if len(data) < pageHeader {
 		return p, fmt.Sprintf("it has %d bytes", len(data))
@@ -325,7 +330,7 @@ func parsePage(data []byte, id uint64) (p page, reason string) {
 	return p, ""
 }
 
-// order checks that the keys rise, from low on and to below high, where those are given.
+// order checks that the keys are strictly increasing and in [low, high). A nil bound is ignored.
 func (p page) order(low, high []byte) (reason string) {
 	before := low
 	for i := range p.count {
@@ -345,7 +350,7 @@ func (p page) element(i int) []byte { return p.data[pageHeader+i*pageElement:] }
 
 func (p page) number(i, at int) int { return int(binary.NativeEndian.Uint32(p.element(i)[at:])) }
 
-// start is where the data of an element begins, which says so from its own place on.
+// start returns the page offset of element i's data. bbolt stores it relative to the element.
 func (p page) start(i int) int {
 	at := 0
 	if p.leaf {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// record is an uncommitted change, as it will be stored and as it is read.
+// record is an uncommitted change in both encoded and decoded form.
 type record struct {
 	rev       mvcc.Revision
 	tombstone bool
@@ -18,9 +18,8 @@ type record struct {
 	kv        *mvccpb.KeyValue // nil for a tombstone
 }
 
-// segment is a run of uncommitted changes: records in the order of their
-// revisions, and what was dropped meanwhile. Copies of it stay what they are
-// while the original is appended to.
+// segment holds uncommitted changes: records in revision order, and the revisions dropped in the
+// same period. Appending to a segment does not affect copies of it.
 type segment struct {
 	recs  []record
 	drops dropSet
@@ -47,23 +46,23 @@ func (s *segment) find(rev mvcc.Revision) *record {
 	return nil
 }
 
-// generation is the segment that Apply fills, with all else that goes into the
-// same transaction.
+// generation is a segment together with everything else that is committed in the same transaction.
 type generation struct {
 	segment
 	rows  []Row
 	index uint64
 	term  uint64
 	conf  *raftpb.ConfState
-	seq   uint64    // of the last batch in it
-	bytes int       // about what it holds in memory
-	grows int       // about what it takes in the database
-	spare int       // bytes of what was taken although there was no room
-	count int       // operations on bbolt
-	since time.Time // when its first batch came
+	seq   uint64    // sequence number of its last batch
+	bytes int       // estimated size in memory
+	grows int       // estimated size in the database
+	spare int       // bytes accepted beyond MaxPendingBytes
+	count int       // number of bbolt operations
+	since time.Time // arrival time of its first batch
 }
 
-// What a record, a row and a drop take in memory beside the bytes they point to, and a key's revision and an element in the database.
+// Sizes in bytes: the memory overhead of a record, a row and a drop, and the stored size of a
+// revision key and a page element.
 const (
 	recordOverhead  = 96
 	rowOverhead     = 88
@@ -72,7 +71,7 @@ const (
 	elementOverhead = 16
 )
 
-// weigh gives about how many bytes a batch takes in memory and in the database.
+// weigh estimates the size of a batch in memory and in the database.
 func (b *Batch) weigh(encoded [][]byte) (memory, stored int) {
 	for _, data := range encoded {
 		memory += len(data) + recordOverhead
@@ -103,14 +102,14 @@ func (g *generation) add(b *Batch, encoded [][]byte) {
 	g.count += len(b.Writes) + len(b.Rows) + len(b.Drop)
 }
 
-// dropSet is a set of dropped revisions, immutable: sorted runs, each less
-// than half as long as the one before, so that a lookup is a few binary
-// searches and adding many small sets does not copy the large ones each time.
+// dropSet is an immutable set of dropped revisions. It consists of sorted runs, each less than half
+// as long as the previous one, so a lookup takes a few binary searches and adding a small set
+// rarely copies the large runs.
 type dropSet struct{ runs [][]mvcc.Drop }
 
 func compareDrops(a, b mvcc.Drop) int { return a.Rev.Compare(b.Rev) }
 
-// with returns the set with more drops, which it sorts in place and keeps.
+// with returns the union of d and more. It sorts more in place and retains it.
 func (d dropSet) with(more []mvcc.Drop) dropSet {
 	slices.SortFunc(more, compareDrops)
 	n := len(d.runs)

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// view is what Readers read: what is committed, what is being committed, and
-// what is not yet. It never changes.
+// view is the immutable state that a Reader sees: the committed data (base), the changes being
+// committed (frozen), and the changes not yet being committed (cur).
 type view struct {
 	base        *base
 	frozen, cur segment
@@ -24,8 +24,8 @@ func (v *view) dropped(rev mvcc.Revision) bool {
 	return v.frozen.drops.has(rev) || v.cur.drops.has(rev)
 }
 
-// pending returns the uncommitted change under rev, or nil. Most reads are of
-// committed ones and are over after one comparison for each segment.
+// pending returns the uncommitted change at rev, or nil. The common case, a committed revision,
+// costs one comparison per segment.
 func (v *view) pending(rev mvcc.Revision) *record {
 	for _, s := range [2]*segment{&v.cur, &v.frozen} {
 		if len(s.recs) > 0 && !rev.Less(s.recs[0].rev) {
@@ -35,9 +35,8 @@ func (v *view) pending(rev mvcc.Revision) *record {
 	return nil
 }
 
-// Reader is an immutable picture of the revision bucket as of one Apply. Any
-// number of goroutines may use it at once. Close it: see the package comment
-// for what an open one costs.
+// Reader is an immutable snapshot of the revision bucket as of one Apply. It is safe for concurrent
+// use. Close it promptly; the package comment describes the cost of an open Reader.
 type Reader struct {
 	v      *view
 	closed atomic.Bool
@@ -48,23 +47,22 @@ var (
 	_ mvcc.Changes = (*Reader)(nil)
 )
 
-// Reader returns a picture of all that Apply has taken. It never blocks. The
-// only error is ErrClosed.
+// Reader returns a snapshot of everything applied so far. It never blocks. The only error is
+// ErrClosed.
 func (s *Store) Reader() (*Reader, error) {
 	for {
 		v := s.view.Load()
 		if v == nil {
 			return nil, ErrClosed
 		}
-		// It fails only if a newer view was published since the load.
+		// acquire fails only if the view was replaced since the load.
 		if v.base.acquire() {
 			return &Reader{v: v}, nil
 		}
 	}
 }
 
-// Close ends the use of the Reader; a second call does nothing. It must not
-// run at the same time as another method.
+// Close releases the Reader. It is idempotent and must not run concurrently with other methods.
 func (r *Reader) Close() {
 	if !r.closed.Swap(true) {
 		r.v.base.release()
@@ -74,8 +72,8 @@ func (r *Reader) Close() {
 // Index returns the index of the last entry that the Reader sees.
 func (r *Reader) Index() uint64 { return r.v.index }
 
-// Generation counts the commits and installs before the Reader was opened.
-// Where it is behind Store.Generation, the Reader keeps old pages alive.
+// Generation returns the Store's generation when the Reader was opened. A Reader that is behind
+// Store.Generation pins old pages.
 func (r *Reader) Generation() uint64 { return r.v.base.generation }
 
 // Value implements mvcc.Values. It returns ErrNoRevision, wrapped, if nothing
@@ -110,8 +108,8 @@ func (r *Reader) Encoded(rev mvcc.Revision) ([]byte, error) {
 	return r.v.base.get(rev)
 }
 
-// Scan implements mvcc.Changes: fn gets the stored changes from from to to,
-// both included, in the order of their revisions, and keeps nothing of kv.
+// Scan implements mvcc.Changes. It calls fn for the stored changes in [from, to] in revision order.
+// fn must not retain any part of kv.
 func (r *Reader) Scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error {
 	scratch := &mvccpb.KeyValue{}
 	return r.scan(from, to, func(rec *record, _ []byte) error {
@@ -123,7 +121,7 @@ func (r *Reader) Scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombsto
 	})
 }
 
-// decoded gives the key-value of a record, in scratch if it has to be decoded.
+// decoded returns the record's key-value, decoding it into scratch if necessary.
 func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	if rec.kv != nil {
 		return rec.kv, nil
@@ -133,19 +131,19 @@ func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	return scratch, decodeInto(scratch, rec.data)
 }
 
-// forgetBytes is how much of the file Visit reads before it gives the memory back, up to the furthest that it has read. What lies beyond stays:
-// bbolt has just mapped all pages in its search for the free ones, and to map them again would take a tenth of a start.
+// forgetBytes is how much Visit reads before releasing the mapped pages up to the highest address
+// read. Later pages stay mapped: bbolt has just faulted them in to build its freelist, and doing so
+// again would cost a tenth of the startup time.
 const forgetBytes = 32 << 20
 
-// Visit is Scan over everything for a fn that keeps nothing of kv: what a
-// restore needs, with no allocation for each change. An error of fn says that
-// a change is not as it was stored: it ends it, and is returned with the file
-// and page and as ErrCorrupt.
+// Visit scans all changes for a restore, without allocating per change. fn must not retain any part
+// of kv. An error from fn means that the change is corrupt: Visit stops and returns it as
+// ErrCorrupt, with the file and page.
 func (r *Reader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error {
 	scratch, left, furthest := &mvccpb.KeyValue{}, forgetBytes, uintptr(0)
 	defer r.v.base.file.forgetPages()
 	return r.scan(mvcc.Revision{}, lastRevision(), func(rec *record, key []byte) error {
-		furthest = max(furthest, uintptr(unsafe.Pointer(unsafe.SliceData(rec.data)))) //nolint:gosec // a number, never a pointer again
+		furthest = max(furthest, uintptr(unsafe.Pointer(unsafe.SliceData(rec.data)))) //nolint:gosec // never converted back to a pointer
 		if left -= len(rec.data); left < 0 {
 			r.v.base.file.forgetBefore(furthest)
 			left, furthest = forgetBytes, 0
@@ -161,10 +159,10 @@ func (r *Reader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.Key
 	})
 }
 
-// Stored yields keys and values of the revision bucket as bbolt would hold
-// them if all were committed, in key order: what HashKV is computed over. The
-// key is valid only during the step, the value until the Reader is closed;
-// neither may be changed. If it meets damage, it ends early and sets *err.
+// Stored yields the keys and values of the revision bucket in key order, as if everything were
+// committed. HashKV is computed over them. A key is valid only for its iteration, and a value until
+// the Reader is closed; neither may be modified. On corruption, the iteration stops early and sets
+// *err.
 func (r *Reader) Stored(err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		*err = r.scan(mvcc.Revision{}, lastRevision(), func(rec *record, key []byte) error {
@@ -173,13 +171,13 @@ func (r *Reader) Stored(err *error) iter.Seq2[[]byte, []byte] {
 			}
 			return nil
 		})
-		if *err == errStop { //nolint:errorlint // it is returned as it is
+		if *err == errStop { //nolint:errorlint // errStop is never wrapped
 			*err = nil
 		}
 	}
 }
 
-// errStop ends a scan whose reader has had enough.
+// errStop stops a scan early.
 const errStop = stopError("stop")
 
 type stopError string
@@ -188,9 +186,8 @@ func (e stopError) Error() string { return string(e) }
 
 func lastRevision() mvcc.Revision { return mvcc.Revision{Main: math.MaxInt64, Sub: math.MaxInt64} }
 
-// scan calls fn for committed and then uncommitted changes: revisions only
-// grow, so that is their order. The record is fn's only during the call; its
-// kv is nil for committed ones.
+// scan calls fn for committed and then uncommitted changes, which is revision order. The record is
+// valid only during the call, and its kv is nil for committed changes.
 func (r *Reader) scan(from, to mvcc.Revision, fn func(rec *record, key []byte) error) error {
 	if r.closed.Load() {
 		return ErrClosed

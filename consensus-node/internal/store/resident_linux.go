@@ -7,16 +7,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forgetPages gives back the memory of the pages that were read: they stay in the kernel's cache, but count no longer as the process's.
-// A start reads all of them once; the next read of a page maps it again.
+// forgetPages drops the mapped pages from the process's resident set. They stay in the page cache
+// and are mapped again on the next read. Startup reads every page once, which would otherwise leave
+// them all resident.
 func (f *file) forgetPages() { f.advise(syscall.MADV_DONTNEED, uintptr(f.mapBytes)) }
 
-// forgetBefore is forgetPages for those before an address, and for all if that is not in the file's memory map.
+// forgetBefore is forgetPages for the pages below address, or for all pages if address is outside
+// the memory map.
 func (f *file) forgetBefore(address uintptr) {
 	f.advise(syscall.MADV_DONTNEED, min(address-f.db.Info().Data, uintptr(f.mapBytes)))
 }
 
-// readAround says whether the system is to read what lies around a page that it does not have in its cache.
+// readAround enables or disables kernel readahead on the memory map.
 func (f *file) readAround(around bool) {
 	if around {
 		f.advise(syscall.MADV_NORMAL, uintptr(f.mapBytes))
@@ -25,14 +27,15 @@ func (f *file) readAround(around bool) {
 	}
 }
 
-// advise tells the system what to do about the first bytes of the memory map. Where that fails all is as before.
+// advise calls madvise on the first bytes of the memory map. Failures are harmless and ignored.
 func (f *file) advise(advice, bytes uintptr) {
 	if info := f.db.Info(); info.Data != 0 {
 		_, _, _ = syscall.Syscall(syscall.SYS_MADVISE, info.Data, bytes, advice)
 	}
 }
 
-// readAhead has the system read a part of the file into its cache, beside what the process does. It is advice too.
+// readAhead asks the kernel to read part of the file into the page cache asynchronously. Failures
+// are ignored.
 func readAhead(file *os.File, at, bytes int64) {
 	_ = unix.Fadvise(int(file.Fd()), at, bytes, unix.FADV_WILLNEED)
 }

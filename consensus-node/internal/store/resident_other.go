@@ -4,14 +4,14 @@ package store
 
 import "os"
 
-// forgetPages would give back the memory of pages that were read.
+// forgetPages is a no-op on this platform.
 func (f *file) forgetPages() {}
 
-// forgetBefore would do so for those before an address.
+// forgetBefore is a no-op on this platform.
 func (f *file) forgetBefore(uintptr) {}
 
-// readAround would have the system read what lies around a page that it does not have.
+// readAround is a no-op on this platform.
 func (f *file) readAround(bool) {}
 
-// readAhead would have the system read a part of the file beside.
+// readAhead is a no-op on this platform.
 func readAhead(*os.File, int64, int64) {}

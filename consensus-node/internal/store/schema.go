@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Names of etcd's buckets. BucketKey is written through Batch.Writes and
-// Batch.Drop alone, all others through Batch.Rows.
+// Names of etcd's buckets. BucketKey is written only through Batch.Writes and Batch.Drop, and the
+// others through Batch.Rows.
 const (
 	BucketKey            = "key"
 	BucketMeta           = "meta"
@@ -27,10 +27,10 @@ const (
 	BucketAuthRoles      = "authRoles"
 )
 
-// OwnPrefix begins the names of the buckets that etcd does not know.
+// OwnPrefix is the name prefix of Holdfast's own buckets.
 const OwnPrefix = "holdfast_"
 
-// markBucket marks a database as ours, and its markFormat row holds the feature level.
+// markBucket identifies a Holdfast database. Its markFormat row holds the feature level.
 const (
 	markBucket = feature.Bucket
 	markFormat = feature.Key
@@ -41,7 +41,7 @@ const keyAuthEnabled = "authEnabled"
 
 func isAuthEnabled(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 
-// storageVersion tells etcd which schema the file has.
+// storageVersion is the etcd schema version of the file.
 const storageVersion = "3.7.0"
 
 // Keys of the meta bucket.
@@ -54,7 +54,7 @@ const (
 	keyFinishedCompact  = "finishedCompactRev"
 )
 
-// etcdBuckets are made with the file; etcd expects each of them.
+// etcdBuckets returns the buckets that etcd expects. They are created with the file.
 func etcdBuckets() []string {
 	return []string{
 		BucketKey, BucketMeta, BucketLease, BucketAlarm, BucketCluster, BucketMembers,
@@ -62,7 +62,7 @@ func etcdBuckets() []string {
 	}
 }
 
-// writable says whether Batch.Rows may touch a key.
+// writable reports whether Batch.Rows may modify a key.
 func writable(bucket string, key []byte) bool {
 	switch bucket {
 	case BucketMeta:
@@ -78,11 +78,12 @@ func writable(bucket string, key []byte) bool {
 	}
 }
 
-// ScheduledCompact notes that a compaction at rev was decided; it belongs in
-// the batch of the entry that decides it, so that no restart forgets it.
+// ScheduledCompact returns the row that records a scheduled compaction at rev. It must be in the
+// batch of the entry that schedules it, so that it survives a restart.
 func ScheduledCompact(rev int64) Row { return compactRow(keyScheduledCompact, rev) }
 
-// FinishedCompact notes that nothing below rev is left in the file but what rev needs.
+// FinishedCompact returns the row that records that the compaction at rev has removed all obsolete
+// revisions.
 func FinishedCompact(rev int64) Row { return compactRow(keyFinishedCompact, rev) }
 
 func compactRow(key string, rev int64) Row {
@@ -92,8 +93,8 @@ func compactRow(key string, rev int64) Row {
 	}
 }
 
-// encodeConfState returns it as etcd stores it: encoding/json over the Go
-// struct, not protojson, whose numbers would be strings.
+// encodeConfState encodes cs as etcd does, with encoding/json. protojson would encode the numbers
+// as strings.
 func encodeConfState(cs *raftpb.ConfState) ([]byte, error) { return json.Marshal(cs) }
 
 func parseConfState(value []byte) (*raftpb.ConfState, error) {

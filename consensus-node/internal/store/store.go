@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Store is an open database. Apply and Install are for one goroutine at a
-// time, all other methods for any.
+// Store is an open database. Apply and Install must be called from one goroutine at a time. All
+// other methods are safe for concurrent use.
 type Store struct {
 	path string
 	opts Options
@@ -22,49 +22,49 @@ type Store struct {
 	generation atomic.Uint64
 	durable    atomic.Uint64
 	turn       atomic.Int64 // see Turn
-	bytes      atomic.Int64 // uncommitted, in memory
-	grows      atomic.Int64 // the same in the database
+	bytes      atomic.Int64 // size of uncommitted changes in memory
+	grows      atomic.Int64 // their estimated size in the database
 	size       atomic.Int64
 	sizeInUse  atomic.Int64
 	sizeMax    atomic.Int64
 
-	// Of the goroutine that calls Apply and Install.
+	// Owned by the goroutine that calls Apply and Install.
 	lastRev mvcc.Revision
 
-	// commitMu is held while a commit or an install is under way, and at the end of a defragmentation.
+	// commitMu is held during a commit, an install and the final phase of a defragmentation.
 	commitMu sync.Mutex
-	notes    *notes // what commits change while the file is copied, nil if it is not
+	notes    *notes // changes committed during a defragmentation; otherwise nil
 
-	// copying holds a token while a Defragment is at work.
+	// copying holds a token while a Defragment is running.
 	copying chan struct{}
-	// onStep, if a test has set it, is told how far a Defragment is.
+	// onStep is a test hook called after each step of a Defragment.
 	onStep func(step string)
 
-	// mu guards what follows. It is held for moments, never across I/O.
+	// mu guards the fields below. It is held briefly, never across I/O.
 	mu       sync.Mutex
 	file     *file
 	base     *base
 	frozen   *generation // being committed, nil if none is
 	cur      *generation
 	applied  uint64
-	seq      uint64 // batches taken
+	seq      uint64 // batches applied
 	done     uint64 // batches committed
 	urgent   uint64 // commit up to this batch at once
 	closing  bool
-	err      error         // what ended the Store
+	err      error         // fatal error
 	diskFull error         // why the current commit is being retried, nil if it is not
 	changed  chan struct{} // closed and replaced when done, closing, err or diskFull changes
 
-	kick    chan struct{} // wakes the committer to look again
-	stopped chan struct{} // closed when the committer has ended
+	kick    chan struct{} // wakes the committer
+	stopped chan struct{} // closed when the committer exits
 }
 
-// Open opens the database at path and makes one if there is none. The caller
-// closes it. Errors, wrapped with the path: ErrInUse, ErrForeign, ErrFormat,
-// ErrCorrupt, and those of the os package. After an error nothing is changed.
+// Open opens the database at path, creating it if needed. The caller must close it. Open returns
+// ErrInUse, ErrForeign, ErrFormat, ErrCorrupt or an os error, wrapped with the path. On error the
+// database is unchanged.
 func Open(path string, opts Options) (*Store, error) {
 	opts = opts.withDefaults()
-	// A relative path would change its meaning with the working directory.
+	// A relative path would break if the working directory changed.
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return nil, fmt.Errorf("open database: %w", err)
@@ -103,8 +103,8 @@ func (s *Store) start(f *file) error {
 	return nil
 }
 
-// use makes f, with its base and last revision, what the Store works on. The
-// caller holds mu or is alone.
+// use makes f, with its base and last revision, the Store's current file. The caller holds mu or
+// has exclusive access.
 func (s *Store) use(f *file, b *base, last mvcc.Revision) {
 	s.file, s.base, s.lastRev, s.applied = f, b, last, b.meta.Index
 	s.durable.Store(b.meta.Index)
@@ -114,9 +114,9 @@ func (s *Store) use(f *file, b *base, last mvcc.Revision) {
 	s.publish()
 }
 
-// adopt reads what the Store must know of a file that it takes over.
+// adopt opens a base on f and returns it with the last stored revision.
 func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) {
-	// Only the end of a write transaction makes bbolt count its free pages.
+	// bbolt updates its free page count only at the end of a write transaction.
 	tx, err := f.db.Begin(true)
 	if err != nil {
 		return nil, last, err
@@ -135,8 +135,8 @@ func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) 
 	return b, last, nil
 }
 
-// measure sets the sizes. Pages that were freed but wait for a Reader to close
-// count as free: the present content does not need them.
+// measure updates the size statistics. Freed pages that a Reader still pins count as free, because
+// the current content does not need them.
 func (s *Store) measure(b *base) {
 	size := b.tx.Size()
 	stats := b.file.db.Stats()
@@ -144,7 +144,7 @@ func (s *Store) measure(b *base) {
 	s.sizeInUse.Store(size - int64(stats.FreePageN+stats.PendingPageN)*int64(b.file.db.Info().PageSize))
 }
 
-// publish lets Readers see the present state. The caller holds mu.
+// publish makes the current state visible to new Readers. The caller holds mu.
 func (s *Store) publish() {
 	v := &view{base: s.base, cur: s.cur.segment, index: s.applied}
 	if s.frozen != nil {
@@ -153,16 +153,15 @@ func (s *Store) publish() {
 	s.view.Store(v)
 }
 
-// broadcast wakes all that wait for a change. The caller holds mu.
+// broadcast wakes all goroutines waiting on changed. The caller holds mu.
 func (s *Store) broadcast() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// Apply takes what an entry changes. When it returns, each Reader opened
-// afterwards sees it; it is committed later. It blocks while Pressure is 1 or
-// more, small batches a while later than others. Errors: ErrBatch for a batch that breaks the rules, of which nothing
-// is taken; ErrClosed; what ended the Store.
+// Apply makes a batch visible to Readers opened after it returns, and queues it for commit. It
+// blocks while Pressure is 1 or more, except for a limited amount of small batches. It returns
+// ErrBatch for an invalid batch, none of which is applied, or ErrClosed or the Store's fatal error.
 func (s *Store) Apply(b Batch) error {
 	// Reading applied needs no lock here: only this goroutine changes it.
 	if err := b.check(s.applied, s.lastRev); err != nil {
@@ -200,15 +199,16 @@ func (s *Store) Apply(b Batch) error {
 	return nil
 }
 
-// Where there is no room a batch is taken all the same that is smaller than one part in smallShare of it, up to one part in spareShare of it in
-// all. After a large deletion the room is gone for seconds, and what the leases need must not wait for that, nor for an entry of many puts in
-// between: reads that begin later wait with it.
+// When MaxPendingBytes is reached, Apply still accepts batches smaller than 1/smallShare of it, up
+// to a total of 1/spareShare of it. A large deletion can exhaust the limit for seconds. Lease
+// entries must not wait that long, even behind an entry with many puts, and later reads would wait
+// with them.
 const (
 	smallShare = 64
 	spareShare = 4
 )
 
-// waitForRoom waits, without mu, until so many bytes may be taken.
+// waitForRoom waits until a batch of the given size can be accepted. It releases mu while waiting.
 func (s *Store) waitForRoom(bytes int) error {
 	for {
 		switch {
@@ -230,18 +230,18 @@ func (s *Store) waitForRoom(bytes int) error {
 func (s *Store) wake() {
 	select {
 	case s.kick <- struct{}{}:
-	default: // it will look anyway
+	default: // a wakeup is already pending
 	}
 }
 
-// Durable returns the index up to which entries are in the fsynced file. The
-// log must keep all above it.
+// Durable returns the index of the last entry in the fsynced file. The log must keep all later
+// entries.
 func (s *Store) Durable() uint64 { return s.durable.Load() }
 
-// Generation counts the commits, installs and defragmentations.
+// Generation returns a counter that increases with each commit, install and defragmentation.
 func (s *Store) Generation() uint64 { return s.generation.Load() }
 
-// Pressure is how much of MaxPendingBytes is in use; from 1 on Apply blocks.
+// Pressure returns the fraction of MaxPendingBytes in use. Apply blocks at 1 or more.
 func (s *Store) Pressure() float64 {
 	return float64(s.bytes.Load()) / float64(s.opts.MaxPendingBytes)
 }
@@ -252,12 +252,12 @@ func (s *Store) Size() int64 { return s.size.Load() }
 // SizeInUse returns Size without the free pages: the dbSizeInUse of etcd's Status.
 func (s *Store) SizeInUse() int64 { return s.sizeInUse.Load() }
 
-// Pending returns about how many bytes what waits to be committed takes in the database.
+// Pending returns the estimated database size of the uncommitted changes in bytes.
 func (s *Store) Pending() int64 { return s.grows.Load() }
 
-// SizeMax returns what Size must stay below, in bytes, so that what is under way still fits into the memory map: three
-// quarters of it.
+// SizeMax returns the limit in bytes that Size must stay below: three quarters of the memory map,
+// so that in-flight writes still fit.
 func (s *Store) SizeMax() int64 { return s.sizeMax.Load() }
 
-// Path returns where the file is.
+// Path returns the path of the database file.
 func (s *Store) Path() string { return s.path }

@@ -46,12 +46,12 @@ func (s *Store) Damage() error {
 	return nil
 }
 
-// Verify reads every page and row of the image from the file and checks that a node could start
+// Verify reads every page and row of the snapshot from the file. It checks that a node could start
 // from them, and that the stored revisions are unchanged since they were written or the file was
 // opened. It may run concurrently with WriteTo, but not with Close.
 //
-// It returns an error that wraps ErrCorrupt, which Store.Damage reports from then on, or the error
-// of ctx, or ErrClosed.
+// It returns ctx's error, ErrClosed, or an error that wraps ErrCorrupt, which Store.Damage reports
+// from then on.
 func (i *Image) Verify(ctx context.Context) error {
 	if i.closed.Load() {
 		return ErrClosed
