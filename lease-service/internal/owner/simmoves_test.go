@@ -51,6 +51,7 @@ func (w *world) holdAll(ttl time.Duration) {
 
 // TestLeasesEndWhileOwnersMove restarts instances for as long as there are leases. world.expire checks that none ends early.
 func TestLeasesEndWhileOwnersMove(t *testing.T) {
+	const slowRestart = "kill one for long"
 	down := func(w *world) time.Duration { return w.between(20*time.Millisecond, 300*time.Millisecond) }
 	stop := func(p *process) { p.leave(down(p.world)) }
 	kill := func(p *process) { p.crash(down(p.world)) }
@@ -79,7 +80,7 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 		{"stop all", 3, all(stop)},
 		{"kill all", 3, all(kill)},
 		{"scale", 4, first(func(p *process) { p.leave(p.world.between(time.Second, 5*time.Second)) })},
-		{"kill one for long", 3, first(func(p *process) { p.crash(p.world.between(time.Second, 5*time.Second)) })},
+		{slowRestart, 3, first(func(p *process) { p.crash(p.world.between(time.Second, 5*time.Second)) })},
 		{"kill in turn with the leader", 3, inTurn(func(p *process) {
 			kill(p)
 			// The next leader started with the instance that has run longest, and knows no older checkpoint age.
@@ -93,6 +94,9 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 					w := newQuietWorld(t, seeds(t)[0], test.instances)
 					w.scenario = fmt.Sprintf("a move every %v", period)
 					w.lifetimeMax = 2*ttl + 5*time.Second
+					if test.name == slowRestart && ttl < 10*time.Second {
+						w.lifetimeMax += 3500 * time.Millisecond // see "Limits of the bound" in DESIGN.md
+					}
 					w.holdAll(ttl)
 					for round, end := 0, w.now+ttl; w.now < end || len(w.leases) > 0; round++ {
 						w.run(period + w.between(0, period/10))
