@@ -51,7 +51,7 @@ func TestSmallVolume(t *testing.T) {
 
 	deleted, err := c.Delete(ctx, "k", clientv3.WithPrefix())
 	require.NoError(t, err)
-	require.EqualValues(t, taken.Load(), deleted.Deleted)
+	require.Equal(t, taken.Load(), deleted.Deleted)
 	_, err = c.Compact(ctx, deleted.Header.Revision, clientv3.WithCompactPhysical())
 	require.NoError(t, err)
 	_, err = c.Defragment(ctx, c.Endpoints()[0])
