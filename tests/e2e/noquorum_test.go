@@ -124,7 +124,7 @@ func askLeaseOwner(t *testing.T, conn *grpc.ClientConn, lease int64) {
 		return
 	}
 	_, err = leases.LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: lease})
-	assert.ErrorIs(t, err, rpctypes.ErrGRPCNoLeader, "LeaseTimeToLive")
+	assert.ErrorIs(t, err, rpctypes.ErrGRPCNoLeader, "LeaseTimeToLive") //nolint:testifylint // require must not run outside the test's goroutine
 	_, err = stream.Recv()
 	assert.ErrorIs(t, err, rpctypes.ErrGRPCNoLeader, "LeaseKeepAlive")
 }

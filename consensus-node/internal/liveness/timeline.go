@@ -13,8 +13,8 @@ const (
 	samplesMax = 4096
 	// sampleSpacing is the time within which samples are merged.
 	sampleSpacing = 50 * time.Millisecond
-	// outageMin is the shortest time without a leader or a lease-service that does not count against leases.
-	outageMin = Removal
+	// shortestOutage is the shortest time without a leader or a lease-service that does not count against leases.
+	shortestOutage = Removal
 )
 
 // Timeline remembers by when this node had applied each part of the lease sequence. A lease-service instance that starts learns from it
@@ -96,7 +96,7 @@ func (t *Timeline) trackOutage(now time.Duration, down bool) {
 
 // outage returns the length of the current outage, or 0 if there is none or it is too short to count.
 func (t *Timeline) outage(now time.Duration) time.Duration {
-	if t.down && now-t.downSince >= outageMin {
+	if t.down && now-t.downSince >= shortestOutage {
 		return now - t.downSince
 	}
 	return 0
