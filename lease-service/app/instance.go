@@ -13,8 +13,8 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/keeper"
 	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/server"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -60,7 +60,7 @@ type Dependencies struct {
 type Instance struct {
 	config  *Config
 	tier    *tier.Tier
-	service *keeper.Service
+	service *server.Service
 }
 
 // New makes an instance; nothing runs yet and nothing listens. The error is of kind failure.Config.
@@ -89,12 +89,12 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 			Name: config.Name, Run: deps.Incarnation, Address: config.address(),
 		},
 	})
-	i.service = keeper.New(keeper.Config{
+	i.service = server.New(server.Config{
 		Instance: &feedv1.Instance{Name: config.Name, Incarnation: deps.Incarnation, Address: config.address()},
 		Address:  deps.Address,
 		Tier:     i.tier, Dial: i.tier.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: ownership.Drift(config.DriftPercent), Logger: deps.Logger,
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
-		Metrics: keeper.NewMetrics(deps.Metrics),
+		Metrics: server.NewMetrics(deps.Metrics),
 	})
 	return i, nil
 }

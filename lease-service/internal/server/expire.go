@@ -1,4 +1,4 @@
-package keeper
+package server
 
 import (
 	"context"
@@ -191,11 +191,11 @@ func (s *Service) expireOnce(ctx context.Context, decision owner.Decision) (*con
 		DecidedSequence: decision.Sequence,
 	})
 	if err == nil && len(response.GetOutcomes()) != len(decision.IDs) {
-		err = fmt.Errorf("keeper: %d outcomes of %d expiries", len(response.GetOutcomes()), len(decision.IDs))
+		err = fmt.Errorf("server: %d outcomes of %d expiries", len(response.GetOutcomes()), len(decision.IDs))
 	}
 	if err != nil {
 		s.blame(ctx, node)
-		return nil, fmt.Errorf("keeper: expire leases at %s: %w", node.Address, err)
+		return nil, fmt.Errorf("server: expire leases at %s: %w", node.Address, err)
 	}
 	return response, nil
 }

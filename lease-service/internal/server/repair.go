@@ -1,4 +1,4 @@
-package keeper
+package server
 
 import (
 	"context"
@@ -105,7 +105,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	s.applyLocked(now, changes)
 	s.followedLocked(now)
 	if !ok {
-		return fmt.Errorf("keeper: the changes between the pages of the table are not at hand")
+		return fmt.Errorf("server: the changes between the pages of the table are not at hand")
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (s *Service) readPage(ctx context.Context, after int64, least uint64) (*con
 	page, err := node.LeaseTable(bounded, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least, LeaderOnly: true})
 	if err != nil {
 		s.blame(ctx, node)
-		return nil, fmt.Errorf("keeper: read the lease table at %s: %w", node.Address, err)
+		return nil, fmt.Errorf("server: read the lease table at %s: %w", node.Address, err)
 	}
 	return page, nil
 }

@@ -1,4 +1,4 @@
-package keeper
+package server
 
 import (
 	"cmp"
@@ -113,7 +113,7 @@ func (s *Service) heartbeat(ctx context.Context, leave bool) (*consensusv1.Lease
 	response, err := node.LeaseHeartbeat(bounded, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave})
 	if err != nil {
 		s.blame(ctx, node)
-		return nil, fmt.Errorf("keeper: heartbeat to %s: %w", node.Address, err)
+		return nil, fmt.Errorf("server: heartbeat to %s: %w", node.Address, err)
 	}
 	return response, nil
 }

@@ -1,4 +1,4 @@
-// Package keeper joins the pure core of an instance to the world: it follows the lease table, confirms the instance by
+// Package server joins the pure core of an instance to the world: it follows the lease table, confirms the instance by
 // heartbeats, answers proxies, has the consensus tier revoke what ran out, and announces what happens to leases.
 //
 // It promises what package owner promises, and of its own: whatever waits is bounded, and past the bound the answer is
@@ -6,4 +6,4 @@
 // after whatever it is told of arrived.
 //
 // One mutex guards the core. Nothing waits while it is held. It asks its caller to run all of Parts in their order.
-package keeper
+package server

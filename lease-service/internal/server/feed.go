@@ -1,4 +1,4 @@
-package keeper
+package server
 
 import (
 	"context"
@@ -52,7 +52,7 @@ func (s *Service) runFeed(ctx context.Context) error {
 	if s.cfg.Bus != nil {
 		subscription, err := s.cfg.Bus.Subscribe(bus.LeasesSubject(cluster), s.fromBus, func(bus.Cause) { signal(s.fixNow) })
 		if err != nil {
-			return fmt.Errorf("keeper: subscribe to changes: %w", err)
+			return fmt.Errorf("server: subscribe to changes: %w", err)
 		}
 		defer func() { _ = subscription.Unsubscribe() }() // the bus is about to be closed
 	}
@@ -195,13 +195,13 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 			break
 		}
 		if message.GetPreviousLeaseSequence() > after {
-			return fmt.Errorf("keeper: %s no longer holds the lease changes after %d", node.Address, after)
+			return fmt.Errorf("server: %s no longer holds the lease changes after %d", node.Address, after)
 		}
 		s.follow(message)
 		after = max(after, message.GetLeaseSequence())
 	}
 	if err != nil {
-		return fmt.Errorf("keeper: fetch lease changes from %s: %w", node.Address, err)
+		return fmt.Errorf("server: fetch lease changes from %s: %w", node.Address, err)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package keeper
+package server
 
 import (
 	"context"
@@ -82,11 +82,11 @@ func (s *Service) read(ctx context.Context, ids []int64) (*consensusv1.ReadLease
 	defer cancel()
 	response, err := node.ReadLeases(bounded, &consensusv1.ReadLeasesRequest{Ids: ids})
 	if err == nil && len(response.GetTtlS()) != len(ids) {
-		err = fmt.Errorf("keeper: %d answers to %d leases", len(response.GetTtlS()), len(ids))
+		err = fmt.Errorf("server: %d answers to %d leases", len(response.GetTtlS()), len(ids))
 	}
 	if err != nil {
 		s.blame(ctx, node)
-		return nil, fmt.Errorf("keeper: read leases at %s: %w", node.Address, err)
+		return nil, fmt.Errorf("server: read leases at %s: %w", node.Address, err)
 	}
 	return response, nil
 }
