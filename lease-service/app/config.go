@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -43,7 +43,7 @@ const defaultPeerURL = "http://localhost:2390"
 func NewConfig() *Config {
 	return &Config{
 		AdvertisePeerURLs: config.NewURLs(config.Advertise),
-		DriftPercent:      uint(ownership.DriftDefault),
+		DriftPercent:      uint(assignment.DriftDefault),
 		ListenPeerURLs:    config.NewURLs(config.Listen, defaultPeerURL),
 		ListenMetricsURLs: config.NewURLs(config.Listen),
 		LogLevel:          config.NewLogLevel(),
@@ -88,9 +88,9 @@ func (c *Config) Finish() error {
 		}
 		c.Name = host
 	}
-	if drift := ownership.Drift(min(c.DriftPercent, 100)); drift < ownership.DriftLeast || drift > ownership.DriftMost {
+	if drift := assignment.Drift(min(c.DriftPercent, 100)); drift < assignment.DriftLeast || drift > assignment.DriftMost {
 		return failure.New(failure.Config, fmt.Sprintf("--lease-clock-drift-percent is %d: must be %d to %d", c.DriftPercent,
-			ownership.DriftLeast, ownership.DriftMost))
+			assignment.DriftLeast, assignment.DriftMost))
 	}
 	if len(c.ConsensusEndpoints) == 0 {
 		return failure.New(failure.Config, "--consensus-endpoints is missing: name the peer URL of at least one consensus node")

@@ -13,7 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/server"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -92,7 +92,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	i.service = server.New(server.Config{
 		Instance: &feedv1.Instance{Name: config.Name, Incarnation: deps.Incarnation, Address: config.address()},
 		Address:  deps.Address,
-		Tier:     i.tier, Dial: i.tier.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: ownership.Drift(config.DriftPercent), Logger: deps.Logger,
+		Tier:     i.tier, Dial: i.tier.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: assignment.Drift(config.DriftPercent), Logger: deps.Logger,
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics),
 	})

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -17,9 +17,9 @@ const RemovalDefault = 2 * time.Second
 
 // Core is the state of one instance. Make one with New.
 type Core struct {
-	self    ownership.Identity
-	history *ownership.History
-	right   ownership.Right
+	self    assignment.Identity
+	history *assignment.History
+	right   assignment.Right
 	clocks  *expiry.Clocks
 
 	loaded   bool
@@ -42,10 +42,10 @@ type Core struct {
 
 // New makes the core of one start of an instance. checkpoint is the longest interval between two checkpoints of a lease;
 // 0 disables them. drift is what is given up of the right for clocks whose rates differ.
-func New(self *feedv1.Instance, checkpoint time.Duration, drift ownership.Drift) *Core {
-	identity := ownership.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
+func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift) *Core {
+	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	return &Core{
-		self: identity, history: ownership.NewHistory(identity, RemovalDefault), right: ownership.NewRight(drift), clocks: expiry.New(checkpoint),
+		self: identity, history: assignment.NewHistory(identity, RemovalDefault), right: assignment.NewRight(drift), clocks: expiry.New(checkpoint),
 		stops: map[int64][]stop{}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
@@ -83,7 +83,7 @@ func (c *Core) Serving(now time.Duration) bool {
 func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.right.Age(now) }
 
 // Confirmed takes in the answer to a heartbeat at now.
-func (c *Core) Confirmed(now time.Duration, confirmation ownership.Confirmation) {
+func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation) {
 	if c.history.Lengthen(now, confirmation.Removal) {
 		c.clocks.Each(func(lease expiry.Lease) {
 			c.clocks.SetLimit(lease.ID, c.limit(now, lease.ID, lease.TTLS, lease.RemainingS))

@@ -1,5 +1,5 @@
 // Package owner is all that one instance decides: whether a keepalive is acknowledged, when a lease has run out, and what its
-// deadline is after it changed hands. It joins package ownership (whose is it) and package expiry (how long has it).
+// deadline is after it changed hands. It joins package assignment (whose is it) and package expiry (how long has it).
 //
 // It is a pure core: time comes in as an argument, a reading of the instance's own clock, and effects go out as data.
 //

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
@@ -34,7 +34,7 @@ type Event struct {
 type recentEvent struct {
 	Event
 	at    time.Duration
-	owner ownership.Identity
+	owner assignment.Identity
 }
 
 // recent holds the last recentMax events of others. What is too old to matter stays until another takes its place.

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
 	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -55,7 +55,7 @@ func (p *process) start() {
 	p.rate = 1 + rateOff*(2*w.rand.Float64()-1)
 	p.offset = w.between(time.Hour, 100*time.Hour)
 	p.instance = &feedv1.Instance{Name: p.name, Incarnation: w.incarnation(p)}
-	p.core, p.follower = owner.New(p.instance, w.checkpointEvery, ownership.DriftDefault), follow.Follower{}
+	p.core, p.follower = owner.New(p.instance, w.checkpointEvery, assignment.DriftDefault), follow.Follower{}
 	p.read()
 	p.every(0, 500*time.Millisecond, p.beat)
 	p.every(w.between(0, 100*time.Millisecond), owner.TickEvery-5*time.Millisecond, p.tick)
@@ -217,7 +217,7 @@ func (p *process) beat() {
 			if !w.majority {
 				return
 			}
-			confirmation := ownership.Confirmation{Sent: sent, View: w.view, Sequence: w.sequence(), Removal: removal}
+			confirmation := assignment.Confirmation{Sent: sent, View: w.view, Sequence: w.sequence(), Removal: removal}
 			w.toStart(p, start, func() {
 				p.follower.Told(confirmation.Sequence)
 				p.core.Confirmed(p.clock(), confirmation)

@@ -10,10 +10,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
 	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -48,7 +48,7 @@ type script struct {
 func (s *script) core(name string) *owner.Core {
 	if s.cores[name] == nil {
 		base, incarnation := identity(name)
-		s.cores[name] = owner.New(&feedv1.Instance{Name: base, Incarnation: incarnation}, checkpoint, ownership.DriftDefault)
+		s.cores[name] = owner.New(&feedv1.Instance{Name: base, Incarnation: incarnation}, checkpoint, assignment.DriftDefault)
 	}
 	return s.cores[name]
 }
@@ -160,13 +160,13 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 	case "view":
 		return s.apply(now, core, &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_View{View: a.view()}})
 	case "beat":
-		core.Confirmed(now, ownership.Confirmation{
+		core.Confirmed(now, assignment.Confirmation{
 			Sent: a.duration("sent", now), View: a.view(), Sequence: sequence, Removal: a.duration("removal", 2*time.Second),
 		})
 		return fmt.Sprintf("holds=%v", core.Holds(now))
 	case "awake": // confirmed each second since a time
 		for at := a.duration("since", now); at <= now; at += time.Second {
-			core.Confirmed(at, ownership.Confirmation{Sent: at, View: a.view(), Sequence: sequence, Removal: 2 * time.Second})
+			core.Confirmed(at, assignment.Confirmation{Sent: at, View: a.view(), Sequence: sequence, Removal: 2 * time.Second})
 		}
 		return fmt.Sprintf("holds=%v", core.Holds(now))
 	case "rhythm":
@@ -184,7 +184,7 @@ func (s *script) rhythm(now time.Duration, name string, a args) string {
 	var decided []string
 	for at := now; at <= a.duration("until", now); at += owner.TickEvery {
 		if (at-now)%a.duration("every", time.Second) == 0 {
-			core.Confirmed(at, ownership.Confirmation{Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second})
+			core.Confirmed(at, assignment.Confirmation{Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second})
 			core.KeepAlive(at, int64(a.number("keep")))
 		}
 		core.Tick(at)

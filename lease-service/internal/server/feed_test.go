@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -53,7 +53,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			now := &overtaking{now: time.Hour, next: func() {}}
 			s := New(Config{
-				Instance: a, Clock: now, Drift: ownership.DriftDefault, Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
+				Instance: a, Clock: now, Drift: assignment.DriftDefault, Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
 				Tier: tier.New(cluster.Config{}),
 			})
 			view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{a}}
@@ -61,7 +61,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 			table, _, _ := s.follower.Finish(nil)
 			s.take(now.now, table)
 			now.now += time.Minute // what was before the start no longer counts
-			s.confirm(ownership.Confirmation{Sent: now.now, View: view, Sequence: 1, Removal: 2 * time.Second})
+			s.confirm(assignment.Confirmation{Sent: now.now, View: view, Sequence: 1, Removal: 2 * time.Second})
 			renewed := now.now
 			renew := func() {
 				now.now += time.Second

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -38,7 +38,7 @@ func (s *Service) runMembership(ctx context.Context) error {
 // runHeartbeats sends heartbeats until the context ends. It never waits for the service's lock, which loading a large table holds for
 // long: another goroutine applies the newest answer.
 func (s *Service) runHeartbeats(ctx context.Context) error {
-	answers := make(chan ownership.Confirmation, 1)
+	answers := make(chan assignment.Confirmation, 1)
 	var confirming sync.WaitGroup
 	confirming.Go(func() {
 		for answer := range answers {
@@ -74,24 +74,24 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 }
 
 // beat sends one heartbeat.
-func (s *Service) beat(ctx context.Context) (ownership.Confirmation, error) {
+func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
 	// The right counts from before the sending: how long the answer was on its way is unknown.
 	sent := s.cfg.Clock.Now()
 	response, err := s.heartbeat(ctx, false)
 	if err != nil {
 		s.cfg.Metrics.heartbeats.WithLabelValues("failed").Inc()
 		s.cfg.Logger.DebugContext(ctx, "heartbeat failed", "error", err)
-		return ownership.Confirmation{}, err
+		return assignment.Confirmation{}, err
 	}
 	s.cfg.Metrics.heartbeats.WithLabelValues("confirmed").Inc()
-	return ownership.Confirmation{
+	return assignment.Confirmation{
 		Sent: sent, View: response.GetView(), Sequence: response.GetSequence(),
 		Removal: time.Duration(response.GetRemovalMs()) * time.Millisecond,
 	}, nil
 }
 
 // confirm takes in the answer to a heartbeat.
-func (s *Service) confirm(answer ownership.Confirmation) {
+func (s *Service) confirm(answer assignment.Confirmation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.cfg.Clock.Now() // as in follow

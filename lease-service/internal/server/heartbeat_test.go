@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -32,7 +32,7 @@ func (beats) Close() error { return nil }
 func TestHeartbeatsDoNotWaitForTheLeases(t *testing.T) {
 	heard := make(chan struct{})
 	s := New(Config{
-		Instance: &feedv1.Instance{Name: "a", Incarnation: 1}, Address: func() string { return "" }, Clock: clock.Boottime{}, Drift: ownership.DriftDefault,
+		Instance: &feedv1.Instance{Name: "a", Incarnation: 1}, Address: func() string { return "" }, Clock: clock.Boottime{}, Drift: assignment.DriftDefault,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
 		Tier: tier.New(cluster.Config{
 			Endpoints: []string{"http://a:1"}, Dial: func(string) (cluster.Conn, error) { return beats{heard: heard}, nil },

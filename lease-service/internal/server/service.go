@@ -9,9 +9,9 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
 	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -34,7 +34,7 @@ type Config struct {
 	Bus   bus.Bus
 	Clock clock.Clock
 	// Drift bounds how far the rates of two clocks differ.
-	Drift   ownership.Drift
+	Drift   assignment.Drift
 	Logger  *slog.Logger
 	Tracer  trace.Tracer
 	Metrics *Metrics

@@ -1,4 +1,4 @@
-// Package ownership knows which leases belong to an instance, from when on nobody else can have acknowledged a keepalive of
+// Package assignment knows which leases belong to an instance, from when on nobody else can have acknowledged a keepalive of
 // them, and whether the instance itself may acknowledge now.
 //
 // It is a pure core: time comes in as an argument, a reading of the instance's own clock (CLOCK_BOOTTIME), and no two
@@ -15,4 +15,4 @@
 //
 // Views are adopted in the order of the lease sequence, with a reading of the clock taken after the view arrived. The time
 // given with a heartbeat was read before it was sent. One goroutine at a time calls the methods.
-package ownership
+package assignment

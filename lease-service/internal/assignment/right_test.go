@@ -1,4 +1,4 @@
-package ownership_test
+package assignment_test
 
 import (
 	"testing"
@@ -6,20 +6,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/ownership"
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
 // A right lasts for the removal time less what the setting gives up of it.
 func TestDriftShortensTheRight(t *testing.T) {
-	self := ownership.Identity{Name: "a", Incarnation: 1}
+	self := assignment.Identity{Name: "a", Incarnation: 1}
 	view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "a", Incarnation: 1}}}
 	const sent, removal = 5 * time.Second, 2 * time.Second
-	for drift, lasts := range map[ownership.Drift]time.Duration{
-		1: 1980 * time.Millisecond, ownership.DriftDefault: 1800 * time.Millisecond, 50: time.Second,
+	for drift, lasts := range map[assignment.Drift]time.Duration{
+		1: 1980 * time.Millisecond, assignment.DriftDefault: 1800 * time.Millisecond, 50: time.Second,
 	} {
-		right := ownership.NewRight(drift)
-		right.Confirm(self, ownership.Confirmation{Sent: sent, View: view, Removal: removal})
+		right := assignment.NewRight(drift)
+		right.Confirm(self, assignment.Confirmation{Sent: sent, View: view, Removal: removal})
 		require.True(t, right.Holds(sent+lasts-1, 1))
 		require.False(t, right.Holds(sent+lasts, 1))
 	}
