@@ -3,7 +3,7 @@ package server
 import (
 	"fmt"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -14,7 +14,7 @@ const eventVersion = 1
 
 // announceLocked publishes events. The bus never waits, so the order of the events is that of the core. The caller holds the
 // lock.
-func (s *Service) announceLocked(events []owner.Event) {
+func (s *Service) announceLocked(events []decider.Event) {
 	if len(events) == 0 {
 		return
 	}

@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
@@ -17,7 +17,7 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 	for i, id := range request.GetLeases() {
 		verdict, rest := s.core.Remaining(now, id)
 		response.Remaining[i] = &leasev1.Remaining{Lease: id, Outcome: outcomeOf(verdict), RemainingTtlS: rest}
-		if verdict == owner.Unknown {
+		if verdict == decider.Unknown {
 			unknown, places = append(unknown, id), append(places, i)
 		}
 	}
@@ -38,13 +38,13 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 }
 
 // outcomeOf is what a verdict means to a proxy; what is not known yet is asked again.
-func outcomeOf(verdict owner.Verdict) leasev1.Outcome {
+func outcomeOf(verdict decider.Verdict) leasev1.Outcome {
 	switch verdict {
-	case owner.Known:
+	case decider.Known:
 		return leasev1.Outcome_OUTCOME_RENEWED
-	case owner.NotOwner:
+	case decider.NotOwner:
 		return leasev1.Outcome_OUTCOME_NOT_OWNER
-	case owner.Unknown, owner.Wait:
+	case decider.Unknown, decider.Wait:
 	}
 	return leasev1.Outcome_OUTCOME_UNAVAILABLE
 }

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -35,7 +35,7 @@ const (
 // runTicks moves the clocks until the context ends, and waits for the calls that it began.
 func (s *Service) runTicks(ctx context.Context) error {
 	defer s.work.Wait()
-	ticker := s.cfg.Clock.NewTicker(owner.TickEvery)
+	ticker := s.cfg.Clock.NewTicker(decider.TickEvery)
 	defer ticker.Stop()
 	for {
 		select {
@@ -55,7 +55,7 @@ func (s *Service) tick(ctx context.Context) {
 		s.cfg.Logger.Warn("this process was not running for a while, so a new heartbeat must confirm it first")
 		signal(s.beatNow)
 	}
-	var events []owner.Event
+	var events []decider.Event
 	if decision := s.decideLocked(now); len(decision.IDs) > 0 {
 		s.deciding = true
 		deciding, span := s.begin(ctx, decision)
@@ -66,7 +66,7 @@ func (s *Service) tick(ctx context.Context) {
 		sequence, _ := s.core.Sequence()
 		for _, id := range decision.IDs {
 			lease, _ := s.core.Lease(id)
-			events = append(events, owner.Event{
+			events = append(events, decider.Event{
 				Kind: leasev1.Kind_KIND_EXPIRING, Lease: id, Sequence: sequence, TTLS: lease.TTLS, Revision: s.revision, Span: encoded,
 			})
 		}
@@ -79,9 +79,9 @@ func (s *Service) tick(ctx context.Context) {
 }
 
 // decideLocked decides what to expire, unless a call is under way. The caller holds the lock.
-func (s *Service) decideLocked(now time.Duration) owner.Decision {
+func (s *Service) decideLocked(now time.Duration) decider.Decision {
 	if s.deciding {
-		return owner.Decision{}
+		return decider.Decision{}
 	}
 	return s.core.Decide(now, s.pacing.leases)
 }
@@ -129,7 +129,7 @@ func (s *Service) tidyLocked(ctx context.Context, now time.Duration) {
 
 // begin begins the trace of an expiry: what the consensus tier does with it, the events that tell of it and what watchers see of it
 // belong to it. The caller ends the span.
-func (s *Service) begin(ctx context.Context, decision owner.Decision) (context.Context, trace.Span) {
+func (s *Service) begin(ctx context.Context, decision decider.Decision) (context.Context, trace.Span) {
 	ctx, span := s.cfg.Tracer.Start(ctx, "expire leases", trace.WithSpanKind(trace.SpanKindClient))
 	if span.IsRecording() {
 		span.SetAttributes(attribute.Int("holdfast.lease.count", len(decision.IDs)), attribute.Int64("holdfast.lease.epoch", int64(decision.Epoch)))
@@ -140,7 +140,7 @@ func (s *Service) begin(ctx context.Context, decision owner.Decision) (context.C
 // expire proposes a decision until its outcome is known. Proposing again is harmless: nothing was acknowledged since the
 // decision, and once one proposal is rejected for its epoch, or for a lease that was granted later, so is every other. It settles
 // an unknown outcome at least as well as a read, which could miss a proposal that is still on its way.
-func (s *Service) expire(ctx context.Context, span trace.Span, decision owner.Decision) {
+func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.Decision) {
 	defer span.End()
 	began := s.cfg.Clock.Now()
 	for {
@@ -179,7 +179,7 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision owner.De
 	}
 }
 
-func (s *Service) expireOnce(ctx context.Context, decision owner.Decision) (*consensusv1.ExpireLeasesResponse, error) {
+func (s *Service) expireOnce(ctx context.Context, decision decider.Decision) (*consensusv1.ExpireLeasesResponse, error) {
 	node, err := s.cfg.Tier.Node()
 	if err != nil {
 		return nil, err

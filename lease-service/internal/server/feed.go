@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
@@ -230,7 +230,7 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 		return
 	}
 	epoch := s.core.Epoch()
-	var events []owner.Event
+	var events []decider.Event
 	for _, change := range changes {
 		var err error
 		if events, err = s.core.Apply(now, change, events); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -68,7 +68,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 				if s.mu.TryLock() {
 					defer s.mu.Unlock()
 					verdict, _ := s.core.KeepAlive(now.now, id)
-					require.Equal(t, owner.Known, verdict)
+					require.Equal(t, decider.Known, verdict)
 					renewed = now.now
 				}
 			}

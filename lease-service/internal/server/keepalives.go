@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -146,18 +146,18 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 	answer := q.answer
 	answer.Revision = s.revision
 	switch verdict {
-	case owner.Known:
+	case decider.Known:
 		answer.Outcome = outcome
-	case owner.NotOwner:
+	case decider.NotOwner:
 		answer.Outcome, answer.View = leasev1.Outcome_OUTCOME_NOT_OWNER, s.core.View()
-	case owner.Unknown:
+	case decider.Unknown:
 		if len(s.proofs) >= proofsMax {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 			return
 		}
 		s.proofs = append(s.proofs, q.copy())
 		signal(s.readNow)
-	case owner.Wait:
+	case decider.Wait:
 		if s.left.Load() || len(s.parked) >= parkedMax || now >= q.until {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 			return
@@ -167,7 +167,7 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 }
 
 // askLocked has the core judge a question. The caller holds the lock.
-func (s *Service) askLocked(now time.Duration, q *question) (owner.Verdict, leasev1.Outcome) {
+func (s *Service) askLocked(now time.Duration, q *question) (decider.Verdict, leasev1.Outcome) {
 	switch q.ask {
 	case leasev1.Ask_ASK_STOP:
 		verdict, err := s.core.Stop(now, q.lease, q.ticket, q.revoke)
@@ -180,7 +180,7 @@ func (s *Service) askLocked(now time.Duration, q *question) (owner.Verdict, leas
 		return verdict, leasev1.Outcome_OUTCOME_DONE
 	case leasev1.Ask_ASK_RESUME:
 		s.core.Over(now, q.lease, q.ticket)
-		return owner.Known, leasev1.Outcome_OUTCOME_DONE
+		return decider.Known, leasev1.Outcome_OUTCOME_DONE
 	case leasev1.Ask_ASK_UNSPECIFIED:
 	}
 	verdict, ttl := s.core.KeepAlive(now, q.lease)

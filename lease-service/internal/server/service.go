@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -47,7 +47,7 @@ type Service struct {
 	cfg Config
 
 	mu       sync.Mutex
-	core     *owner.Core
+	core     *decider.Core
 	follower follow.Follower
 	// behindSince is since when the follower has not come as far as owed, the head of that time; both count while behind.
 	behind      bool
@@ -81,7 +81,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	s := &Service{
-		cfg: cfg, core: owner.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
+		cfg: cfg, core: decider.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
 		passages: passages{open: map[string]*passage{}},
 		loaded:   make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 	}

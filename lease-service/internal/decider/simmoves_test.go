@@ -1,4 +1,4 @@
-package owner_test
+package decider_test
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 )
 
 // newQuietWorld returns a world without faults or leases whose instances have started and use the product's checkpoint interval.
@@ -124,7 +124,7 @@ func TestPlannedMove(t *testing.T) {
 			for _, seed := range seeds(t) {
 				for _, ttl := range []time.Duration{2 * time.Second, 10 * time.Second} {
 					w := newQuietWorld(t, seed, test.instances)
-					w.lifetimeMax = ttl + time.Second + owner.TickEvery + ttl/100 // a tick and the clocks' drift apply without a move too
+					w.lifetimeMax = ttl + time.Second + decider.TickEvery + ttl/100 // a tick and the clocks' drift apply without a move too
 					moveAt := w.now + ttl
 					for id := int64(1); id <= 20; id++ {
 						w.after(w.between(0, ttl), func() { w.hold(id, ttl, moveAt+w.between(-ttl, time.Second)) })

@@ -1,12 +1,12 @@
-package owner_test
+package decider_test
 
 import (
 	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -23,7 +23,7 @@ type process struct {
 	deaf     bool // hears nothing of the lease sequence, while its heartbeats are confirmed
 	paused   time.Duration
 	instance *feedv1.Instance
-	core     *owner.Core
+	core     *decider.Core
 	follower follow.Follower
 	// The instance's own clock.
 	rate   float64
@@ -55,10 +55,10 @@ func (p *process) start() {
 	p.rate = 1 + rateOff*(2*w.rand.Float64()-1)
 	p.offset = w.between(time.Hour, 100*time.Hour)
 	p.instance = &feedv1.Instance{Name: p.name, Incarnation: w.incarnation(p)}
-	p.core, p.follower = owner.New(p.instance, w.checkpointEvery, assignment.DriftDefault), follow.Follower{}
+	p.core, p.follower = decider.New(p.instance, w.checkpointEvery, assignment.DriftDefault), follow.Follower{}
 	p.read()
 	p.every(0, 500*time.Millisecond, p.beat)
-	p.every(w.between(0, 100*time.Millisecond), owner.TickEvery-5*time.Millisecond, p.tick)
+	p.every(w.between(0, 100*time.Millisecond), decider.TickEvery-5*time.Millisecond, p.tick)
 }
 
 // when does something as soon as the process runs, if it is still the same start by then.
@@ -314,7 +314,7 @@ func (p *process) checkpoint(epoch, sequence uint64, rests []*feedv1.LeaseCheckp
 
 // propose sends a decision until its outcome comes back. One call has ended, one way or the other, before the next begins; what it
 // proposed may still be on its way, and come late or twice.
-func (p *process) propose(start uint64, d owner.Decision) {
+func (p *process) propose(start uint64, d decider.Decision) {
 	if p.starts != start || !p.up {
 		return
 	}
@@ -420,7 +420,7 @@ func (p *process) page(build *follow.Build, least uint64) {
 func (p *process) keepAlive(id int64, r *record, sent time.Duration) {
 	w := p.world
 	verdict, _ := p.core.KeepAlive(p.clock(), id)
-	if verdict != owner.Known {
+	if verdict != decider.Known {
 		return
 	}
 	switch {
@@ -441,7 +441,7 @@ func (p *process) stop(id int64, r *record) {
 	w := p.world
 	w.tickets++
 	ticket := w.tickets
-	if verdict, err := p.core.Stop(p.clock(), id, ticket, 0); verdict != owner.Known || err != nil || w.leases[id] != r {
+	if verdict, err := p.core.Stop(p.clock(), id, ticket, 0); verdict != decider.Known || err != nil || w.leases[id] != r {
 		return
 	}
 	w.stopped++
@@ -473,7 +473,7 @@ func (w *world) revoked(id int64, r *record, ticket, stopped, epoch uint64) {
 	if p := w.named(w.owner(id).GetName()); p != nil {
 		w.toStart(p, p.starts, func() {
 			verdict, err := p.core.Stop(p.clock(), id, ticket, 0)
-			if err == nil && (verdict == owner.Known || verdict == owner.Unknown) {
+			if err == nil && (verdict == decider.Known || verdict == decider.Unknown) {
 				stopped = p.core.Epoch()
 				w.again++
 				p.over(id, ticket)

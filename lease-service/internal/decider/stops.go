@@ -1,4 +1,4 @@
-package owner
+package decider
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ const (
 )
 
 // ErrStops says that too many leases are being revoked.
-var ErrStops = errors.New("owner: too many leases are being revoked")
+var ErrStops = errors.New("decider: too many leases are being revoked")
 
 // stop is a client's revoke that may be under way.
 type stop struct {

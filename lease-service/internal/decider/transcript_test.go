@@ -1,4 +1,4 @@
-package owner_test
+package decider_test
 
 import (
 	"fmt"
@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -25,7 +25,7 @@ import (
 // and prints what came of it. "outcome" is of the last decision, or of the one taken by the table of=SEQUENCE. Leases 1 to 20 are enough to find one for each owner; "owners" tells which.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		script := &script{t: t, cores: map[string]*owner.Core{}, decisions: map[string]owner.Decision{}}
+		script := &script{t: t, cores: map[string]*decider.Core{}, decisions: map[string]decider.Decision{}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var out strings.Builder
 			for line := range strings.Lines(d.Input) {
@@ -41,14 +41,14 @@ const checkpoint = 5 * time.Minute
 
 type script struct {
 	t         *testing.T
-	cores     map[string]*owner.Core
-	decisions map[string]owner.Decision
+	cores     map[string]*decider.Core
+	decisions map[string]decider.Decision
 }
 
-func (s *script) core(name string) *owner.Core {
+func (s *script) core(name string) *decider.Core {
 	if s.cores[name] == nil {
 		base, incarnation := identity(name)
-		s.cores[name] = owner.New(&feedv1.Instance{Name: base, Incarnation: incarnation}, checkpoint, assignment.DriftDefault)
+		s.cores[name] = decider.New(&feedv1.Instance{Name: base, Incarnation: incarnation}, checkpoint, assignment.DriftDefault)
 	}
 	return s.cores[name]
 }
@@ -182,7 +182,7 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 func (s *script) rhythm(now time.Duration, name string, a args) string {
 	core := s.core(name)
 	var decided []string
-	for at := now; at <= a.duration("until", now); at += owner.TickEvery {
+	for at := now; at <= a.duration("until", now); at += decider.TickEvery {
 		if (at-now)%a.duration("every", time.Second) == 0 {
 			core.Confirmed(at, assignment.Confirmation{Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second})
 			core.KeepAlive(at, int64(a.number("keep")))
@@ -202,19 +202,19 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 	switch command {
 	case "keep":
 		verdict, ttl := core.KeepAlive(now, a.ids[0])
-		if verdict == owner.Known {
+		if verdict == decider.Known {
 			return fmt.Sprintf("renewed ttl=%d", ttl)
 		}
 		return verdicts[verdict]
 	case "rest":
 		verdict, rest := core.Remaining(now, a.ids[0])
-		if verdict == owner.Known {
+		if verdict == decider.Known {
 			return fmt.Sprintf("rest=%d", rest)
 		}
 		return verdicts[verdict]
 	case "stop":
 		verdict, err := core.Stop(now, a.ids[0], a.number("ticket"), a.duration("revoke", 0))
-		if verdict == owner.Known {
+		if verdict == decider.Known {
 			return "stopped"
 		}
 		return fmt.Sprintf("%s %v", verdicts[verdict], err)
@@ -258,7 +258,7 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 	return ""
 }
 
-func (s *script) apply(now time.Duration, core *owner.Core, change *feedv1.LeaseChange) string {
+func (s *script) apply(now time.Duration, core *decider.Core, change *feedv1.LeaseChange) string {
 	events, err := core.Apply(now, change, nil)
 	if err != nil {
 		return err.Error()
@@ -267,7 +267,7 @@ func (s *script) apply(now time.Duration, core *owner.Core, change *feedv1.Lease
 }
 
 // mine lists the leases whose clocks run, with their deadlines, and what is announced.
-func (s *script) mine(core *owner.Core, events ...owner.Event) string {
+func (s *script) mine(core *decider.Core, events ...decider.Event) string {
 	var parts []string
 	for id := int64(1); id <= 20; id++ {
 		lease, ok := core.Lease(id)

@@ -1,4 +1,4 @@
-package owner_test
+package decider_test
 
 import (
 	"container/heap"

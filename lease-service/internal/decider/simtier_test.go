@@ -1,4 +1,4 @@
-package owner_test
+package decider_test
 
 import (
 	"cmp"
@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/owner"
+	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
@@ -252,7 +252,7 @@ func (w *world) owner(id int64) *feedv1.Instance {
 }
 
 // expire applies a decision and checks the promise.
-func (w *world) expire(p *feedv1.Instance, d owner.Decision) []consensusv1.ExpireOutcome {
+func (w *world) expire(p *feedv1.Instance, d decider.Decision) []consensusv1.ExpireOutcome {
 	outcomes := make([]consensusv1.ExpireOutcome, len(d.IDs))
 	for i, id := range d.IDs {
 		r, owner := w.leases[id], w.owner(id)

@@ -1,4 +1,4 @@
-package owner
+package decider
 
 import (
 	"fmt"
@@ -193,7 +193,7 @@ func (c *Core) found(after uint64, leases []*consensusv1.LeaseEntry, events []Ev
 func (c *Core) Apply(now time.Duration, change *feedv1.LeaseChange, events []Event) ([]Event, error) {
 	switch {
 	case !c.loaded || change.GetSequence() > c.sequence+1:
-		return events, fmt.Errorf("owner: change %d does not follow sequence %d", change.GetSequence(), c.sequence)
+		return events, fmt.Errorf("decider: change %d does not follow sequence %d", change.GetSequence(), c.sequence)
 	case change.GetSequence() <= c.sequence:
 		return events, nil
 	}

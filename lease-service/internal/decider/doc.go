@@ -1,4 +1,4 @@
-// Package owner is all that one instance decides: whether a keepalive is acknowledged, when a lease has run out, and what its
+// Package decider is all that one instance decides: whether a keepalive is acknowledged, when a lease has run out, and what its
 // deadline is after it changed hands. It joins package assignment (whose is it) and package expiry (how long has it).
 //
 // It is a pure core: time comes in as an argument, a reading of the instance's own clock, and effects go out as data.
@@ -20,4 +20,4 @@
 //     fresh reading before it sends.
 //   - Tick is called at least every TickEvery. What it decides is sent to the consensus tier again and again until
 //     Outcome is called or the epoch has moved on.
-package owner
+package decider
