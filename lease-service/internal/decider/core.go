@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -115,7 +115,7 @@ func (c *Core) Leave() { c.right.End() }
 // Load takes in a table read at one lease sequence. One that is not newer than what is known is ignored. After a gap it appends to
 // events what is to be announced of the changes that were missed: which leases this instance owned and are gone, and which it owns
 // now and were granted. The sequence of those that are gone is the table's, for theirs is not known.
-func (c *Core) Load(now time.Duration, table *follow.Table, events []Event) []Event {
+func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) []Event {
 	sequence, view, leases := table.Sequence, table.View, table.Leases
 	if c.loaded && sequence <= c.sequence {
 		return events

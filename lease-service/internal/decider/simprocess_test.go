@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -24,7 +24,7 @@ type process struct {
 	paused   time.Duration
 	instance *feedv1.Instance
 	core     *decider.Core
-	follower follow.Follower
+	follower sequencer.Follower
 	// The instance's own clock.
 	rate   float64
 	offset time.Duration
@@ -55,7 +55,7 @@ func (p *process) start() {
 	p.rate = 1 + rateOff*(2*w.rand.Float64()-1)
 	p.offset = w.between(time.Hour, 100*time.Hour)
 	p.instance = &feedv1.Instance{Name: p.name, Incarnation: w.incarnation(p)}
-	p.core, p.follower = decider.New(p.instance, w.checkpointEvery, assignment.DriftDefault), follow.Follower{}
+	p.core, p.follower = decider.New(p.instance, w.checkpointEvery, assignment.DriftDefault), sequencer.Follower{}
 	p.read()
 	p.every(0, 500*time.Millisecond, p.beat)
 	p.every(w.between(0, 100*time.Millisecond), decider.TickEvery-5*time.Millisecond, p.tick)
@@ -372,7 +372,7 @@ func (p *process) apply(changes []*feedv1.LeaseChange) {
 }
 
 // page reads the next page of the table: a few leases, each page at the sequence of its moment.
-func (p *process) page(build *follow.Build, least uint64) {
+func (p *process) page(build *sequencer.Build, least uint64) {
 	w, start := p.world, p.starts
 	p.toTier(func() {
 		if w.sequence() < least {

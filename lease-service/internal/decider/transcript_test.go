@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -144,7 +144,7 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 	sequence := a.number("seq")
 	switch command {
 	case "load":
-		return s.mine(core, core.Load(now, &follow.Table{Sequence: sequence, View: a.view(), Leases: a.leases()}, nil)...)
+		return s.mine(core, core.Load(now, &sequencer.Table{Sequence: sequence, View: a.view(), Leases: a.leases()}, nil)...)
 	case "granted":
 		return s.apply(now, core, &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_Granted{
 			Granted: &feedv1.LeaseGranted{Id: a.ids[0], TtlS: int64(a.number("ttl"))},

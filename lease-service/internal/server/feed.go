@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
@@ -111,7 +111,7 @@ func decode(message bus.Message) (*feedv1.Message, error) {
 	if message.Value != nil {
 		return bus.Decode[feedv1.Message](message)
 	}
-	return follow.Decode(message.Payload)
+	return sequencer.Decode(message.Payload)
 }
 
 func (s *Service) fromBus(message bus.Message) {
@@ -236,7 +236,7 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 		if events, err = s.core.Apply(now, change, events); err != nil {
 			// The follower and the core went apart, which is a mistake of this program: begin anew with a table.
 			s.cfg.Logger.Error("lease changes out of sequence", "error", err)
-			s.follower = follow.Follower{}
+			s.follower = sequencer.Follower{}
 			signal(s.fixNow)
 			break
 		}

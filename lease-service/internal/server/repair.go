@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -111,7 +111,7 @@ func (s *Service) readTable(ctx context.Context) error {
 }
 
 // take hands a table to the core. The caller holds the lock.
-func (s *Service) take(now time.Duration, table *follow.Table) {
+func (s *Service) take(now time.Duration, table *sequencer.Table) {
 	select {
 	case <-s.loaded:
 	default:

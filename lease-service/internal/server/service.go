@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -48,7 +48,7 @@ type Service struct {
 
 	mu       sync.Mutex
 	core     *decider.Core
-	follower follow.Follower
+	follower sequencer.Follower
 	// behindSince is since when the follower has not come as far as owed, the head of that time; both count while behind.
 	behind      bool
 	behindSince time.Duration

@@ -1,4 +1,4 @@
-package follow
+package sequencer
 
 import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"

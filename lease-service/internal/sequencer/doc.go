@@ -1,4 +1,4 @@
-// Package follow puts the lease changes that arrive over a lossy feed into the order of their sequence, and makes one table of
+// Package sequencer puts the lease changes that arrive over a lossy feed into the order of their sequence, and makes one table of
 // pages that were read at different sequences.
 //
 // It is a pure core: messages and pages come in as arguments, changes and tables go out as data.
@@ -14,4 +14,4 @@
 //
 // One goroutine at a time calls the methods. When Behind stays true for longer than messages usually take, the caller
 // reads the table. While it reads, it goes on to Accept what arrives.
-package follow
+package sequencer

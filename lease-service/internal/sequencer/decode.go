@@ -1,4 +1,4 @@
-package follow
+package sequencer
 
 import (
 	"fmt"
@@ -19,11 +19,11 @@ func Decode(payload []byte) (*feedv1.Message, error) {
 	for rest := payload; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 {
-			return nil, fmt.Errorf("follow: malformed message: %w", protowire.ParseError(n))
+			return nil, fmt.Errorf("sequencer: malformed message: %w", protowire.ParseError(n))
 		}
 		m := protowire.ConsumeFieldValue(number, kind, rest[n:])
 		if m < 0 {
-			return nil, fmt.Errorf("follow: malformed message: %w", protowire.ParseError(m))
+			return nil, fmt.Errorf("sequencer: malformed message: %w", protowire.ParseError(m))
 		}
 		switch {
 		case number == revisionsField && !copied:
@@ -36,7 +36,7 @@ func Decode(payload []byte) (*feedv1.Message, error) {
 	}
 	message := &feedv1.Message{}
 	if err := message.UnmarshalVT(kept); err != nil {
-		return nil, fmt.Errorf("follow: malformed message: %w", err)
+		return nil, fmt.Errorf("sequencer: malformed message: %w", err)
 	}
 	return message, nil
 }

@@ -1,4 +1,4 @@
-package follow_test
+package sequencer_test
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/lease-service/internal/follow"
+	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -50,7 +50,7 @@ func page(sequence, epoch uint64, more bool, idsAndTTLs ...int64) *consensusv1.L
 	return response
 }
 
-func text(table *follow.Table) string {
+func text(table *sequencer.Table) string {
 	slices.SortFunc(table.Leases, func(a, b *consensusv1.LeaseEntry) int { return int(a.GetId() - b.GetId()) })
 	out := fmt.Sprintf("sequence %d epoch %d:", table.Sequence, table.View.GetEpoch())
 	for _, entry := range table.Leases {
@@ -63,7 +63,7 @@ func text(table *follow.Table) string {
 }
 
 func TestOrder(t *testing.T) {
-	var f follow.Follower
+	var f sequencer.Follower
 	require.True(t, f.Behind(), "there is no table yet")
 	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(11, 1, 5)}, nil))
 	f.Begin().Add(page(10, 1, false, 9, 5))
@@ -87,7 +87,7 @@ func TestOrder(t *testing.T) {
 
 // Pages of different sequences make a table of one.
 func TestPages(t *testing.T) {
-	var f follow.Follower
+	var f sequencer.Follower
 	build := f.Begin()
 	build.Add(page(10, 1, true, 1, 5, 2, 5))
 	require.EqualValues(t, 2, build.After())
@@ -104,7 +104,7 @@ func TestPages(t *testing.T) {
 }
 
 func TestPagesWithoutTheChangesBetweenThem(t *testing.T) {
-	var f follow.Follower
+	var f sequencer.Follower
 	build := f.Begin()
 	build.Add(page(10, 1, true, 1, 5))
 	f.Accept([]*feedv1.LeaseChange{granted(12, 3, 7)}, nil)
@@ -119,7 +119,7 @@ func TestPagesWithoutTheChangesBetweenThem(t *testing.T) {
 // A lease that the changes between the pages grant anew, and checkpoint, tells of its own grant.
 // However many changes came behind one that was lost, the next table is made.
 func TestATableAfterVeryManyChanges(t *testing.T) {
-	var f follow.Follower
+	var f sequencer.Follower
 	f.Begin().Add(page(10, 1, false, 1, 5))
 	_, _, ok := f.Finish(nil)
 	require.True(t, ok)
@@ -138,7 +138,7 @@ func TestATableAfterVeryManyChanges(t *testing.T) {
 }
 
 func TestPagesOfALeaseGrantedBetweenThem(t *testing.T) {
-	var f follow.Follower
+	var f sequencer.Follower
 	build := f.Begin()
 	build.Add(page(10, 1, true, 1, 5, 2, 5))
 	f.Accept([]*feedv1.LeaseChange{revoked(11, 1), granted(12, 1, 7), checkpointed(13, 1, 3)}, nil)
@@ -150,7 +150,7 @@ func TestPagesOfALeaseGrantedBetweenThem(t *testing.T) {
 
 // A table read while the feed closed the gap by itself changes nothing.
 func TestTableThatIsNotNews(t *testing.T) {
-	var f follow.Follower
+	var f sequencer.Follower
 	f.Begin().Add(page(10, 1, false))
 	f.Finish(nil)
 	build := f.Begin()
@@ -167,7 +167,7 @@ func TestRandomFeeds(t *testing.T) {
 	seed := seedOf(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	for round := range 300 {
-		var f follow.Follower
+		var f sequencer.Follower
 		var log []*feedv1.LeaseChange
 		tier, mine := map[int64]grant{}, map[int64]grant{}
 		take := func(changes []*feedv1.LeaseChange) {
@@ -175,7 +175,7 @@ func TestRandomFeeds(t *testing.T) {
 				apply(mine, change)
 			}
 		}
-		var build *follow.Build
+		var build *sequencer.Build
 		for range 200 {
 			change := granted(uint64(len(log)+1), r.Int64N(30)-15, 1+r.Int64N(100))
 			if id := change.GetGranted().GetId(); tier[id].ttl != 0 || id == 0 {
@@ -246,7 +246,7 @@ func readPage(table map[int64]grant, sequence uint64, after int64) *consensusv1.
 	return response
 }
 
-func finish(f *follow.Follower, mine map[int64]grant, take func([]*feedv1.LeaseChange)) {
+func finish(f *sequencer.Follower, mine map[int64]grant, take func([]*feedv1.LeaseChange)) {
 	table, changes, _ := f.Finish(nil)
 	if table != nil {
 		clear(mine)
@@ -266,7 +266,7 @@ func TestDecodeLeavesOutKeys(t *testing.T) {
 	data, err := message.MarshalVT()
 	require.NoError(t, err)
 	before := slices.Clone(data)
-	decoded, err := follow.Decode(data)
+	decoded, err := sequencer.Decode(data)
 	require.NoError(t, err)
 	require.Equal(t, before, data, "the payload is shared")
 	require.Empty(t, decoded.GetRevisions())
@@ -274,7 +274,7 @@ func TestDecodeLeavesOutKeys(t *testing.T) {
 	require.Equal(t, []uint64{2, 3}, sequences(decoded.GetLeaseChanges()))
 	require.EqualValues(t, 1, decoded.GetPreviousLeaseSequence())
 	for _, broken := range [][]byte{{0xff}, {0x8a, 0x01, 0x7f}, {0x0a, 0x05, 1}} {
-		_, err := follow.Decode(broken)
+		_, err := sequencer.Decode(broken)
 		require.Error(t, err)
 	}
 }
