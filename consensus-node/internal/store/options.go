@@ -43,9 +43,8 @@ type Options struct {
 	// OnDurable is called after each commit, Install and Defragment, in order, with the new Durable
 	// index. It may call Reader. It must not block or call Apply, Flush, Image, Install or Close.
 	OnDurable func(index uint64)
-	// ObserveCommit, ObserveDefragment and ObserveImage, if set, receive the duration of each
-	// commit, of each successful Defragment, and for which each Image was open. They must not
-	// block.
+	// ObserveCommit and ObserveDefragment, if set, receive the duration of each commit and each
+	// successful Defragment. ObserveImage receives how long each Image was open. None may block.
 	ObserveCommit     func(CommitTimes)
 	ObserveDefragment func(time.Duration)
 	ObserveImage      func(time.Duration)

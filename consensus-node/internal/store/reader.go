@@ -94,7 +94,8 @@ func (r *Reader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return r.v.base.value(rev)
 }
 
-// Encoded implements mvcc.Encoded, with the errors of Value. The bytes are valid until the Reader is closed.
+// Encoded implements mvcc.Encoded, with the errors of Value. The bytes are valid until the Reader
+// is closed.
 func (r *Reader) Encoded(rev mvcc.Revision) ([]byte, error) {
 	if r.closed.Load() {
 		return nil, ErrClosed
