@@ -2,17 +2,18 @@ package raftnode
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// acknowledged is what each leader was told last of how far the log reaches here. A leader that commits an entry tells its followers,
-// and raft acknowledges that with the index that it acknowledged before: for a single writer half of all answers say nothing new.
+// acknowledged records the last append acknowledgement sent to each leader. Raft answers every
+// commit notification by repeating its previous acknowledgement, so with a single writer half of
+// all acknowledgements are redundant.
 type acknowledged struct{ last map[uint64]acknowledgement }
 
 type acknowledgement struct {
 	term, index uint64
-	omitted     bool // the last one like it was not sent
+	omitted     bool // the previous duplicate was not sent
 }
 
-// news gives the messages without acknowledgements that only repeat the last one. Of repetitions every second one goes: a leader that
-// lost an earlier one asks again with each heartbeat, and must get an answer.
+// news filters duplicate acknowledgements out of msgs, in place. Every second duplicate is kept,
+// because a leader that lost the original probes again on each heartbeat and needs an answer.
 func (a *acknowledged) news(msgs []*raftpb.Message) []*raftpb.Message {
 	kept := msgs[:0]
 	for _, m := range msgs {
@@ -28,7 +29,7 @@ func (a *acknowledged) repeats(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgAppResp {
 		return false
 	}
-	if !mergeable(m) { // a refusal: what comes after it is new
+	if !mergeable(m) { // a rejection: the next acknowledgement must be sent
 		delete(a.last, m.GetTo())
 		return false
 	}

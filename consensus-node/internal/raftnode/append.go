@@ -11,24 +11,25 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 )
 
-// groupBytesMax bounds one write of the log, which is encoded in memory: past it more entries are another write, under the same sync. How much
-// one sync covers is bounded by what members and clients send without an answer.
+// groupBytesMax limits one log write, which is encoded in memory. Further entries go into another
+// write under the same sync. The data covered by one sync is limited by how much peers and clients
+// send without a response.
 const groupBytesMax = 8 << 20
 
-// appendWork is a MsgStorageAppend, or a cut of the log up to a mark that the in-memory log has already made.
+// appendWork is a MsgStorageAppend, or a log truncation that the in-memory log has already made.
 type appendWork struct {
 	msg      *raftpb.Message
 	snapshot *receivedSnapshot // set with a message that carries a snapshot
 	cut      *wal.SnapshotMark
 }
 
-// appender gathers work into groups. It is the append goroutine's own.
+// appender batches append work into groups. The append goroutine owns it.
 type appender struct {
 	n         *Node
 	entries   []*raftpb.Entry
 	bytes     int
-	hard      *raftpb.HardState // the last one of the group, nil if none
-	written   raftpb.HardState  // the last one handed to the log
+	hard      *raftpb.HardState // the group's latest, or nil
+	written   raftpb.HardState  // the latest written to the log
 	unsynced  bool              // the log holds entries, a term or a vote that may not be durable
 	responses []*raftpb.Message
 	told      acknowledged
@@ -40,10 +41,11 @@ func startAppender(n *Node) *appender {
 	return a
 }
 
-// runAppend writes the log until the node ends. What waits is written in one group with at most one sync.
+// runAppend writes the log until the node stops. All queued work is written as one group with at
+// most one sync.
 func (n *Node) runAppend() error {
 	a := startAppender(n)
-	quiet := time.NewTimer(n.cfg.ConfirmAfter) // also after a start: what the log held then is to be confirmed
+	quiet := time.NewTimer(n.cfg.ConfirmAfter) // armed at startup too, to confirm the existing log
 	defer quiet.Stop()
 	for {
 		select {
@@ -63,12 +65,13 @@ func (n *Node) runAppend() error {
 	}
 }
 
-// smallBytes is what an entry holds at most that has no more than a single client's write in it.
+// smallBytes is the largest append that is treated as a single client write.
 const smallBytes = 1 << 10
 
-// yield lets others have the processor first where what there is to write is little and no other member waits for it: what goes to the
-// followers, who write it at the same time, and the answer of a write that has just been applied. A sync would keep the processor from them
-// for a while. Twice, since gRPC's goroutines that write to a connection yield once themselves.
+// yield lets other goroutines run before a small write that no other member is waiting for. The
+// sync would otherwise delay the messages to followers, which write in parallel, and the response
+// to a write that was just applied. It yields twice, because gRPC's connection writers yield once
+// themselves.
 func (a *appender) yield(w appendWork) {
 	if w.cut != nil || w.msg.Snapshot != nil {
 		return
@@ -88,7 +91,7 @@ func (a *appender) yield(w appendWork) {
 	}
 }
 
-// round does one piece of work and all that already waits behind it.
+// round processes w and all work already queued behind it.
 func (a *appender) round(w appendWork) error {
 	for {
 		install, err := a.take(w)
@@ -112,8 +115,9 @@ func (a *appender) round(w appendWork) error {
 	}
 }
 
-// take adds work to the group. Entries that cannot be one write with the group's come after them. A message with a snapshot is not in the group
-// yet: what take returns then must become the state first, and installed goes on with the message.
+// take adds w to the group. Entries that cannot join the group's write start a new one. For a
+// message with a snapshot, take instead returns the installation: the caller must wait for it and
+// then call installed with the message.
 func (a *appender) take(w appendWork) (*installWork, error) {
 	if w.cut != nil {
 		if err := a.write(); err != nil {
@@ -137,7 +141,7 @@ func (a *appender) take(w appendWork) (*installWork, error) {
 	return nil, nil
 }
 
-// installed goes on with a message whose snapshot has become the state.
+// installed resumes processing a message after its snapshot has been installed.
 func (a *appender) installed(m *raftpb.Message) error {
 	if err := a.n.step(SnapshotInstalled); err != nil {
 		return err
@@ -147,12 +151,12 @@ func (a *appender) installed(m *raftpb.Message) error {
 	if err := a.n.cfg.Log.Release(mark.Index); err != nil {
 		return err
 	}
-	a.unsynced = false // the mark was made durable, and all before it
-	a.add(m)           // whose entries, if any, begin the group: what came before is written
+	a.unsynced = false // the snapshot record synced everything before it
+	a.add(m)           // starts a new group; the previous one is written
 	return nil
 }
 
-// joins says whether entries continue the group.
+// joins reports whether entries can be added to the current group.
 func (a *appender) joins(entries []*raftpb.Entry) bool {
 	k := len(a.entries)
 	return k == 0 || (a.bytes < groupBytesMax && a.entries[k-1].GetIndex()+1 == entries[0].GetIndex())
@@ -172,9 +176,10 @@ func (a *appender) add(m *raftpb.Message) {
 	}
 }
 
-// write makes the group durable as far as its responses need it, and then lets them go. A commit index alone needs no sync, nor do
-// entries or a vote that nobody is told of yet; the next sync covers them. It is written all the same, so that it outlives the process:
-// who must make a new cluster of the last member that is left goes by it.
+// write writes the group, syncs it if it has responses, and then delivers them. A commit index
+// alone needs no sync, nor do entries or a vote without a response; the next sync covers them. The
+// commit index is still written so that it survives a process crash, because --force-new-cluster
+// relies on it.
 func (a *appender) write() error {
 	if err := a.put(len(a.responses) > 0); err != nil {
 		return err
@@ -185,7 +190,8 @@ func (a *appender) write() error {
 	return nil
 }
 
-// put writes the group's entries and hard state, and makes them durable, with all before them, if they are answered now.
+// put writes the group's entries and hard state. If answered is set, it makes them and all earlier
+// entries and votes durable.
 func (a *appender) put(answered bool) error {
 	n := a.n
 	if len(a.entries) > 0 || a.votesDiffer() {
@@ -224,17 +230,18 @@ func (a *appender) cut(m wal.SnapshotMark) error {
 	if err := n.cfg.Log.MarkSnapshot(m); err != nil {
 		return err
 	}
-	a.unsynced = false // the mark is durable, and all before it
+	a.unsynced = false // the snapshot record synced everything before it
 	return n.cfg.Log.Release(m.Index)
 }
 
-// addResponse adds r, in the place of an earlier acknowledgement that r repeats: raft only looks at how far it reaches.
+// addResponse appends r to all, dropping an earlier acknowledgement that r supersedes. Raft needs
+// only the highest index.
 func addResponse(all []*raftpb.Message, r *raftpb.Message) []*raftpb.Message {
 	if i := len(all) - 1; i >= 0 && mergeable(r) {
-		for ; i >= 0 && i >= len(all)-2; i-- { // a Ready gives at most two kinds, in turn
+		for ; i >= 0 && i >= len(all)-2; i-- { // a Ready has at most two kinds, which alternate
 			p := all[i]
 			if mergeable(p) && p.GetType() == r.GetType() && p.GetTo() == r.GetTo() && p.GetTerm() == r.GetTerm() && p.GetIndex() <= r.GetIndex() {
-				// Keep the order: the later response takes the last place.
+				// Preserve the order: the later response goes last.
 				return append(append(all[:i:i], all[i+1:]...), r)
 			}
 		}
@@ -243,14 +250,14 @@ func addResponse(all []*raftpb.Message, r *raftpb.Message) []*raftpb.Message {
 }
 
 func mergeable(m *raftpb.Message) bool {
-	switch m.GetType() { //nolint:exhaustive // only acknowledgements of appends repeat each other
+	switch m.GetType() { //nolint:exhaustive // only append acknowledgements can be merged
 	case raftpb.MsgAppResp, raftpb.MsgStorageAppendResp:
 		return !m.GetReject() && m.Snapshot == nil && m.GetIndex() > 0
 	}
 	return false
 }
 
-// deliver gives this node's own responses to the loop and the others to the transport.
+// deliver passes local responses to the loop and the others to the transport.
 func (n *Node) deliver(msgs []*raftpb.Message, told *acknowledged) {
 	var own, others []*raftpb.Message
 	for _, m := range msgs {
@@ -273,6 +280,6 @@ func (n *Node) giveLoop(msgs []*raftpb.Message) {
 	}
 	select {
 	case n.local <- msgs:
-	case <-n.ctx.Done(): // the loop has ended or will; raft needs no answer
+	case <-n.ctx.Done(): // the loop is stopping and needs no response
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// applyWork is a MsgStorageApply, or a snapshot to put in the place of the state.
+// applyWork is a MsgStorageApply or a snapshot to install.
 type applyWork struct {
 	msg     *raftpb.Message
 	install *installWork
@@ -24,7 +24,7 @@ type installWork struct {
 	began time.Time
 }
 
-// runApply feeds the state machine until the node ends.
+// runApply feeds the state machine until the node stops.
 func (n *Node) runApply() error {
 	for {
 		select {
@@ -38,7 +38,7 @@ func (n *Node) runApply() error {
 	}
 }
 
-// apply does one piece of work.
+// apply processes one work item.
 func (n *Node) apply(w applyWork) error {
 	if w.install != nil {
 		return n.replaceState(w.install)
@@ -73,9 +73,10 @@ func (n *Node) noteApplied(index, term uint64) {
 	n.status.applied.Store(index)
 }
 
-// ApplyConfChange makes raft follow a committed membership change. The Applier calls it from within Apply for each change that it accepts,
-// and stores the ConfState that it returns in the same transaction as the entry. An error other than [ErrStopped] means that the
-// change does not fit the membership and has no effect; that is the same on every member. [ErrStopped] must be returned from Apply.
+// ApplyConfChange applies a committed membership change to Raft. The Applier calls it from within
+// Apply for each change that it accepts, and stores the returned ConfState in the same transaction
+// as the entry. Apply must propagate [ErrStopped]. Any other error means that the change is invalid
+// for the current membership and has no effect; every member gets the same result.
 func (n *Node) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
 	var cs *raftpb.ConfState
 	var refused error
@@ -94,7 +95,9 @@ func (n *Node) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error)
 	return cs, nil
 }
 
-// ApplyConfChange applies a membership change to a state machine of raft's that runs without a Node. It turns the panic for a change that does not fit into an error: raft panics before it changes anything.
+// ApplyConfChange applies a membership change to a RawNode, which need not belong to a Node. It
+// converts Raft's panic on an invalid change into an error, which is safe because Raft panics
+// before modifying any state.
 func ApplyConfChange(raw *raft.RawNode, cc raftpb.ConfChangeI) (cs *raftpb.ConfState, err error) {
 	defer func() {
 		switch r := recover().(type) {

@@ -7,26 +7,29 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// catchUpMax is how long the log is kept for a member that has installed an image and does not come nearer to the end of the log.
+// catchUpMax is how long the log is retained for a member that has installed a snapshot but is not
+// closing the gap to the end of the log.
 const catchUpMax = 30 * time.Second
 
-// againShare is how many times as much as usual the log may hold for a second image: the member would need one after the other without.
+// againShare multiplies the log size limit when a member needs a second snapshot. Otherwise the
+// member could need one snapshot after another.
 const againShare = 4
 
-// needlessShare is the part of LogBytesKept that gathers of entries which every member has before they are cut: each cut is a sync.
+// Entries that every member has are truncated once they exceed 1/needlessShare of LogBytesKept.
+// They are batched because each truncation costs a sync.
 const needlessShare = 16
 
-// catchUp is a member that has installed an image and lacks what was written since.
+// catchUp tracks a member that has installed a snapshot and still lacks the later entries.
 type catchUp struct {
-	index uint64 // up to which the member is known to have everything
-	lacks uint64 // the least that it has lacked of the log's end
-	ticks int    // for which the log is still kept for it
-	still int    // ticks since it was heard of
+	index uint64 // the member has all entries up to this index
+	lacks uint64 // smallest lag so far, in entries
+	ticks int    // remaining ticks for which the log is retained
+	still int    // ticks since the member was last active
 }
 
-// followCatchUps lets those go that need no more than the log keeps anyway, those whose time is over, and those that went away
-// again. Raft has only so much in flight to a
-// member: what it was not sent yet must stay in the log, or it would need the next image as soon as it had the last.
+// followCatchUps stops retaining the log for members that are within the normal retention, have
+// timed out, or have become inactive. Raft limits the entries in flight to a member, so the unsent
+// ones must be retained or the member would immediately need another snapshot.
 func (n *Node) followCatchUps() {
 	if len(n.loop.catchUps) == 0 {
 		return
@@ -42,7 +45,8 @@ func (n *Node) followCatchUps() {
 	}
 }
 
-// tick takes in how far the member is now; most is for how many ticks the log is kept for one that comes no nearer.
+// tick returns c updated with the member's progress. most is the number of ticks for which the log
+// is retained if the lag does not shrink.
 func (c catchUp) tick(applied uint64, peer Peer, most int) catchUp {
 	c.ticks, c.still = c.ticks-1, c.still+1
 	if peer.Active {
@@ -57,7 +61,8 @@ func (c catchUp) tick(applied uint64, peer Peer, most int) catchUp {
 
 func (n *Node) catchUpTicks() int { return int(catchUpMax / n.cfg.Tick) }
 
-// followMembers has a leader note how far the log of every member goes, learners too. Its heartbeats tell the others.
+// followMembers, on a leader, records the highest committed index that every member has, including
+// learners. Heartbeats carry it to the followers.
 func (n *Node) followMembers() {
 	if n.loop.state != raft.StateLeader {
 		return
@@ -68,9 +73,9 @@ func (n *Node) followMembers() {
 	})
 }
 
-// cutLog drops entries that nobody here needs any more: those that every member has, or that are far enough behind what is applied. Always
-// below what the database has durably, and not above an image that is on its way to a follower, which will go on from there, nor above what
-// that follower has until it has caught up.
+// cutLog truncates entries that every member has or that are far enough behind the applied index.
+// It never truncates beyond the database's durable index. Within the log size limit, it also keeps
+// the entries that follow a snapshot being sent, until the receiver has caught up.
 func (n *Node) cutLog() {
 	if n.storageBusy() || n.loop.incoming != nil {
 		return
@@ -80,11 +85,12 @@ func (n *Node) cutLog() {
 	index, _, bytes := n.storage.extent()
 	if target := n.cutTarget(index, bytes); target > index {
 		mark := n.storage.cut(target)
-		n.appendQ <- appendWork{cut: &mark} // has room
+		n.appendQ <- appendWork{cut: &mark} // does not block: storageBusy was false
 	}
 }
 
-// cutTarget is the index up to which the log may and should be cut, given the index before its first entry and the bytes it holds.
+// cutTarget returns the index up to which the log should be truncated, given the index before its
+// first entry and its size.
 func (n *Node) cutTarget(mark, bytes uint64) uint64 {
 	applied := n.status.applied.Load()
 	target := uint64(0)
@@ -116,11 +122,12 @@ func (n *Node) cutTarget(mark, bytes uint64) uint64 {
 	if target <= mark {
 		return target
 	}
-	// What raft has not heard of as applied may still be asked for.
+	// Raft may still read entries that it does not yet know to be applied.
 	return min(target, n.raw.BasicStatus().Applied, n.cfg.Applier.Durable())
 }
 
-// LogBegins returns the index before the first entry that the log still holds; a member that has less needs a snapshot.
+// LogBegins returns the index before the first entry in the log. A member that is behind this index
+// needs a snapshot.
 func (n *Node) LogBegins() uint64 {
 	mark, _, _ := n.storage.extent()
 	return mark

@@ -14,11 +14,11 @@ import (
 type Condition struct {
 	// Fault, if not nil, is why the member must not lead while another one can.
 	Fault error
-	// LowSpace means that Fault includes a lack of disk space. The member then takes no entries from
-	// its leader unless the leader has restricted writes.
+	// LowSpace means that Fault includes a lack of disk space. The member then accepts no entries
+	// from its leader unless the leader has restricted writes.
 	LowSpace bool
-	// HeadroomBytes limits the entries that are taken from the leader until the next SetCondition,
-	// together with those that are not written yet. Without LowSpace, 0 means no limit.
+	// HeadroomBytes limits the entries accepted from the leader until the next SetCondition,
+	// including those not yet written. Without LowSpace, 0 means no limit.
 	HeadroomBytes int64
 }
 
@@ -33,11 +33,11 @@ const (
 )
 
 const (
-	// pauseAfterTicks is how long a member that is low on space still takes entries, so that the reads
-	// which it has already accepted can reach their read index.
+	// pauseAfterTicks is how long a member that is low on space still accepts entries, so that
+	// reads in progress can reach their read index.
 	pauseAfterTicks = 3
-	// campaignAfterTimeouts is how many election timeouts a faulty member leaves an election to the
-	// others. It must stand in the end: its log may be the only one that can win.
+	// campaignAfterTimeouts is how many election timeouts a faulty member waits before campaigning.
+	// It must campaign eventually, because its log may be the only one that can win.
 	campaignAfterTimeouts = 2
 )
 
@@ -57,7 +57,7 @@ type conditions struct {
 	leaderlessTicks  int  // since a leader was last known
 	leaderRestricted bool // as of the leader's last heartbeat
 
-	// The rest is reset whenever this node does not lead.
+	// The fields below are reset whenever this node is not the leader.
 	leadTicks    int
 	nextHandOver int // in leadTicks
 	reports      map[uint64]report
@@ -96,7 +96,7 @@ func (n *Node) lowSpace() bool {
 	return c != nil && c.LowSpace
 }
 
-// paused reports whether this member has stopped taking entries for lack of space.
+// paused reports whether this member has stopped accepting entries for lack of space.
 func (n *Node) paused() bool { return n.loop.conditions.lowTicks >= pauseAfterTicks }
 
 // admits notes the flags in a peer's message and reports whether raft may see the message.
@@ -119,7 +119,8 @@ func (n *Node) admits(m *raftpb.Message) bool {
 	return true
 }
 
-// admitsEntries reports whether an append from the leader may be taken, and charges it to the headroom.
+// admitsEntries reports whether an append from the leader may be accepted, and charges it to the
+// headroom.
 func (n *Node) admitsEntries(entries []*raftpb.Entry) bool {
 	own := n.condition.own.Load()
 	if own == nil || !own.LowSpace && own.HeadroomBytes == 0 {
@@ -138,7 +139,7 @@ func (n *Node) admitsEntries(entries []*raftpb.Entry) bool {
 	return true
 }
 
-// storedBytes returns about how much of the log the entries take.
+// storedBytes estimates the size of entries in the log.
 func storedBytes(entries []*raftpb.Entry) (bytes int64) {
 	const overheadBytes = 64
 	for _, e := range entries {

@@ -13,8 +13,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Bounds that nobody needs to turn. Messages are capped so that one lost or slow message costs little; the bytes in flight to one
-// follower allow 1 Gbit/s over 250 ms; committed entries wait for the state machine up to applyBytesMax.
+// Fixed limits. Messages are capped so that a lost or slow one costs little. The in-flight bytes
+// per follower allow 1 Gbit/s at a 250 ms round trip. Up to applyBytesMax of committed entries may
+// be queued for the state machine.
 const (
 	messageBytesMax   = 1 << 20
 	inflightMessages  = 512
@@ -25,58 +26,70 @@ const (
 	proposalsPerRound = 128
 )
 
-// Config says who the node is, what it was, and what it works with.
+// Config holds a node's identity, settings, initial state and dependencies.
 type Config struct {
-	// ID of this member; not 0.
+	// ID is this member's ID. It must not be 0.
 	ID uint64
-	// Tick is the heartbeat interval, default 100 ms. ElectionTicks of them without a leader start an election; default 10.
+	// Tick is the heartbeat interval (default 100 ms). ElectionTicks is the number of ticks without
+	// a leader that starts an election (default 10).
 	Tick          time.Duration
 	ElectionTicks int
 	// Ticks, if set, replaces the clock: each value received is one tick.
 	Ticks <-chan time.Time
-	// Now reads a clock that goes on while the machine sleeps; default CLOCK_BOOTTIME.
+	// Now reads a clock that keeps running during system suspend. The default is CLOCK_BOOTTIME.
 	Now func() time.Duration
 
-	// SnapshotCount is how many entries beyond CatchUpEntries gather before the log is cut, default 10,000; CatchUpEntries (default
-	// 5,000) stay behind the applied index for followers that lag.
+	// CatchUpEntries is the number of entries retained behind the applied index for slow followers
+	// (default 5,000). SnapshotCount is how many more accumulate before the log is truncated
+	// (default 10,000).
 	SnapshotCount, CatchUpEntries uint64
-	// LogBytesKept bounds the entries held in memory, default 32 MiB: past it the log is cut closer than CatchUpEntries (never above the
-	// durable index of the database), to half of it. An entry may hold hundreds of writes, so a count of them says little. While an
-	// image is under way LogBytesMax takes its place, default 256 MiB. Entries that every member has are cut as soon as they
-	// take a sixteenth of LogBytesKept, however few they are.
+	// LogBytesKept limits the size of the entries in memory (default 32 MiB), because an entry may
+	// hold hundreds of writes. Above it, the log is truncated to half the limit regardless of
+	// CatchUpEntries, but never beyond the database's durable index. LogBytesMax (default 256 MiB)
+	// replaces it while a snapshot is being sent. Entries that every member has are truncated once
+	// they reach a sixteenth of LogBytesKept, regardless of their number.
 	LogBytesKept, LogBytesMax uint64
-	// LogDiskBytes, if not 0, is the log's share of the disk. It caps LogBytesMax, and half of it caps LogBytesKept.
+	// LogDiskBytes, if not 0, is the log's share of the disk. It caps LogBytesMax, and half of it
+	// caps LogBytesKept.
 	LogDiskBytes uint64
-	// UncommittedBytesMax bounds what a leader takes in before it is committed, default 64 MiB; past it proposals are dropped.
+	// UncommittedBytesMax limits a leader's uncommitted entries (default 64 MiB). Further proposals
+	// are dropped.
 	UncommittedBytesMax uint64
-	// CommitHold is how long a leader may wait for the next entries before it tells followers of a new commit index; 0 tells them at
-	// once. It delays what followers apply, and never what the leader answers. A read index that a follower asks for brings it the
-	// commit index at once, and a follower whose Eager says so hears of each commit at once.
+	// CommitHold is how long a leader may delay a commit notification to piggyback it on the next
+	// entries; 0 disables the delay. It delays apply on followers, never the leader's responses. A
+	// follower gets the commit index immediately when it requests a read index or its Eager returns
+	// true.
 	CommitHold time.Duration
-	// Expects tells whether a proposal is about to come: while it says so, a commit index waits for another CommitHold, up to the next tick.
-	// It must not block. nil: never.
+	// Expects reports whether a proposal is imminent. While it returns true, a commit notification
+	// is delayed by another CommitHold, until the next tick at most. It must not block. Nil means
+	// false.
 	Expects func() bool
-	// Eager tells whether somebody waits for what this node applies; it is asked at each acknowledgement and must be quick. nil: nobody does.
+	// Eager reports whether a client is waiting for this node to apply entries. It is called for
+	// each acknowledgement and must be fast. Nil means false.
 	Eager func() bool
-	// ConfirmAfter is how long the log must be quiet before its last write is confirmed, default 50 ms.
+	// ConfirmAfter is how long the log must be idle before its last write is confirmed (default 50
+	// ms).
 	ConfirmAfter time.Duration
 
-	// Mark, Entries and HardState are what the log held at the start (zero for a new one): Entries follow Mark.Index without a gap.
+	// Mark, Entries and HardState are the log's content at startup (zero for a new log). Entries
+	// must follow Mark.Index without a gap.
 	Mark      wal.SnapshotMark
 	Entries   []*raftpb.Entry
 	HardState *raftpb.HardState
-	// Applied, AppliedTerm and ConfState are the database's, of one transaction (zero for a new one).
+	// Applied, AppliedTerm and ConfState come from a single database transaction (zero for a new
+	// database).
 	Applied, AppliedTerm uint64
 	ConfState            *raftpb.ConfState
-	// Bootstrap are all first members of a new cluster, the same on each; empty for a restart and for a member that joins. Context
-	// is handed to the Applier in the membership change that adds the member.
+	// Bootstrap lists the initial members of a new cluster and must be the same on each. It is
+	// empty on restart and when joining. A peer's Context is passed to the Applier in the
+	// membership change that adds it.
 	Bootstrap []raft.Peer
 
 	Transport Transport
 	Log       Log
 	Applier   Applier
 	Hooks     Hooks
-	// Logger takes what is worth an operator's time; nil discards it.
+	// Logger logs events of interest to operators. Nil disables logging.
 	Logger *slog.Logger
 }
 
@@ -110,7 +123,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// check reports what would otherwise be a panic inside raft.
+// check returns an error for a configuration that would make Raft panic.
 func (c *Config) check() error {
 	switch {
 	case c.ID == 0 || raft.IsLocalMsgTarget(c.ID):
@@ -125,8 +138,9 @@ func (c *Config) check() error {
 	return c.checkStart()
 }
 
-// checkStart refuses a log and a database that do not continue each other. A consistent index beyond the log with no mark for it means
-// that the log was lost or exchanged: votes and acknowledged entries may be gone with it.
+// checkStart rejects a log and a database that are inconsistent with each other. A consistent index
+// beyond the log, with no snapshot record for it, means that the log was lost or replaced, possibly
+// along with votes and acknowledged entries.
 func (c *Config) checkStart() error {
 	first, last := c.Mark.Index+1, c.Mark.Index+uint64(len(c.Entries))
 	refuse := func(format string, args ...any) error {

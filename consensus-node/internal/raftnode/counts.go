@@ -9,24 +9,25 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// Counts are what went slowly or not at all since the start.
+// Counts holds the numbers of slow and failed operations since startup.
 type Counts struct {
-	// SlowReads are the questions for a read index that had no answer after half an election timeout, FailedReads those who ran out of
-	// time before there was one.
+	// SlowReads counts read index requests with no response after half an election timeout.
+	// FailedReads counts ReadIndex calls that exceeded their deadline.
 	SlowReads, FailedReads uint64
-	// LateHeartbeats are the heartbeats that this node as leader sent more than two ticks after the ones before.
+	// LateHeartbeats counts heartbeats that this leader sent more than two ticks after the previous
+	// ones.
 	LateHeartbeats uint64
 }
 
 type counters struct{ slowReads, failedReads, lateHeartbeats atomic.Uint64 }
 
-// Counts returns the counts up to now. It takes no part in the loop and is cheap.
+// Counts returns the current counts. It is cheap and does not involve the loop.
 func (n *Node) Counts() Counts {
 	c := &n.counters
 	return Counts{SlowReads: c.slowReads.Load(), FailedReads: c.failedReads.Load(), LateHeartbeats: c.lateHeartbeats.Load()}
 }
 
-// countRead looks at why a reader stopped waiting.
+// countRead counts err if it is a timeout, and returns it.
 func (n *Node) countRead(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		n.counters.failedReads.Add(1)
@@ -34,11 +35,11 @@ func (n *Node) countRead(err error) error {
 	return err
 }
 
-// countHeartbeat looks at the clock when heartbeats go out.
+// countHeartbeat counts late heartbeats. It is called when heartbeats are sent.
 func (n *Node) countHeartbeat() {
 	l := &n.loop
 	if n.cfg.Ticks != nil || n.stepper != nil {
-		return // no clock of its own
+		return // ticks are not driven by real time
 	}
 	if l.state != raft.StateLeader {
 		l.heartbeat = time.Time{}

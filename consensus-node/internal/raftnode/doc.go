@@ -1,27 +1,31 @@
-// Package raftnode runs one member of the consensus group: it owns the raft state machine, writes its log, hands committed entries
-// to the state machine and finds read indexes.
+// Package raftnode runs one member of the consensus group. It drives Raft, writes the log, passes
+// committed entries to the state machine and obtains read indexes.
 //
-// # What it promises
+// # Guarantees
 //
-//   - [Applier.Apply] sees every committed entry once per run, in order, from one goroutine, and only after the entry is durable in the
-//     log of this node.
-//   - Nothing that raft promises to others (a vote, an acknowledged append) leaves this node before the log that backs it is durable.
-//   - [Node.Propose] returns an error only if the entry was certainly not proposed. With nil the entry is in the log of a leader and
-//     may still be lost; its outcome comes through the Applier, or never.
-//   - [Node.ReadIndex] returns an index that covers everything acknowledged anywhere before the call, confirmed by a majority after
-//     the call began. No answer to an older question counts, and no clock is trusted.
-//   - The log is cut only below what the database has made durable.
-//   - The first failure of the log, of the Applier or of raft's own checks ends Run with a [*FatalError]; no response that rests on the
-//     failed write is sent.
+//   - [Applier.Apply] receives every committed entry once per run, in order, on one goroutine, and
+//     only after the entry is durable in this node's log.
+//   - No vote or append acknowledgement leaves this node before the log write behind it is durable.
+//   - [Node.Propose] returns an error only if the entry was definitely not proposed. On success the
+//     entry is in a leader's log but may still be lost; its outcome arrives through the Applier, if
+//     at all.
+//   - [Node.ReadIndex] returns an index that covers every write acknowledged by any member before
+//     the call, confirmed by a majority after the call began. It uses neither responses to earlier
+//     requests nor clocks.
+//   - The log is never truncated beyond the database's durable index.
+//   - The first failure of the log, the Applier or Raft's own checks ends Run with a [*FatalError].
+//     No response that depends on the failed write is sent.
 //
-// # What it asks of its caller
+// # Caller requirements
 //
-//   - Run once, then the Log is closed by whoever opened it. Run returns nil only for an ended context.
-//   - The [Applier] calls [Node.ApplyConfChange] for each membership change that it accepts, from within Apply, and for no other.
-//   - The database is open, and holds its index, term and membership (ConfState) of one and the same transaction, before New. A database that
-//     is behind the log's snapshot mark is first replaced by the image that [IncomingImage] names.
-//   - The [Transport] never blocks in Send and treats messages as read-only.
-//   - A caller of ReadIndex waits until its own state has applied the index before it reads.
+//   - Call Run once, and close the Log afterwards. Run returns nil only when its context is done.
+//   - The [Applier] must call [Node.ApplyConfChange] from within Apply for exactly the membership
+//     changes that it accepts.
+//   - Before New, open the database and read its index, term and ConfState from one transaction. If
+//     the database is behind the log's snapshot record, first replace it with the snapshot that
+//     [IncomingImage] names.
+//   - The [Transport] must not block in Send or modify messages.
+//   - After ReadIndex, wait until the local state has applied the index before reading.
 //
-// Who runs what, and why in this order, stands in DESIGN.md beside this file.
+// DESIGN.md describes the goroutines and the reasons for their ordering.
 package raftnode

@@ -6,22 +6,26 @@ import (
 )
 
 var (
-	// ErrStopped is returned once the node has ended. The proposal or read was not carried out.
+	// ErrStopped is returned after the node has stopped. The proposal or read was not executed.
 	ErrStopped = errors.New("raft: the node has stopped")
-	// ErrDropped is matched by every error that says "certainly not proposed" although this node leads.
+	// ErrDropped is wrapped by every error for a proposal that this leader definitely did not
+	// propose.
 	ErrDropped = errors.New("raft: not proposed")
-	// ErrTooManyUncommitted is the ErrDropped of a log whose uncommitted end has reached its bound: try again later.
+	// ErrTooManyUncommitted is an ErrDropped returned when the limit on uncommitted entries is
+	// reached. Retry later.
 	ErrTooManyUncommitted = fmt.Errorf("%w: too much of the log is not committed yet", ErrDropped)
-	// ErrTransferring is the ErrDropped of a leader that is handing over.
+	// ErrTransferring is an ErrDropped returned during a leadership transfer.
 	ErrTransferring = fmt.Errorf("%w: leadership is being handed over", ErrDropped)
-	// ErrConfChangeRefused is the ErrDropped of a membership change that came before an earlier one was applied, or that
-	// does not fit the present configuration. An empty entry took its place in the log.
+	// ErrConfChangeRefused is an ErrDropped for a membership change that was proposed before an
+	// earlier one was applied, or that is invalid for the current configuration. An empty entry
+	// replaces it in the log.
 	ErrConfChangeRefused = fmt.Errorf("%w: another membership change is not applied yet, or this one does not fit", ErrDropped)
-	// ErrSnapshotRefused is matched by every error after which a received image is still the caller's.
+	// ErrSnapshotRefused is wrapped by every error after which the caller still owns the snapshot
+	// file.
 	ErrSnapshotRefused = errors.New("raft: snapshot refused")
-	// ErrSnapshotIgnored is the ErrSnapshotRefused of a snapshot that raft had no use for.
+	// ErrSnapshotIgnored is an ErrSnapshotRefused for a snapshot that Raft did not need.
 	ErrSnapshotIgnored = fmt.Errorf("%w: it is not newer than the log, or its leader is deposed", ErrSnapshotRefused)
-	// ErrSnapshotBusy is the ErrSnapshotRefused that meets a snapshot while another is being installed.
+	// ErrSnapshotBusy is an ErrSnapshotRefused returned while another snapshot is being installed.
 	ErrSnapshotBusy = fmt.Errorf("%w: another one is being installed", ErrSnapshotRefused)
 	// ErrFaultyTransferee is returned for a transfer to a member that has reported a fault.
 	ErrFaultyTransferee = errors.New("raft: the member is unhealthy and must not lead")
@@ -29,9 +33,9 @@ var (
 	ErrTransferFailed = errors.New("raft: leadership was not handed over within the election timeout")
 )
 
-// NotLeaderError says that a proposal was not made because this node does not lead.
+// NotLeaderError reports that a proposal was not made because this node is not the leader.
 type NotLeaderError struct {
-	// Leader is the member that leads, as far as this node knows; 0 if it knows of none.
+	// Leader is the ID of the leader known to this node, or 0 if there is none.
 	Leader uint64
 }
 
@@ -42,20 +46,22 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("raft: not proposed: member %x leads", e.Leader)
 }
 
-// Cause tells the reasons apart for which a node ends.
+// Cause identifies the component whose failure stopped a node.
 type Cause string
 
 // The causes of a FatalError.
 const (
-	// CauseLog: the log could not be written or synced.
+	// CauseLog means that the log could not be written or synced.
 	CauseLog Cause = "raft log"
-	// CauseApply: a committed entry or a snapshot could not be applied.
+	// CauseApply means that a committed entry or a snapshot could not be applied.
 	CauseApply Cause = "state machine"
-	// CauseRaft: raft found its state contradictory, as after a lost or exchanged data directory.
+	// CauseRaft means that Raft found its state inconsistent, for example after the data directory
+	// was lost or replaced.
 	CauseRaft Cause = "raft state"
 )
 
-// FatalError is why Run ended by itself. The process must end: nothing is retried on a disk or a state that failed once.
+// FatalError is the failure that ended Run. The process must exit, because operations on a failed
+// disk or state are not retried.
 type FatalError struct {
 	Cause Cause
 	Err   error
@@ -65,11 +71,12 @@ func (e *FatalError) Error() string { return fmt.Sprintf("%s failed: %v", e.Caus
 
 func (e *FatalError) Unwrap() error { return e.Err }
 
-// StartError says why log and database cannot be started together. Nothing was changed.
+// StartError reports that the log and the database are inconsistent. Neither was modified.
 type StartError struct {
-	// Reason is what does not fit.
+	// Reason describes the inconsistency.
 	Reason string
-	// Applied is the index of the database; LogFirst-1 and LogLast bound the indexes that the log can go on from.
+	// Applied is the database's index. The log can continue from any index in [LogFirst-1,
+	// LogLast].
 	Applied, LogFirst, LogLast uint64
 }
 

@@ -11,18 +11,19 @@ import (
 const (
 	incomingPrefix = "incoming-"
 	incomingSuffix = ".db"
-	// PartialSuffix ends the names of images that are still being received.
+	// PartialSuffix is the file name suffix of snapshots that are still being received.
 	PartialSuffix = ".partial"
 )
 
-// IncomingImage is the name in dir of the received image of index. At the start, a database that is behind the log's mark is replaced by the
-// image that bears the mark's index: the node ended between marking its log and installing the image.
+// IncomingImage returns the path in dir of the received snapshot for index. If the database is
+// behind the log's snapshot record at startup, the node stopped between writing the record and
+// installing the snapshot, and the snapshot with the record's index must replace the database.
 func IncomingImage(dir string, index uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%s%016x%s", incomingPrefix, index, incomingSuffix))
 }
 
-// RemoveIncoming removes received and partly received images from dir. It is for the start, after an image that is needed has been
-// put in its place. A missing dir holds none.
+// RemoveIncoming removes complete and partial received snapshots from dir. Call it at startup,
+// after installing any snapshot that is needed. A missing dir is not an error.
 func RemoveIncoming(dir string) error {
 	names, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -41,5 +42,5 @@ func RemoveIncoming(dir string) error {
 	return nil
 }
 
-// PartialPattern is the os.CreateTemp pattern for an image while it is received.
+// PartialPattern is the os.CreateTemp pattern for a snapshot that is being received.
 const PartialPattern = incomingPrefix + "*" + PartialSuffix

@@ -10,13 +10,14 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// transfer waits for leadership to move.
+// transfer is a pending leadership transfer.
 type transfer struct {
 	done chan error // buffered
 }
 
-// TransferLeader hands leadership from this node to member to, and returns once this node knows that it no longer leads.
-// Errors: [*NotLeaderError], [ErrFaultyTransferee], [ErrTransferFailed] after one election timeout, the context's. Proposals are dropped meanwhile.
+// TransferLeader transfers leadership to member to, and returns once this node is no longer the
+// leader. Proposals are dropped meanwhile. It returns [*NotLeaderError], [ErrFaultyTransferee],
+// [ErrTransferFailed] after one election timeout, or the context's error on failure.
 func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	t := &transfer{done: make(chan error, 1)}
 	err := n.do(ctx, func() { n.startTransfer(t, to) })
@@ -33,7 +34,8 @@ func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	}
 }
 
-// NextLeader waits for a leader of a later term than the given one, and returns it. Errors: the context's, [ErrStopped].
+// NextLeader waits for a leader of a term after term and returns its ID, or returns the context's
+// error or [ErrStopped].
 func (n *Node) NextLeader(ctx context.Context, term uint64) (uint64, error) {
 	for {
 		now, changed := n.Leadership()
@@ -67,11 +69,13 @@ func (n *Node) startTransfer(t *transfer, to uint64) {
 	}
 }
 
-// HandOver gives leadership to the active voter whose log is longest, if this node leads and there is one. It is for the time before Run is
-// ended, so that the others need no election timeout. It returns nil if there is nothing to hand over.
+// HandOver transfers leadership to the active voter with the longest log. Call it before stopping
+// Run, to spare the others an election timeout. It returns nil if this node is not the leader or
+// there is no candidate.
 //
-// Once per election timeout raft counts who was heard of and begins anew: for a heartbeat nobody is active, or longer where they are busy. So
-// it looks for half an election timeout.
+// Raft resets its activity flags once per election timeout, so all peers appear inactive for a
+// heartbeat interval, or longer if they are busy. HandOver therefore polls for half an election
+// timeout.
 func (n *Node) HandOver(ctx context.Context) error {
 	looks := max(4, n.cfg.ElectionTicks/2)
 	for look := 1; ; look++ {
@@ -93,7 +97,8 @@ func (n *Node) HandOver(ctx context.Context) error {
 	}
 }
 
-// successor is the active, healthy voter whose log is longest, or 0; others tells whether there is any that may become one. A node that does not lead has none.
+// successor returns the active, healthy voter with the longest log, or 0. others reports whether
+// any other healthy voter exists. A node that is not the leader has no successor.
 func (n *Node) successor() (to uint64, others bool) {
 	if n.raw.BasicStatus().RaftState != raft.StateLeader {
 		return 0, false
@@ -111,9 +116,10 @@ func (n *Node) successor() (to uint64, others bool) {
 	return to, others
 }
 
-// repeatTransfer is called at each tick while leadership moves. Raft tells the successor once, and takes no proposals until it has taken over
-// or an election timeout is past: where the word was lost, nobody could write for that long. Who has heard it ignores it. Each word begins
-// the election timeout anew, at whose end a leader also sees whether it still has a quorum: hence only a few.
+// repeatTransfer resends MsgTimeoutNow on the first ticks of a leadership transfer. Raft sends it
+// once and rejects proposals until the transfer completes or times out, so a lost message would
+// block writes for an election timeout. Duplicates are ignored. Retries are few because each resets
+// the election timer, which also drives the leader's quorum check.
 func (n *Node) repeatTransfer() {
 	const words = 3
 	l := &n.loop
@@ -123,12 +129,13 @@ func (n *Node) repeatTransfer() {
 		return
 	}
 	if l.transferTicks++; l.transferTicks < words {
-		n.raw.TransferLeader(n.cfg.ID) // ends it: raft does not begin what is under way
+		n.raw.TransferLeader(n.cfg.ID) // abort first: Raft ignores a repeated transfer
 		n.raw.TransferLeader(to)
 	}
 }
 
-// tickTransfers ends the transfers whose outcome is known: raft gives one up after an election timeout.
+// tickTransfers completes the transfers whose outcome is known. Raft aborts a transfer after an
+// election timeout.
 func (n *Node) tickTransfers() {
 	if len(n.loop.transfers) == 0 {
 		return

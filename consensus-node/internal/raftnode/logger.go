@@ -11,11 +11,12 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// raftPanic carries what raft says before it panics, so that it ends Run with a reason instead of the process with a stack.
+// raftPanic carries Raft's panic message, so that Run can return an error instead of crashing the
+// process.
 type raftPanic struct{ text string }
 
-// raftLogger gives raft's log to slog. Raft has lines that come once per message or proposal when something is wrong; each format gets
-// linesPerSecond, and the rest is counted.
+// raftLogger adapts Raft's logger to slog. Under failures Raft logs once per message or proposal,
+// so each format is limited to linesPerSecond and the suppressed lines are counted.
 type raftLogger struct {
 	out *slog.Logger
 	now func() time.Time
@@ -64,7 +65,7 @@ func (l *raftLogger) Info(v ...any)             { l.log(slog.LevelInfo, "%s", fm
 func (l *raftLogger) Infof(f string, v ...any) {
 	level := slog.LevelInfo
 	if strings.HasPrefix(f, "entry at index") {
-		level = slog.LevelDebug // a late answer of the log, as comes with every load
+		level = slog.LevelDebug // a stale log response, which is normal under load
 	}
 	l.log(level, f, v...)
 }

@@ -9,7 +9,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// runLoop owns raft: it takes one input, then all else that waits (within bounds), then lets raft's work out.
+// runLoop owns the RawNode. Each iteration waits for one input, drains a bounded number of other
+// pending inputs, and dispatches Raft's output.
 func (n *Node) runLoop() (err error) {
 	defer recoverRaft(&err)
 	ticks, stop := n.ticks()
@@ -55,7 +56,8 @@ func (n *Node) runLoop() (err error) {
 	}
 }
 
-// turn ends each round of input: it lets raft's work out and settles what hung on it.
+// turn ends a loop iteration: it dispatches Raft's output and handles pending snapshots and
+// proposals.
 func (n *Node) turn() {
 	n.flush()
 	if n.offerSnapshot() {
@@ -65,13 +67,13 @@ func (n *Node) turn() {
 	n.propose()
 }
 
-// begin comes before the first input.
+// begin runs before the first input.
 func (n *Node) begin() {
 	n.campaignAlone()
 	n.flush()
 }
 
-// drain takes what already waits, so that one Ready covers it all.
+// drain processes pending inputs, so that one Ready covers them all.
 func (n *Node) drain() {
 	for range cap(n.local) {
 		select {
@@ -108,14 +110,14 @@ func (n *Node) drain() {
 	}
 }
 
-// storageBusy says that raft may not be asked for more work: there might be no room to hand it on without waiting.
-// One place in the apply queue is the append goroutine's, for a snapshot to install.
+// storageBusy reports whether a work queue is too full to take another Ready without blocking. One
+// slot in the apply queue is reserved for the append goroutine's snapshot installation.
 func (n *Node) storageBusy() bool {
 	return len(n.appendQ) >= cap(n.appendQ)-1 || len(n.applyQ) >= cap(n.applyQ)-1
 }
 
 func (n *Node) tick() {
-	if !n.storageBusy() { // else heartbeats would pile up behind a disk that hangs; the others will elect
+	if !n.storageBusy() { // otherwise heartbeats pile up behind a hung disk; let the others elect
 		n.tickCondition()
 		n.raw.Tick()
 		n.countHeartbeat()
@@ -131,10 +133,10 @@ func (n *Node) tick() {
 	n.cutLog()
 }
 
-// stepLocal gives raft the responses of its storage goroutines.
+// stepLocal passes responses from the storage goroutines to Raft.
 func (n *Node) stepLocal(msgs []*raftpb.Message) {
 	for _, m := range msgs {
-		_ = n.raw.Step(m) // a response that came too late is no error
+		_ = n.raw.Step(m) // a stale response is not an error
 		switch {
 		case m.GetType() == raftpb.MsgStorageApplyResp:
 			n.campaignAlone()
@@ -145,8 +147,9 @@ func (n *Node) stepLocal(msgs []*raftpb.Message) {
 	}
 }
 
-// stepPeer gives raft a message of another member. Raft refuses responses of unknown members; that is no error here. As the only voter
-// it would answer a question for a read index before its term has begun; who asked does so again.
+// stepPeer passes a peer's message to Raft, ignoring the error for a response from an unknown
+// member. A sole voter drops read index requests until it has committed an entry in its term,
+// because Raft would answer them too early; the sender retries.
 func (n *Node) stepPeer(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgReadIndex && n.alone() && n.loop.voters[0] == n.cfg.ID && !n.termBegan() {
 		return
@@ -156,7 +159,7 @@ func (n *Node) stepPeer(m *raftpb.Message) {
 	}
 	n.noteEager(m)
 	n.heard(m)
-	if m.GetType() == raftpb.MsgHeartbeat { // noted later than it arrived, and so later than what it confirms began
+	if m.GetType() == raftpb.MsgHeartbeat { // this timestamp is later than the start of any read it confirms
 		n.loop.obeyed.helped(m.GetTerm(), n.cfg.Now())
 		n.loop.everywhere = m.GetIndex()
 	}
@@ -166,24 +169,24 @@ func (n *Node) stepPeer(m *raftpb.Message) {
 	}
 }
 
-// campaignAlone makes the only voter leader at once: nobody else could be.
+// campaignAlone makes a sole voter the leader without waiting for an election timeout.
 func (n *Node) campaignAlone() {
 	l := &n.loop
 	if n.alone() && l.voters[0] == n.cfg.ID && l.leader == 0 && l.state == raft.StateFollower {
-		_ = n.raw.Campaign() // refused while membership changes wait to be applied; tried again after them
+		_ = n.raw.Campaign() // refused while membership changes are unapplied; retried after apply
 	}
 }
 
 func (n *Node) alone() bool { return len(n.loop.voters) == 1 && !n.loop.joint }
 
-// flush hands out raft's work until there is none, or until a storage goroutine has no room for more.
+// flush dispatches Raft's output until there is no more or a work queue is full.
 func (n *Node) flush() {
 	for !n.storageBusy() && n.raw.HasReady() {
 		rd := n.raw.Ready()
 		n.noteReady(&rd)
 		n.dispatch(rd.Messages)
 		n.observe()
-		n.tickTransfers() // whoever waits for one then reads a Status that knows of it
+		n.tickTransfers() // after observe, so that waiters see the new Status
 		n.answerReads(rd.ReadStates)
 		n.startRound()
 	}
@@ -231,8 +234,9 @@ func (n *Node) noteReady(rd *raft.Ready) {
 	}
 }
 
-// dispatch sends each message of a Ready to the goroutine or member it is for. A follower's append work goes last: its leader waits for that,
-// and on a busy processor the goroutine that was woken last runs first.
+// dispatch routes each message of a Ready to its goroutine or peer. On a follower, append work is
+// queued last: the leader is waiting for it, and on a busy CPU the most recently woken goroutine
+// runs first.
 func (n *Node) dispatch(msgs []*raftpb.Message) {
 	if last := len(msgs) - 1; last > 0 && n.loop.state != raft.StateLeader && msgs[last].GetTo() == raft.LocalApplyThread &&
 		msgs[last-1].GetTo() == raft.LocalAppendThread && msgs[last-1].Snapshot == nil {
@@ -247,14 +251,14 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 				work.snapshot = n.loop.incoming
 			}
 			n.condition.unwritten.Add(storedBytes(m.GetEntries()))
-			n.appendQ <- work // has room: flush looked
+			n.appendQ <- work // does not block: flush checked storageBusy
 		case m.GetTo() == raft.LocalApplyThread:
 			n.applyQ <- applyWork{msg: m}
 		case !n.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			n.sendSnapshot(m)
 		case m.GetType() == raftpb.MsgHeartbeat:
-			m.Index = new(n.loop.everywhere) // raft has no use for that field of a heartbeat
+			m.Index = new(n.loop.everywhere) // Raft does not use this field in heartbeats
 			n.loop.held.beats(m)
 			out = append(out, m)
 		case m.GetType() == raftpb.MsgReadIndexResp:
@@ -267,11 +271,11 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 	if len(out) > 0 {
 		n.cfg.Transport.Send(out)
 	}
-	clear(out) // for the collector
+	clear(out) // allow garbage collection
 	n.loop.outbox = out
 }
 
-// setMembers notes who votes.
+// setMembers records the current membership.
 func (n *Node) setMembers(cs *raftpb.ConfState) {
 	n.loop.obeyed.moved(n.cfg.Now())
 	n.loop.voters, n.loop.joint = slices.Clone(cs.GetVoters()), len(cs.GetVotersOutgoing()) > 0
@@ -284,14 +288,15 @@ func (n *Node) setMembers(cs *raftpb.ConfState) {
 	n.status.learner.Store(slices.Contains(cs.GetLearners(), n.cfg.ID))
 }
 
-// Step takes a message of another member. It waits while the node is busy, until ctx ends. Messages that only a node may send to itself, and
-// proposals, are thrown away: a proposal is made where its caller is answered.
+// Step delivers a message from another member. It blocks while the node is busy, until ctx is done.
+// Local-only messages are discarded, as are proposals, which must be made on the node that responds
+// to the caller.
 func (n *Node) Step(ctx context.Context, m *raftpb.Message) error {
 	if !acceptable(m, n.cfg.ID) {
 		return nil
 	}
 	in := n.urgent
-	if m.GetType() == raftpb.MsgApp { // all of them, so that they stay in order: one that overtakes is rejected
+	if m.GetType() == raftpb.MsgApp { // one queue for all appends: a reordered one is rejected
 		in = n.bulk
 	}
 	select {
@@ -304,15 +309,15 @@ func (n *Node) Step(ctx context.Context, m *raftpb.Message) error {
 	}
 }
 
-// acceptable says whether m is one that another member may send to this one in a stream of messages.
+// acceptable reports whether a peer may send m to this member on a message stream.
 func acceptable(m *raftpb.Message, self uint64) bool {
 	if from := m.GetFrom(); from == 0 || from == self || raft.IsLocalMsgTarget(from) || m.GetTo() != self || raft.IsLocalMsg(m.GetType()) {
 		return false
 	}
 	if m.GetTerm() == 0 && m.GetType() != raftpb.MsgReadIndex {
-		return false // raft takes what bears no term for its own
+		return false // Raft treats a message without a term as local
 	}
-	switch m.GetType() { //nolint:exhaustive // the list of what members send is closed; all else is refused
+	switch m.GetType() { //nolint:exhaustive // all other types are rejected
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
 		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow:
 		return true
@@ -322,10 +327,10 @@ func acceptable(m *raftpb.Message, self uint64) bool {
 	return false
 }
 
-// ReportUnreachable says that a message to member id was lost. It never blocks.
+// ReportUnreachable reports that a message to member id was lost. It never blocks.
 func (n *Node) ReportUnreachable(id uint64) {
 	select {
 	case n.lost <- id:
-	default: // one report of many is enough
+	default: // enough reports are already queued
 	}
 }

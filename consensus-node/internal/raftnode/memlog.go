@@ -10,22 +10,24 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 )
 
-// memlog is raft's view of what the log holds: the entries above a mark, in memory, and what a snapshot would cover. The raft
-// goroutine reads and cuts it, the append goroutine appends to it, the apply goroutine says how far it came. Entries are never changed,
-// and no element of a slice that was given out is overwritten: truncating copies.
+// memlog is the in-memory raft.Storage: the entries after the last snapshot record, and the
+// metadata of a potential snapshot. The loop reads and truncates it, the append goroutine appends
+// to it, and the apply goroutine updates the applied index. Entries are immutable, and elements of
+// a returned slice are never overwritten, because truncation copies.
 type memlog struct {
 	mu        sync.Mutex
 	mark      wal.SnapshotMark // the entry before the first
 	entries   []*raftpb.Entry
-	bytes     uint64 // of entries, as entryBytes counts
+	bytes     uint64 // total entryBytes of entries
 	hardState *raftpb.HardState
 	initial   *raftpb.ConfState
-	applied   raftpb.SnapshotMetadata // what a snapshot taken now is said to cover
+	applied   raftpb.SnapshotMetadata // metadata for a snapshot taken now
 }
 
 var _ raft.Storage = (*memlog)(nil)
 
-// entryOverhead is what an entry costs beside its data: pointers, boxed index and term, the slice element.
+// entryOverhead is an entry's memory use beyond its data: pointers, the boxed index and term, and
+// the slice element.
 const entryOverhead = 120
 
 func entryBytes(e *raftpb.Entry) uint64 { return uint64(len(e.GetData())) + entryOverhead }
@@ -35,7 +37,7 @@ func newMemlog(c *Config) *memlog {
 	for _, e := range c.Entries {
 		l.bytes += entryBytes(e)
 	}
-	// The log may have kept an older commit index than the database proves.
+	// The log's commit index may be older than the database's applied index.
 	l.hardState = &raftpb.HardState{
 		Term:   new(max(c.HardState.GetTerm(), c.Mark.Term)),
 		Vote:   new(c.HardState.GetVote()),
@@ -112,8 +114,9 @@ func (l *memlog) FirstIndex() (uint64, error) {
 	return l.mark.Index + 1, nil
 }
 
-// Snapshot implements raft.Storage. It names what has been applied; what is sent is an image opened later, under its own metadata. The log
-// is cut only below what the database has durably, so every image reaches the log's beginning.
+// Snapshot implements raft.Storage. It returns only the applied position; the data sent is a
+// database snapshot opened later, with its own metadata. The log is never truncated beyond the
+// database's durable index, so the log can continue from any such snapshot.
 func (l *memlog) Snapshot() (*raftpb.Snapshot, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +134,8 @@ func (l *memlog) setApplied(index, term uint64, cs *raftpb.ConfState) {
 	l.applied.Index, l.applied.Term, l.applied.ConfState = &index, &term, cs
 }
 
-// append adds durable entries; the first replaces all at or above its index. Those at or below the mark are left out.
+// append adds durable entries, replacing any at or above the first one's index. Entries at or below
+// the snapshot record are skipped.
 func (l *memlog) append(entries []*raftpb.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,14 +157,15 @@ func (l *memlog) append(entries []*raftpb.Entry) {
 	l.entries = append(l.entries, entries...)
 }
 
-// reset makes the log begin, empty, after a snapshot.
+// reset empties the log and makes it start after m.
 func (l *memlog) reset(m wal.SnapshotMark) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mark, l.entries, l.bytes = m, nil, 0
 }
 
-// cut drops the entries up to index, which must have been applied, and returns the mark that takes their place.
+// cut drops the entries up to index, which must be applied, and returns the snapshot record that
+// replaces them.
 func (l *memlog) cut(index uint64) wal.SnapshotMark {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -172,7 +177,7 @@ func (l *memlog) cut(index uint64) wal.SnapshotMark {
 	for _, e := range l.entries[:n] {
 		l.bytes -= entryBytes(e)
 	}
-	// A new array: the old one would keep what was cut alive.
+	// Copy to a new array, so that the dropped entries can be garbage collected.
 	l.entries = append(make([]*raftpb.Entry, 0, 2*(uint64(len(l.entries))-n)), l.entries[n:]...)
 	l.mark = wal.SnapshotMark{Index: index, Term: term}
 	return l.mark
@@ -198,7 +203,7 @@ func (l *memlog) above(limit uint64) uint64 {
 	return l.mark.Index
 }
 
-// exceeds tells whether the entries up to index take more than limit bytes.
+// exceeds reports whether the entries up to index take more than limit bytes.
 func (l *memlog) exceeds(index, limit uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -17,19 +17,20 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Node is one member. New makes it, Run runs it; all other methods may be called from any goroutine, before, during and after Run.
+// Node is one Raft member. Create it with New and start it with Run. All other methods are safe for
+// concurrent use before, during and after Run.
 type Node struct {
 	cfg     Config
-	raw     *raft.RawNode // the loop's
+	raw     *raft.RawNode // owned by the loop
 	storage *memlog
 
 	proposals chan *proposal
 	urgent    chan *raftpb.Message // from the network, all but MsgApp
 	bulk      chan *raftpb.Message // MsgApp from the network
 	local     chan []*raftpb.Message
-	control   chan func() // run by the loop; never refused, so that the storage goroutines may wait on it
+	control   chan func() // run by the loop even when busy, so storage goroutines may block on it
 	lost      chan uint64 // members that the transport could not reach
-	gone      chan uint64 // members whose address refuses the transport
+	gone      chan uint64 // members whose addresses refuse connections
 	received  chan *receivedSnapshot
 	appendQ   chan appendWork
 	applyQ    chan applyWork
@@ -41,25 +42,25 @@ type Node struct {
 
 	counters counters
 
-	confState *raftpb.ConfState // as of the last applied change; the apply goroutine's
+	confState *raftpb.ConfState // as of the last applied change; owned by the apply goroutine
 
-	ctx     context.Context // ends with the node
+	ctx     context.Context // canceled when the node stops
 	cancel  context.CancelCauseFunc
-	done    chan struct{} // closed when the loop has ended
+	done    chan struct{} // closed when the loop exits
 	senders sync.WaitGroup
-	// pressing: the images under way are worth more than the calm of others.
+	// pressing is set while outgoing snapshots are urgent and may bypass the rate limit.
 	pressing atomic.Bool
 	started  atomic.Bool
-	stepper  *Stepper // drives the node in the place of Run; nil in production
+	stepper  *Stepper // drives the node instead of Run; nil in production
 }
 
-// loopState is what the loop alone reads and writes.
+// loopState is the state that only the loop accesses.
 type loopState struct {
 	term, commit, leader uint64
 	state                raft.StateType
 	lastIndex            uint64 // exact whenever no Ready is pending
-	barrier              uint64 // index of the first entry of the term this node leads; 0 while it does not lead
-	everywhere           uint64 // up to here every member has the committed log, as last seen or heard
+	barrier              uint64 // first index of this leader's term; 0 if not the leader
+	everywhere           uint64 // highest committed index known to be on every member
 	voters               []uint64
 	joint                bool
 	round                *readRound // in flight
@@ -70,16 +71,16 @@ type loopState struct {
 	attempts             uint64
 	nonce                uint64
 	incoming             *receivedSnapshot  // handed to raft or being installed
-	sending              map[uint64]uint64  // member to index of the image under way; 0 before it is known
-	catchUps             map[uint64]catchUp // members whose image has arrived
-	again                bool               // one of either needed a second image
-	calm                 int                // ticks in a row without either
-	short                int                // ticks in a row that nothing is committed without members that get an image
-	failures             map[uint64]int     // sendings in a row that failed, by member
-	leading              context.Context    // of the images under way; nil if there was none since this node leads
+	sending              map[uint64]uint64  // index of the snapshot being sent, by member; 0 until known
+	catchUps             map[uint64]catchUp // members catching up after a snapshot
+	again                bool               // a member needed a second snapshot
+	calm                 int                // consecutive ticks with sending and catchUps empty
+	short                int                // consecutive ticks in which the quorum needs a snapshot receiver
+	failures             map[uint64]int     // consecutive failed snapshot sends, by member
+	leading              context.Context    // context of snapshot sends; nil until this leader's first
 	depose               context.CancelFunc
 	transfers            []*transfer
-	transferTicks        int // since leadership began to move
+	transferTicks        int // ticks since the leadership transfer began
 	batch                []*proposal
 	outbox               []*raftpb.Message
 	obeyed               obeyed
@@ -88,12 +89,12 @@ type loopState struct {
 	called               called
 	paces                paces
 	conditions           conditions
-	others               int       // members beside this one
-	heartbeat            time.Time // when this node, as leader, sent its last ones
+	others               int       // number of other members
+	heartbeat            time.Time // when this leader last sent heartbeats
 }
 
-// New checks that log and database continue each other and makes a node of them. It starts nothing and writes nothing. Errors: a
-// [*StartError], or what is wrong with the Config.
+// New checks that the log and the database are consistent and returns a Node. It starts no
+// goroutines and writes nothing. It returns a [*StartError] or an error for an invalid Config.
 func New(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
@@ -102,7 +103,7 @@ func New(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg:       cfg,
 		storage:   newMemlog(&cfg),
-		proposals: make(chan *proposal), // unbuffered: the loop answers all that it takes
+		proposals: make(chan *proposal), // unbuffered: the loop answers every proposal it receives
 		urgent:    make(chan *raftpb.Message, 4*inboxMax),
 		bulk:      make(chan *raftpb.Message, inboxMax/4),
 		local:     make(chan []*raftpb.Message, 64),
@@ -120,7 +121,7 @@ func New(cfg Config) (*Node, error) {
 	if err := n.makeRaft(); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	n.cfg.Entries = nil // the storage has them; it will let them go
+	n.cfg.Entries = nil // let storage free them on truncation
 	return n, nil
 }
 
@@ -149,7 +150,7 @@ func (n *Node) makeRaft() (err error) {
 		return err
 	}
 	var nonce [8]byte
-	_, _ = rand.Read(nonce[:]) // never fails: it ends the program instead
+	_, _ = rand.Read(nonce[:]) // never returns an error
 	n.loop = loopState{
 		sending: map[uint64]uint64{}, catchUps: map[uint64]catchUp{}, failures: map[uint64]int{}, nonce: binary.LittleEndian.Uint64(nonce[:]),
 	}
@@ -166,7 +167,8 @@ func (n *Node) makeRaft() (err error) {
 	return nil
 }
 
-// bootstrap puts the first members into the log, in the order of their ids, so that all of them write the same entries.
+// bootstrap appends the initial members to the log in ID order, so that all of them write identical
+// entries.
 func (n *Node) bootstrap() error {
 	peers := slices.Clone(n.cfg.Bootstrap)
 	slices.SortFunc(peers, func(a, b raft.Peer) int {
@@ -186,7 +188,7 @@ func (n *Node) bootstrap() error {
 	return n.raw.Bootstrap(peers)
 }
 
-// recoverRaft turns raft's own panics into errors, and no others.
+// recoverRaft converts a raftPanic into an error and re-raises any other panic.
 func recoverRaft(err *error) {
 	if r := recover(); r != nil {
 		p, ok := r.(raftPanic)
@@ -197,8 +199,9 @@ func recoverRaft(err *error) {
 	}
 }
 
-// Run works until ctx ends, then returns nil, or until something fails, then returns a [*FatalError]. After a failure it does not
-// wait for a storage goroutine that may hang; the process must end. It may be called once.
+// Run runs the node. It returns nil when ctx is done, or a [*FatalError] on failure. After a
+// failure it does not wait for the storage goroutines, which may be hung, and the process must
+// exit. Run may be called only once.
 func (n *Node) Run(ctx context.Context) error {
 	if !n.started.CompareAndSwap(false, true) {
 		return errors.New("raft: Run was called twice")
@@ -223,7 +226,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return nil
 }
 
-// guard runs one goroutine's work and ends the node with its failure.
+// guard runs work and stops the node if it fails.
 func (n *Node) guard(cause Cause, work func() error) {
 	if err := work(); err != nil {
 		n.cancel(&FatalError{Cause: cause, Err: err})
@@ -235,10 +238,11 @@ func (n *Node) fatal() *FatalError {
 	return fatal
 }
 
-// do has the loop run f and waits for it. It returns an error, and f was not run, if the node has ended.
+// do runs f on the loop and waits for it. It returns an error without running f if ctx is done or
+// the node has stopped.
 func (n *Node) do(ctx context.Context, f func()) error {
 	if n.stepper != nil {
-		return n.stepper.do(f) //nolint:contextcheck // what the loop begins ends with the node, not with who asked
+		return n.stepper.do(f) //nolint:contextcheck // work started by the loop ends with the node, not the caller
 	}
 	ran := make(chan struct{})
 	select {

@@ -11,15 +11,15 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Position is where a proposal stands in the log of the leader that took it. An entry of another term that is applied at Index says that the
-// proposal is lost for good.
+// Position locates a proposal in the log of the leader that accepted it. If an entry of another
+// term is applied at Index, the proposal is permanently lost.
 type Position struct{ Index, Term uint64 }
 
-// proposal is one entry on its way to the loop.
+// proposal is an entry waiting to be proposed by the loop.
 type proposal struct {
 	entry  *raftpb.Entry
 	answer chan proposalAnswer // buffered
-	// claimed is set once, by the loop before it proposes or by a caller that leaves before that.
+	// claimed is set once: by the loop before it proposes, or by a caller that gives up first.
 	claimed atomic.Bool
 }
 
@@ -32,9 +32,10 @@ func newProposal(e *raftpb.Entry) *proposal {
 	return &proposal{entry: e, answer: make(chan proposalAnswer, 1)}
 }
 
-// Propose hands data, which must not be empty nor change afterwards, to raft as one entry. With nil the entry is in this leader's log: its
-// outcome comes through the Applier, and may never come if leadership is lost. Any error means that it was certainly not proposed:
-// [*NotLeaderError], one that is [ErrDropped], [ErrStopped], or the context's if it ended before raft saw the proposal.
+// Propose proposes data as one entry. data must not be empty or modified afterwards. On success the
+// entry is in this leader's log; its outcome arrives through the Applier, or never if leadership is
+// lost. Any error means that the entry was definitely not proposed: [*NotLeaderError],
+// [ErrDropped], [ErrStopped], or the context's error if it was done before Raft saw the proposal.
 func (n *Node) Propose(ctx context.Context, data []byte) (Position, error) {
 	e, err := normalEntry(data)
 	if err != nil {
@@ -50,8 +51,8 @@ func normalEntry(data []byte) (*raftpb.Entry, error) {
 	return &raftpb.Entry{Data: data}, nil
 }
 
-// ProposeConfChange proposes a membership change; what Propose says holds for it. One that comes before an earlier one was applied is
-// refused with [ErrConfChangeRefused].
+// ProposeConfChange is like Propose for a membership change. It returns [ErrConfChangeRefused] if
+// an earlier change has not been applied yet.
 func (n *Node) ProposeConfChange(ctx context.Context, cc raftpb.ConfChangeI) (Position, error) {
 	e, err := confChangeEntry(cc)
 	if err != nil {
@@ -81,22 +82,23 @@ func (n *Node) proposeEntry(ctx context.Context, e *raftpb.Entry) (Position, err
 	case a := <-p.answer:
 		return a.pos, a.err
 	case <-ctx.Done():
-		if p.claimed.CompareAndSwap(false, true) { // raft has not seen it and will not: the loop waits for a busy disk
+		if p.claimed.CompareAndSwap(false, true) { // withdrawn while the loop was waiting for a busy disk
 			return Position{}, fmt.Errorf("raft: not proposed: %w", ctx.Err())
 		}
 	}
-	// The loop has claimed it, and answers at once; leaving now would leave the outcome unknown.
+	// The loop has claimed it and will answer immediately. Returning now would leave the outcome
+	// unknown.
 	a := <-p.answer
 	return a.pos, a.err
 }
 
-// claim drops the proposals whose callers have left, and makes the others the loop's.
+// claim claims the proposals in batch for the loop and drops those that were withdrawn.
 func claim(batch []*proposal) []*proposal {
 	return slices.DeleteFunc(batch, func(p *proposal) bool { return !p.claimed.CompareAndSwap(false, true) })
 }
 
-// propose hands the gathered proposals to raft, as one message where it takes them so. It waits while raft has work to hand out:
-// only then is the index of the next entry known.
+// propose passes the batched proposals to Raft, in one message where possible. It does nothing
+// while a Ready is pending, because the next entry's index is unknown then.
 func (n *Node) propose() {
 	if len(n.loop.batch) == 0 || n.storageBusy() || n.raw.HasReady() {
 		return
@@ -110,7 +112,7 @@ func (n *Node) propose() {
 	for len(batch) > 0 {
 		k := together(batch)
 		if err := n.stepProposals(batch[:k]); err != nil {
-			for _, p := range batch[:k] { // each alone: one that is too large must not refuse the others
+			for _, p := range batch[:k] { // retry singly, so that an oversized one does not fail the others
 				if err := n.stepProposals([]*proposal{p}); err != nil {
 					p.answer <- proposalAnswer{err: n.refusal(err)}
 				}
@@ -123,7 +125,8 @@ func (n *Node) propose() {
 	n.flush()
 }
 
-// together counts the proposals that go into one message: plain ones up to a message's size, or one membership change.
+// together returns how many proposals go into the next message: normal entries up to the message
+// size limit, or one membership change.
 func together(batch []*proposal) int {
 	size := 0
 	for i, p := range batch {
@@ -138,13 +141,13 @@ func together(batch []*proposal) int {
 	return len(batch)
 }
 
-// stepProposals proposes and, if raft took them, answers.
+// stepProposals proposes batch and, if Raft accepts it, answers each proposal.
 func (n *Node) stepProposals(batch []*proposal) error {
 	entries := make([]*raftpb.Entry, len(batch))
 	for i, p := range batch {
 		entries[i] = p.entry
 	}
-	// MsgProp bears no term, so raft takes it for this node's own, whatever the term is.
+	// MsgProp has no term, so Raft treats it as local in any term.
 	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &n.cfg.ID, Entries: entries}
 	if err := n.raw.Step(m); err != nil {
 		return err
@@ -153,7 +156,7 @@ func (n *Node) stepProposals(batch []*proposal) error {
 	for i, p := range batch {
 		l.lastIndex++
 		a := proposalAnswer{pos: Position{Index: l.lastIndex, Term: l.term}}
-		if entries[i] != p.entry { // raft puts an empty entry in the place of a change that it refuses
+		if entries[i] != p.entry { // Raft replaces a refused change with an empty entry
 			a = proposalAnswer{err: ErrConfChangeRefused}
 		}
 		p.answer <- a
@@ -161,7 +164,7 @@ func (n *Node) stepProposals(batch []*proposal) error {
 	return nil
 }
 
-// refusal says why a leader's raft dropped a proposal.
+// refusal returns the specific error for a proposal that Raft dropped on the leader.
 func (n *Node) refusal(err error) error {
 	switch {
 	case !errors.Is(err, raft.ErrProposalDropped):

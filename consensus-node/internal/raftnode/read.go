@@ -9,10 +9,11 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// readIDBytes is the length of an attempt's id: member, random number of this start, counter.
+// readIDBytes is the length of an attempt ID: the member ID, a per-start nonce and a counter.
 const readIDBytes = 24
 
-// readRound is one question for the commit index, shared by all who joined before it was first asked. index is set before done is closed.
+// readRound is one read index request, shared by all readers that joined before its first attempt.
+// index is set before done is closed.
 type readRound struct {
 	done    chan struct{}
 	index   uint64
@@ -25,11 +26,12 @@ type readQueue struct {
 	mu      sync.Mutex
 	next    *readRound
 	stopped bool
-	wake    chan struct{} // says that next was made
+	wake    chan struct{} // signaled when next is created
 }
 
-// ReadIndex returns an index at or above everything that was acknowledged anywhere before the call. The caller waits until its own state has
-// applied it, and may then read. It asks until ctx ends. Errors: the context's, [ErrStopped].
+// ReadIndex returns an index that covers every write acknowledged by any member before the call.
+// The caller may read once its state has applied that index. ReadIndex retries until ctx is done,
+// and returns the context's error or [ErrStopped] on failure.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	r := n.reads.join()
 	if r == nil {
@@ -63,7 +65,7 @@ func (q *readQueue) join() *readRound {
 	return q.next
 }
 
-// take closes the round to those who come later.
+// take removes and returns the joinable round, if any. Later readers start a new one.
 func (q *readQueue) take() *readRound {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -78,7 +80,7 @@ func (q *readQueue) stop() {
 	q.stopped = true
 }
 
-// startRound asks for the next round if none is in flight and there is somebody to ask.
+// startRound starts the next round if none is in flight and canAsk allows it.
 func (n *Node) startRound() {
 	l := &n.loop
 	if l.round != nil || !n.canAsk() {
@@ -89,8 +91,9 @@ func (n *Node) startRound() {
 	}
 }
 
-// canAsk says whether asking now can lead to a right answer. A single voter confirms by itself, so raft answers at once, from a
-// commit index that may lag behind what was acknowledged before a restart until an entry of its own term is committed.
+// canAsk reports whether a read index request can be answered correctly now. A sole voter answers
+// immediately from its commit index, which after a restart may lag behind acknowledged writes until
+// an entry of its own term is committed.
 func (n *Node) canAsk() bool {
 	l := &n.loop
 	if l.leader == 0 {
@@ -102,10 +105,10 @@ func (n *Node) canAsk() bool {
 	return true
 }
 
-// termBegan says that this node leads and that an entry of its term is committed.
+// termBegan reports whether this node is the leader and has committed an entry in its term.
 func (n *Node) termBegan() bool { return n.loop.barrier != 0 && n.loop.commit >= n.loop.barrier }
 
-// ask makes an attempt, with an id never used before: answers to earlier attempts, however late, no longer fit.
+// ask sends a request with a new ID, so that late responses to earlier attempts do not match.
 func (n *Node) ask() {
 	l := &n.loop
 	l.attempts++
@@ -113,12 +116,12 @@ func (n *Node) ask() {
 	binary.LittleEndian.PutUint64(l.roundID[8:], l.nonce)
 	binary.LittleEndian.PutUint64(l.roundID[16:], l.attempts)
 	l.roundTerm, l.roundLeader, l.roundTicks = l.term, l.leader, 0
-	id := l.roundID // raft keeps it
+	id := l.roundID // copy, because Raft retains the slice
 	n.raw.ReadIndex(id[:])
 }
 
-// answerReads ends the round in flight if one of the answers is its own, and if nothing has happened to the leadership under which it
-// was asked. Otherwise it asks again.
+// answerReads completes the round in flight if one of states matches it and the term and leader are
+// unchanged. If they have changed, it retries.
 func (n *Node) answerReads(states []raft.ReadState) {
 	l := &n.loop
 	if l.round == nil {
@@ -138,7 +141,8 @@ func (n *Node) answerReads(states []raft.ReadState) {
 	}
 }
 
-// tickReads asks again after half an election timeout without an answer, and drops a round that nobody waits for.
+// tickReads retries a round after half an election timeout without a response, or drops it if it
+// has no readers left.
 func (n *Node) tickReads() {
 	l := &n.loop
 	if l.round == nil {

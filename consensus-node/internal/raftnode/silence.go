@@ -10,20 +10,22 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// ErrOtherTerm says that the node is not in the term that it was asked about, or does not lead in it.
+// ErrOtherTerm means that the node is not in the requested term.
 var ErrOtherTerm = errors.New("raft: the node is in another term")
 
-// obeyed remembers when leaders could last confirm anything with this node's help. It starts with the node's start: what the process
-// before it did is not known.
+// obeyed records when this node last supported a leader, that is, counted toward a quorum with
+// which the leader could confirm its leadership. It is initialized at startup, because the previous
+// process's activity is unknown.
 type obeyed struct {
-	// term is that of the newest leader, last when it was helped last.
+	// term is the newest leader's term, and last is when this node last supported that leader.
 	term uint64
 	last time.Duration
-	// before is when a leader of an earlier term was helped last, or the members changed last.
+	// before is when this node last supported an earlier leader or the membership last changed.
 	before time.Duration
 }
 
-// helped notes that a heartbeat of the leader of a term has arrived, or that this node is or was that leader itself.
+// helped records that a heartbeat from the leader of term arrived, or that this node is that
+// leader.
 func (o *obeyed) helped(term uint64, now time.Duration) {
 	if term > o.term {
 		o.term, o.before = term, max(o.before, o.last)
@@ -33,11 +35,11 @@ func (o *obeyed) helped(term uint64, now time.Duration) {
 	}
 }
 
-// moved notes that the members changed: quorums of before need not meet those of now, but nothing is confirmed by an older leader that
-// knows too little of the members once this node knows them.
+// moved records a membership change. Old and new quorums need not intersect, but once this node
+// knows the new membership, an earlier leader with an outdated one can no longer confirm anything.
 func (o *obeyed) moved(now time.Duration) { o.before = now }
 
-// by is when a leader of a term below the given one was helped last.
+// by returns when this node last supported a leader of a term below term.
 func (o *obeyed) by(term uint64) time.Duration {
 	if o.term < term {
 		return max(o.before, o.last)
@@ -45,15 +47,16 @@ func (o *obeyed) by(term uint64) time.Duration {
 	return o.before
 }
 
-// noteLead notes what this node confirmed as a leader, as long as it leads and once more when it does not any longer.
+// noteLead records this node's support for itself. It is called while the node is the leader, and
+// once more as it steps down.
 func (n *Node) noteLead() {
 	if n.loop.state == raft.StateLeader {
 		n.loop.obeyed.helped(n.loop.term, n.cfg.Now())
 	}
 }
 
-// Silence tells since how long this node has helped no leader of a term below the given one to confirm anything, in which term it must be.
-// Errors: [ErrOtherTerm], the context's, [ErrStopped].
+// Silence returns how long ago this node last supported a leader of a term below term. It returns
+// [ErrOtherTerm] if the node is not in that term, or the context's error or [ErrStopped].
 func (n *Node) Silence(ctx context.Context, term uint64) (silent time.Duration, err error) {
 	done := n.do(ctx, func() {
 		at, _, otherTerm := n.silentSince(term)
@@ -65,7 +68,8 @@ func (n *Node) Silence(ctx context.Context, term uint64) (silent time.Duration, 
 	return silent, err
 }
 
-// silentSince is Silence as a moment, and who votes at that time. The loop calls it.
+// silentSince is like Silence, but returns a clock reading and the current voters. It runs on the
+// loop.
 func (n *Node) silentSince(term uint64) (at time.Duration, voters []uint64, err error) {
 	n.noteLead()
 	if n.raw.BasicStatus().GetTerm() != term {
@@ -77,10 +81,13 @@ func (n *Node) silentSince(term uint64) (at time.Duration, voters []uint64, err 
 	return n.loop.obeyed.by(term), slices.Clone(n.loop.voters), nil
 }
 
-// Inherited gives a moment of the clock after which no leader before this one, which leads in the given term, began to confirm anything:
-// the quorum that helped it shares a member with that which answers here. ask is Silence of another member; each answer counts from
-// its arrival. A time that one clock measured is as good as that of any other, as long as their rates are those that are
-// allowed. Errors: [ErrOtherTerm], the context's, [ErrStopped].
+// Inherited returns a local clock reading after which no earlier leader started a successful
+// leadership confirmation. This node must be the leader of term. The bound holds because the
+// earlier leader's quorum intersects the quorum that responds here.
+//
+// ask calls Silence on another member, and each result is measured back from its arrival. Durations
+// from different clocks are comparable as long as their drift is within the allowed limit.
+// Inherited returns [ErrOtherTerm], the context's error or [ErrStopped] on failure.
 func (n *Node) Inherited(
 	ctx context.Context, term uint64, ask func(ctx context.Context, member, term uint64) (time.Duration, error),
 ) (at time.Duration, err error) {
@@ -106,8 +113,9 @@ func (n *Node) Inherited(
 	return n.gather(ctx, at, since, len(voters)-1)
 }
 
-// gather makes the earliest of the moments that a quorum vouches for, this node always among it. The old leader itself may live and
-// answer first, and knows the latest moment of all: so it waits one tick longer than for a quorum.
+// gather returns the earliest time that a quorum including this node agrees is an upper bound. It
+// waits one more tick after reaching a quorum, because the old leader may be alive and respond
+// first, with the latest time of all.
 func (n *Node) gather(ctx context.Context, own time.Duration, since <-chan time.Duration, others int) (time.Duration, error) {
 	enough := (others + 1) / 2
 	var told []time.Duration
@@ -136,7 +144,7 @@ func (n *Node) gather(ctx context.Context, own time.Duration, since <-chan time.
 	return max(own, told[enough-1]), nil
 }
 
-// askSilence asks one member until it answers. It may not have heard of the new term yet.
+// askSilence retries until the member responds, because it may not know the new term yet.
 func (n *Node) askSilence(
 	ctx context.Context, member, term uint64, ask func(ctx context.Context, member, term uint64) (time.Duration, error),
 ) (at time.Duration, ok bool) {

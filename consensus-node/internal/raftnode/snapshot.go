@@ -14,29 +14,33 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 )
 
-// snapshotSendersMax bounds the images open for sending: each holds back the reuse of the database's pages.
+// snapshotSendersMax limits the snapshots open for sending, because each one prevents reuse of
+// database pages.
 const snapshotSendersMax = 2
 
-// An image that did not arrive is sent again after a pause that doubles from the least to the most: it may be large, and what made it
-// fail may last.
+// Minimum and maximum exponential backoff after a failed snapshot send. A snapshot may be large,
+// and the cause of the failure may persist.
 const snapshotPauseLeast, snapshotPauseMost = 500 * time.Millisecond, 30 * time.Second
 
-// nothingHeld stands for the index of an image while the next attempt to send one waits: the log is not kept for it.
+// nothingHeld replaces the snapshot index during backoff, when no log is retained for the member.
 const nothingHeld = math.MaxUint64
 
-// receivedSnapshot is an image on its way into the node.
+// receivedSnapshot is a snapshot waiting to be installed.
 type receivedSnapshot struct {
 	msg      *raftpb.Message
 	path     string
-	offered  bool // raft has seen it
-	accepted bool // raft wants it installed; the file is the node's
+	offered  bool // passed to Raft
+	accepted bool // accepted by Raft; the node owns the file
 	answer   chan error
 }
 
-// ReceiveSnapshot offers raft the image at path that m, a MsgSnap, names. The image is verified, durable, and bears the name that
-// [IncomingImage] gives for its index. It returns nil once the image is the state of this node, for then the file is gone; an error
-// that is [ErrSnapshotRefused] if raft has no use for it, and the file is still the caller's; [ErrStopped] if the node ended
-// meanwhile, and the file must stay where it is, for the next start may need it.
+// ReceiveSnapshot offers Raft the database snapshot at path, described by the MsgSnap m. The file
+// must be verified, durable and named by [IncomingImage]. It returns:
+//
+//   - nil once the snapshot is installed. The file no longer exists.
+//   - [ErrSnapshotRefused] if the snapshot is not accepted. The caller still owns the file.
+//   - [ErrStopped] if the node stopped meanwhile. The file must be kept, because the next start may
+//     need it.
 func (n *Node) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error {
 	s, err := n.newReceived(m, path)
 	if err != nil {
@@ -52,7 +56,7 @@ func (n *Node) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path stri
 	case <-n.done:
 		return fmt.Errorf("%w: %w", ErrSnapshotRefused, ErrStopped)
 	}
-	select { // no leaving with the context: the file may be in use
+	select { // ignore ctx: the file may be in use
 	case err := <-s.answer:
 		return err
 	case <-n.done:
@@ -60,7 +64,7 @@ func (n *Node) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path stri
 	}
 }
 
-// newReceived checks what was received.
+// newReceived validates a snapshot message.
 func (n *Node) newReceived(m *raftpb.Message, path string) (*receivedSnapshot, error) {
 	meta := m.GetSnapshot().GetMetadata()
 	switch {
@@ -72,7 +76,7 @@ func (n *Node) newReceived(m *raftpb.Message, path string) (*receivedSnapshot, e
 	return &receivedSnapshot{msg: m, path: path, answer: make(chan error, 1)}, nil
 }
 
-// stepSnapshot takes in a snapshot, one at a time.
+// stepSnapshot queues a received snapshot, or rejects it if another is in progress.
 func (n *Node) stepSnapshot(s *receivedSnapshot) {
 	if n.loop.incoming != nil {
 		s.answer <- ErrSnapshotBusy
@@ -81,9 +85,10 @@ func (n *Node) stepSnapshot(s *receivedSnapshot) {
 	n.loop.incoming = s
 }
 
-// offerSnapshot gives raft the snapshot that was received; whether raft wants it shows in the next Ready. It waits until all that is
-// committed is applied: raft takes over the membership of a snapshot at once, and an older change of members that is applied after that
-// would be made to the newer membership.
+// offerSnapshot passes the received snapshot to Raft and reports whether it did. The next Ready
+// shows whether Raft accepted it. The offer waits until all committed entries are applied: Raft
+// adopts a snapshot's membership immediately, and an older membership change must not be applied on
+// top of it.
 func (n *Node) offerSnapshot() bool {
 	s := n.loop.incoming
 	if s == nil || s.offered {
@@ -97,14 +102,14 @@ func (n *Node) offerSnapshot() bool {
 	return true
 }
 
-// acceptSnapshot notes that raft wants the snapshot it was offered.
+// acceptSnapshot records that Raft accepted the offered snapshot.
 func (n *Node) acceptSnapshot(snap *raftpb.Snapshot) {
 	if s := n.loop.incoming; s != nil && !raft.IsEmptySnap(snap) {
 		s.accepted = true
 	}
 }
 
-// settleSnapshot gives back a snapshot that raft did not want.
+// settleSnapshot rejects an offered snapshot that Raft did not accept.
 func (n *Node) settleSnapshot() {
 	if s := n.loop.incoming; s != nil && s.offered && !s.accepted && !n.raw.HasReady() {
 		s.answer <- ErrSnapshotIgnored
@@ -112,7 +117,7 @@ func (n *Node) settleSnapshot() {
 	}
 }
 
-// snapshotDone is told that raft has heard of the installation.
+// snapshotDone completes ReceiveSnapshot once Raft has been notified of the installation.
 func (n *Node) snapshotDone() {
 	if s := n.loop.incoming; s != nil && s.accepted {
 		s.answer <- nil
@@ -120,9 +125,10 @@ func (n *Node) snapshotDone() {
 	}
 }
 
-// installSnapshot makes the log begin after the snapshot and has the apply goroutine make the image the state. It is the append
-// goroutine's. The mark comes first: a database beyond its log means a lost log and refuses to start, while an image that waits beside the
-// database is installed then.
+// installSnapshot writes the snapshot record to the log and queues the installation for the apply
+// goroutine. It runs on the append goroutine. The record must come first: at startup, a database
+// ahead of its log indicates a lost log and is rejected, whereas a pending snapshot is simply
+// installed.
 func (n *Node) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSnapshot) (*installWork, error) {
 	if s == nil {
 		return nil, errors.New("raft accepted a snapshot without an image")
@@ -147,7 +153,7 @@ func snapshotMark(meta *raftpb.SnapshotMetadata) wal.SnapshotMark {
 	return wal.SnapshotMark{Index: meta.GetIndex(), Term: meta.GetTerm(), ConfState: meta.GetConfState()}
 }
 
-// awaitInstall waits until the image is the state.
+// awaitInstall waits until the snapshot is installed.
 func (n *Node) awaitInstall(w *installWork) error {
 	select {
 	case <-w.done:
@@ -157,7 +163,7 @@ func (n *Node) awaitInstall(w *installWork) error {
 	}
 }
 
-// step tells the hook of a step of an installation.
+// step reports an installation step to the hook.
 func (n *Node) step(s SnapshotStep) error {
 	if n.cfg.Hooks.Snapshot == nil {
 		return nil
@@ -165,11 +171,11 @@ func (n *Node) step(s SnapshotStep) error {
 	return n.cfg.Hooks.Snapshot(s)
 }
 
-// sendSnapshot starts to send an image to the member that raft's message is for.
+// sendSnapshot starts sending a snapshot to the recipient of m.
 func (n *Node) sendSnapshot(m *raftpb.Message) {
 	to, sending := m.GetTo(), n.loop.sending
 	if _, busy := sending[to]; busy || n.imagesOpen() >= snapshotSendersMax {
-		n.raw.ReportSnapshot(to, raft.SnapshotFailure) // raft asks again after a heartbeat
+		n.raw.ReportSnapshot(to, raft.SnapshotFailure) // Raft retries after a heartbeat
 		return
 	}
 	if _, again := n.loop.catchUps[to]; again {
@@ -194,7 +200,7 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	})
 }
 
-// imagesOpen counts the members that an image is on its way to, without those whose next one waits.
+// imagesOpen returns the number of snapshots being sent, excluding those in backoff.
 func (n *Node) imagesOpen() (count int) {
 	for _, index := range n.loop.sending {
 		if index != nothingHeld {
@@ -204,18 +210,20 @@ func (n *Node) imagesOpen() (count int) {
 	return count
 }
 
-// shortTicks is for how many ticks in a row a leader must lack a quorum without those who get an image: it hears of nobody for a moment when it
-// begins, and when raft begins to count anew who was heard of.
+// shortTicks is how many consecutive ticks the quorum must depend on snapshot receivers before
+// their snapshots become urgent. All peers briefly appear inactive after an election and whenever
+// Raft resets its activity flags.
 const shortTicks = 3
 
-// tickImages tells those who send images whether that is worth more than the calm of the others: a member was given one and fell behind the log
-// again before it had the rest, which would go on for ever, or nothing is committed until it is there.
+// tickImages marks outgoing snapshots as urgent if nothing can commit until one arrives, or if a
+// member fell behind the log again while catching up from a snapshot, which could otherwise repeat
+// forever.
 func (n *Node) tickImages() {
 	l := &n.loop
 	if l.calm++; len(l.sending)+len(l.catchUps) > 0 {
 		l.calm = 0
 	}
-	l.again = l.again && l.calm <= 2*n.cfg.ElectionTicks // raft asks for a lost image anew only when it has heard of the member
+	l.again = l.again && l.calm <= 2*n.cfg.ElectionTicks // Raft resends a snapshot only after the member responds
 	if len(l.sending) == 0 {
 		l.short = 0
 		return
@@ -232,7 +240,8 @@ func (n *Node) tickImages() {
 	n.pressing.Store(l.again || l.short >= shortTicks)
 }
 
-// pauseSending waits after a failure, of which raft is told only then: it asks for the next attempt at once.
+// pauseSending backs off after a failed send. The failure is reported to Raft only afterwards,
+// because Raft retries immediately.
 func (n *Node) pauseSending(leading context.Context, to uint64, failure error) {
 	var pause time.Duration
 	var regained <-chan struct{} // a lack of space may have been the cause
@@ -250,7 +259,7 @@ func (n *Node) pauseSending(leading context.Context, to uint64, failure error) {
 	}
 }
 
-// reportSent tells raft what came of sending an image to a member.
+// reportSent reports the result of a snapshot send to Raft.
 func (n *Node) reportSent(to uint64, err error) {
 	outcome := raft.SnapshotFinish
 	if err != nil {
@@ -266,7 +275,7 @@ func (n *Node) reportSent(to uint64, err error) {
 	})
 }
 
-// snapshotPause is how long to wait after so many failures in a row.
+// snapshotPause returns the backoff after the given number of consecutive failures.
 func snapshotPause(failures int) time.Duration {
 	pause := snapshotPauseLeast
 	for ; failures > 1 && pause < snapshotPauseMost; failures-- {
@@ -275,8 +284,8 @@ func snapshotPause(failures int) time.Duration {
 	return min(pause, snapshotPauseMost)
 }
 
-// endSends cancels the images under way once this node no longer leads: nobody would take them, and they would hold up those of the
-// next leader.
+// endSends cancels outgoing snapshots when this node loses leadership. They would be rejected, and
+// would delay those of the next leader.
 func (n *Node) endSends() {
 	if n.loop.leading != nil {
 		n.loop.depose()
@@ -285,7 +294,7 @@ func (n *Node) endSends() {
 	}
 }
 
-// sendImage opens an image and sends it under its own index, term and membership.
+// sendImage opens a database snapshot and sends it with its own index, term and membership.
 func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
 	own, img, err := n.openImage(ctx, m)
 	if err != nil {
@@ -301,7 +310,8 @@ func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
 	return nil
 }
 
-// openImage opens an image in answer to m, a MsgSnap of raft's, and says what it is sent with. The caller closes it.
+// openImage opens a database snapshot for Raft's MsgSnap m and returns it with the message to send.
+// The caller must close the snapshot.
 func (n *Node) openImage(ctx context.Context, m *raftpb.Message) (*raftpb.Message, Image, error) {
 	img, err := n.cfg.Applier.Image(ctx)
 	if err != nil {

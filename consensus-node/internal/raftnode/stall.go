@@ -6,13 +6,14 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// arrears is for how many ticks something has not reached what was the last index when the count began.
+// arrears counts the ticks that an index takes to reach what was the last index when counting
+// began.
 type arrears struct {
 	index uint64
 	ticks int
 }
 
-// tick counts one more, or begins anew.
+// tick increments the count, or restarts it if the target was reached, and returns it.
 func (a *arrears) tick(reached, last uint64) int {
 	if a.ticks++; reached >= a.index {
 		*a = arrears{index: last}
@@ -20,16 +21,20 @@ func (a *arrears) tick(reached, last uint64) int {
 	return a.ticks
 }
 
-// paces compares how long a leader's own log takes with what a quorum needs. The loop's own.
+// paces compares the latency of the leader's own log with the quorum's. The loop owns it.
 type paces struct {
 	own, quorum arrears
-	slowest     int // of the quorum's counts while the present own one lasts, and something of those before it
+	slowest     int // highest quorum count; decays whenever own restarts
 }
 
-// leaveSlowLog is called at each tick. It hands leadership over where the log of this node needs an election timeout, and a third of one lest two
-// long syncs in a row suffice, more than twice as long as the others: its disk hangs, or is much slower than theirs. Such a disk gives no error,
-// and heartbeats need none: the followers would stay, and commit what this leader can apply, and answer, only later or never. Neither does a
-// transfer need the disk. Where all disks are slow nobody would lead better, and an election, whose votes are written too, might never end.
+// leaveSlowLog runs on each tick and transfers leadership if this leader's disk is hung or much
+// slower than the others'. The threshold is twice the quorum's latency plus 4/3 of an election
+// timeout; the extra third keeps two consecutive slow syncs from triggering it.
+//
+// Such a disk returns no error and heartbeats do not need it, so the followers would keep
+// committing entries that the leader applies and answers late or never. A transfer does not need
+// the disk either. If all disks are slow the leader stays: no other would do better, and an
+// election, which must persist votes, might never finish.
 func (n *Node) leaveSlowLog() {
 	l := &n.loop
 	p := &l.paces

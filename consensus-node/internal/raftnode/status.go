@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Leadership is who leads in which term, as far as this node knows.
+// Leadership is the leader and term known to this node.
 type Leadership struct {
 	// Leader is 0 while there is none.
 	Leader, Term uint64
@@ -18,13 +18,13 @@ type Leadership struct {
 	State raft.StateType
 }
 
-// Status is what is known of the node at one moment; each field is current, but they are not of one instant.
+// Status describes the node. Its fields are current but are not read atomically.
 type Status struct {
 	ID uint64
 	Leadership
 	// Commit is the highest committed index known here, Applied the highest applied.
 	Commit, Applied uint64
-	// Learner says that this node replicates and does not vote.
+	// Learner is set if this node replicates but does not vote.
 	Learner bool
 }
 
@@ -33,11 +33,11 @@ type Peer struct {
 	// Match is the highest index known to be in the member's log, Next the next to send.
 	Match, Next uint64
 	State       tracker.StateType
-	// Active says that the member was heard of within the last election timeout.
+	// Active is set if the member responded within the last election timeout.
 	Active, Learner bool
 }
 
-// status is what the loop shows to everybody.
+// status is the state that the loop publishes to other goroutines.
 type status struct {
 	commit, applied atomic.Uint64
 	learner         atomic.Bool
@@ -47,7 +47,8 @@ type status struct {
 	changed chan struct{} // closed at the next change
 }
 
-// Leadership returns who leads and a channel that is closed when that changes, or when the node ends.
+// Leadership returns the current leadership and a channel that is closed when it changes or the
+// node stops.
 func (n *Node) Leadership() (Leadership, <-chan struct{}) {
 	s := &n.status
 	s.mu.Lock()
@@ -58,7 +59,7 @@ func (n *Node) Leadership() (Leadership, <-chan struct{}) {
 	return s.now, s.changed
 }
 
-// Status returns the node's state. It takes no part in the loop and is cheap.
+// Status returns the node's state. It is cheap and does not involve the loop.
 func (n *Node) Status() Status {
 	s := &n.status
 	s.mu.Lock()
@@ -67,7 +68,8 @@ func (n *Node) Status() Status {
 	return Status{ID: n.cfg.ID, Leadership: now, Commit: s.commit.Load(), Applied: s.applied.Load(), Learner: s.learner.Load()}
 }
 
-// Peers returns how far each member has come, itself included; nil unless this node leads.
+// Peers returns the replication progress of all members, including this one, or nil if this node is
+// not the leader.
 func (n *Node) Peers(ctx context.Context) (map[uint64]Peer, error) {
 	var peers map[uint64]Peer
 	err := n.do(ctx, func() {
@@ -89,10 +91,10 @@ func (n *Node) peers() map[uint64]Peer {
 	return peers
 }
 
-// Stopped is closed once the node has ended.
+// Stopped returns a channel that is closed when the node has stopped.
 func (n *Node) Stopped() <-chan struct{} { return n.done }
 
-// observe shows what the last Ready changed.
+// observe publishes the changes of the last Ready.
 func (n *Node) observe() {
 	s, l := &n.status, &n.loop
 	s.commit.Store(l.commit)
@@ -113,7 +115,7 @@ func (s *status) wake() {
 	}
 }
 
-// stop says that nobody is known to lead any more: the node has ended.
+// stop clears the leader when the node stops.
 func (s *status) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,24 +7,26 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Stepper drives a Node on one thread in the place of Run: each call does one step of one of the node's goroutines, and nothing
-// happens between calls. It is for simulation: the steps are the very functions that the goroutines run, and any order in
-// which a caller takes the steps that can be taken is one that goroutines may run in.
+// Stepper drives a Node on a single thread, instead of Run, for simulation. Each call runs one step
+// of one of the node's goroutines, and nothing happens between calls. The steps are the same
+// functions that the goroutines run, so any order of enabled steps is a possible goroutine
+// schedule.
 //
-// All methods are for one goroutine. A step that fails returns a [*FatalError]; no other is taken after it, as after the end of Run. Of
-// the Node's own methods only Status, Leadership and ApplyConfChange (from within Apply) may be called beside it.
+// A Stepper is not safe for concurrent use. A failed step returns a [*FatalError], after which no
+// more steps may be taken. The only Node methods that may be called are Status, Leadership and
+// ApplyConfChange (from within Apply).
 type Stepper struct {
 	n      *Node
 	append *appender
-	// installing is the append work that waits for its snapshot to become the state.
+	// installing is the append work that is waiting for its snapshot to be installed.
 	installing appendWork
 	install    *installWork
 	images     []*Sending
-	fatal      error // of a step of the loop within another's
+	fatal      error // first failure, possibly of a loop step nested in another step
 }
 
-// NewStepper makes a stepper of a node that does not run, with room for queue pieces of work (at least 4) before the node is Busy,
-// and takes its first step.
+// NewStepper returns a Stepper for a node that is not running, and runs its first step. queue is
+// the capacity of each work queue and is raised to at least 4.
 func NewStepper(n *Node, queue int) (*Stepper, error) {
 	if !n.started.CompareAndSwap(false, true) {
 		return nil, errors.New("raft: the node runs")
@@ -36,7 +38,7 @@ func NewStepper(n *Node, queue int) (*Stepper, error) {
 	return s, s.input(n.begin)
 }
 
-// input is one round of the loop.
+// input runs one loop iteration with f as its input.
 func (s *Stepper) input(f func()) error {
 	if s.fatal == nil {
 		s.fatal = fatal(CauseRaft, s.round(f))
@@ -51,15 +53,16 @@ func (s *Stepper) round(f func()) (err error) {
 	return nil
 }
 
-// do is the loop's part of another goroutine's step.
+// do runs the loop's part of another goroutine's step.
 func (s *Stepper) do(f func()) error {
 	if s.input(f) != nil {
-		return ErrStopped // as who waits for a loop that has ended is told
+		return ErrStopped // as Node.do returns after the loop has exited
 	}
 	return nil
 }
 
-// ended says why the node ended: a failure of the loop comes first, since others follow from it.
+// ended records err and returns the node's fatal error. A loop failure takes precedence, because it
+// causes the others.
 func (s *Stepper) ended(cause Cause, err error) error {
 	if s.fatal == nil {
 		s.fatal = fatal(cause, err)
@@ -74,13 +77,13 @@ func fatal(cause Cause, err error) error {
 	return &FatalError{Cause: cause, Err: err}
 }
 
-// Busy says that a queue is full: then the loop takes no messages and no proposals.
+// Busy reports whether a work queue is full. The loop then accepts no messages or proposals.
 func (s *Stepper) Busy() bool { return s.n.storageBusy() }
 
-// Tick is one tick of the clock.
+// Tick advances the clock by one tick.
 func (s *Stepper) Tick() error { return s.input(s.n.tick) }
 
-// Deliver takes messages of other members, as Step does. They wait while the node is Busy: do not call it then.
+// Deliver delivers messages from other members, like Step. Do not call it while the node is Busy.
 func (s *Stepper) Deliver(msgs ...*raftpb.Message) error {
 	return s.input(func() {
 		for _, m := range msgs {
@@ -91,20 +94,20 @@ func (s *Stepper) Deliver(msgs ...*raftpb.Message) error {
 	})
 }
 
-// ReportUnreachable says that a message to member id was lost.
+// ReportUnreachable reports that a message to member id was lost.
 func (s *Stepper) ReportUnreachable(id uint64) error {
 	return s.input(func() { s.n.raw.ReportUnreachable(id) })
 }
 
-// ReportGone says that the process of member id is gone.
+// ReportGone reports that the process of member id has exited.
 func (s *Stepper) ReportGone(id uint64) error {
 	return s.input(func() { s.n.noteGone(id) })
 }
 
-// CanAnswer says whether responses of the storage wait for Answer.
+// CanAnswer reports whether storage responses are waiting for Answer.
 func (s *Stepper) CanAnswer() bool { return len(s.n.local) > 0 }
 
-// Answer has the loop take all responses of the storage that wait.
+// Answer passes all pending storage responses to the loop.
 func (s *Stepper) Answer() error {
 	return s.input(func() {
 		for s.CanAnswer() {
@@ -113,10 +116,10 @@ func (s *Stepper) Answer() error {
 	})
 }
 
-// full says that the responses of one more step of the storage might not fit.
+// full reports whether the responses of another storage step might overflow the queue.
 func (s *Stepper) full() bool { return len(s.n.local) > cap(s.n.local)/2 }
 
-// CanAppend says whether the append goroutine has something to do.
+// CanAppend reports whether the append goroutine has work to do.
 func (s *Stepper) CanAppend() bool {
 	if s.full() {
 		return false
@@ -136,8 +139,8 @@ func (s *Stepper) installed() bool {
 	}
 }
 
-// Append writes all append work that waits as groups, with what follows from it, and stops early at a snapshot, which must become the state
-// first, by Apply.
+// Append writes all queued append work and delivers its responses. It stops early at a snapshot,
+// which Apply must install first.
 func (s *Stepper) Append() error { return s.ended(CauseLog, s.appendAll()) }
 
 func (s *Stepper) appendAll() error {
@@ -165,7 +168,7 @@ func (s *Stepper) appendAll() error {
 	return s.append.write()
 }
 
-// Confirm is what the append goroutine does after a quiet moment.
+// Confirm confirms the log, as the append goroutine does when idle.
 func (s *Stepper) Confirm() error {
 	if s.install != nil {
 		return nil
@@ -173,10 +176,10 @@ func (s *Stepper) Confirm() error {
 	return s.ended(CauseLog, s.n.cfg.Log.Confirm())
 }
 
-// CanApply says whether the apply goroutine has something to do.
+// CanApply reports whether the apply goroutine has work to do.
 func (s *Stepper) CanApply() bool { return len(s.n.applyQ) > 0 && !s.full() }
 
-// Apply applies the next piece of work: committed entries or a snapshot.
+// Apply applies the next work item: committed entries or a snapshot.
 func (s *Stepper) Apply() error {
 	if !s.CanApply() {
 		return nil
@@ -184,13 +187,13 @@ func (s *Stepper) Apply() error {
 	return s.ended(CauseApply, s.n.apply(<-s.n.applyQ))
 }
 
-// Proposal is one that was handed to the loop.
+// Proposal is a proposal submitted to the loop.
 type Proposal struct {
 	p      *proposal
 	answer *proposalAnswer
 }
 
-// Propose hands data to the loop, as [Node.Propose] does. While the node is Busy the answer may come later.
+// Propose submits data like [Node.Propose]. The answer may be delayed while the node is Busy.
 func (s *Stepper) Propose(data []byte) (*Proposal, error) {
 	e, err := normalEntry(data)
 	if err != nil {
@@ -199,7 +202,7 @@ func (s *Stepper) Propose(data []byte) (*Proposal, error) {
 	return s.propose(e)
 }
 
-// ProposeConfChange hands a membership change to the loop, as [Node.ProposeConfChange] does.
+// ProposeConfChange submits a membership change like [Node.ProposeConfChange].
 func (s *Stepper) ProposeConfChange(cc raftpb.ConfChangeI) (*Proposal, error) {
 	e, err := confChangeEntry(cc)
 	if err != nil {
@@ -213,8 +216,8 @@ func (s *Stepper) propose(e *raftpb.Entry) (*Proposal, error) {
 	return &Proposal{p: p}, s.input(func() { s.n.loop.batch = append(s.n.loop.batch, p) })
 }
 
-// Answer returns what Propose would; false while there is no answer.
-func (p *Proposal) Answer() (Position, error, bool) { //nolint:revive // the error is an answer, not this call's
+// Answer returns the result of the proposal, or false if there is none yet.
+func (p *Proposal) Answer() (Position, error, bool) { //nolint:revive // the error is the proposal's result, not this call's
 	if p.answer == nil {
 		select {
 		case a := <-p.p.answer:
@@ -226,20 +229,20 @@ func (p *Proposal) Answer() (Position, error, bool) { //nolint:revive // the err
 	return p.answer.pos, p.answer.err, true
 }
 
-// Withdraw leaves before there is an answer, as the end of its context makes a caller of Propose leave. True means that it was surely
-// not proposed.
+// Withdraw abandons the proposal, as canceling Propose's context does. It reports whether the entry
+// was definitely not proposed.
 func (p *Proposal) Withdraw() bool { return p.p.claimed.CompareAndSwap(false, true) }
 
-// Read is a reader's place in a round of read indexes.
+// Read is one reader in a read index round.
 type Read struct{ r *readRound }
 
 // JoinRead joins the next round, as [Node.ReadIndex] does.
 func (s *Stepper) JoinRead() *Read { return &Read{s.n.reads.join()} }
 
-// CanAsk says whether somebody joined a round that the loop has not heard of.
+// CanAsk reports whether there is a new round that the loop has not seen.
 func (s *Stepper) CanAsk() bool { return len(s.n.reads.wake) > 0 }
 
-// Ask has the loop hear of it.
+// Ask notifies the loop of a new round.
 func (s *Stepper) Ask() error {
 	return s.input(func() {
 		if s.CanAsk() {
@@ -249,7 +252,7 @@ func (s *Stepper) Ask() error {
 	})
 }
 
-// Index is what ReadIndex returns; false while there is no answer.
+// Index returns the read index, or false if there is none yet.
 func (r *Read) Index() (uint64, bool) {
 	select {
 	case <-r.r.done:
@@ -259,16 +262,16 @@ func (r *Read) Index() (uint64, bool) {
 	}
 }
 
-// Leave ends the reader's interest, as the end of its context does.
+// Leave abandons the read, as canceling its context does.
 func (r *Read) Leave() { r.r.readers.Add(-1) }
 
-// TransferLeader begins to hand leadership over, as [Node.TransferLeader] does. The outcome comes on the channel.
+// TransferLeader starts a transfer like [Node.TransferLeader]. The result is sent on the channel.
 func (s *Stepper) TransferLeader(to uint64) (<-chan error, error) {
 	t := &transfer{done: make(chan error, 1)}
 	return t.done, s.input(func() { s.n.startTransfer(t, to) })
 }
 
-// Receive offers an image, as [Node.ReceiveSnapshot] does, whose answer comes on the channel.
+// Receive offers a snapshot like [Node.ReceiveSnapshot]. The result is sent on the channel.
 func (s *Stepper) Receive(m *raftpb.Message, path string) (<-chan error, error) {
 	r, err := s.n.newReceived(m, path)
 	if err != nil {
@@ -279,32 +282,33 @@ func (s *Stepper) Receive(m *raftpb.Message, path string) (<-chan error, error) 
 	return r.answer, s.input(func() { s.n.stepSnapshot(r) })
 }
 
-// Sending is one image on its way to a member: Open, then Done.
+// Sending is one outgoing snapshot. Call Open, then Done.
 type Sending struct {
 	s    *Stepper
 	raft *raftpb.Message
 }
 
-// Sendings returns the images that raft wants sent and that were not asked for before.
+// Sendings returns the snapshots that Raft has requested since the last call.
 func (s *Stepper) Sendings() []*Sending {
 	all := s.images
 	s.images = nil
 	return all
 }
 
-// To is the member that the image is for.
+// To returns the ID of the receiving member.
 func (w *Sending) To() uint64 { return w.raft.GetTo() }
 
-// Open opens the image and returns what it is sent with. The caller closes it.
+// Open opens the snapshot and returns it with the message to send. The caller must close the
+// snapshot.
 func (w *Sending) Open() (*raftpb.Message, Image, error) { return w.s.n.openImage(w.s.n.ctx, w.raft) }
 
-// Done tells raft what came of it; nil means that the receiver has installed it.
+// Done reports the result to Raft. A nil err means that the receiver installed the snapshot.
 func (w *Sending) Done(err error) error {
 	w.s.n.reportSent(w.To(), err)
 	return w.s.fatal
 }
 
-// Close ends the node as the end of its process does: nothing more is written, and who waits is told.
+// Close stops the node as a process exit would: nothing more is written, and waiters are released.
 func (s *Stepper) Close() {
 	s.n.cancel(context.Canceled)
 	s.n.refuseBatch(ErrStopped)

@@ -7,32 +7,32 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// quietTicks is for how many ticks a leader must not have been heard of before its followers believe that it is gone: one that lives sends
-// something at each tick.
+// quietTicks is how many ticks a leader must be silent before its followers consider it gone. A
+// live leader sends a message on every tick.
 const quietTicks = 2
 
-// succession is what a follower knows of the end of its leader. A process that ends closes its port, and whoever connects to it is refused
-// at once; an election timeout is for those whose end nobody can see. So followers that are refused by a leader that is silent forget it,
-// and stand for election one after the other. Nothing depends on their being right: it takes a quorum that has forgotten the leader to elect
-// another one, as it takes a quorum to make one by a transfer.
+// succession is a follower's state for fast failover. The loop owns it.
 //
-// The loop's own.
+// When a process exits, its port refuses connections immediately, so there is no need to wait for
+// an election timeout. Followers whose silent leader refuses connections forget it and campaign in
+// turn. Safety does not depend on their being right: a new leader needs a quorum that has forgotten
+// the old one, just as a transfer needs a quorum.
 type succession struct {
-	gone  uint64 // the leader that is said to be gone; 0: none
-	term  uint64 // in which it leads
-	quiet int    // ticks since the leader was heard of
+	gone  uint64 // the leader reported as gone, or 0
+	term  uint64 // that leader's term
+	quiet int    // ticks since the leader's last message
 }
 
-// ReportGone says that the process of member id has ended, as far as it can be seen from here: its address refuses connections. It never
-// blocks, and may be called again as long as that is so.
+// ReportGone reports that member id refuses connections, so its process has probably exited. It
+// never blocks and may be called repeatedly.
 func (n *Node) ReportGone(id uint64) {
 	select {
 	case n.gone <- id:
-	default: // another report is on its way, and this one comes again
+	default: // the queue is full; the transport will report again
 	}
 }
 
-// noteGone takes a report. Only that of the leader matters.
+// noteGone handles a ReportGone. It ignores members other than the leader.
 func (n *Node) noteGone(id uint64) {
 	l := &n.loop
 	if id == l.leader && l.state == raft.StateFollower {
@@ -40,14 +40,14 @@ func (n *Node) noteGone(id uint64) {
 	}
 }
 
-// heard notes a message of a member, which may be the leader.
+// heard resets the failover state if m comes from the leader.
 func (n *Node) heard(m *raftpb.Message) {
 	if from := m.GetFrom(); from == n.loop.leader || from == n.loop.succession.gone {
 		n.loop.succession = succession{}
 	}
 }
 
-// succeed is called at each tick.
+// succeed runs on each tick. It forgets a leader that is gone and campaigns in this node's turn.
 func (n *Node) succeed() {
 	l := &n.loop
 	s := &l.succession
@@ -55,7 +55,7 @@ func (n *Node) succeed() {
 	if s.gone == 0 || s.quiet < quietTicks {
 		return
 	}
-	// Past an election timeout raft has begun an election by itself, or nobody can win one.
+	// After an election timeout, Raft has started its own election or no member can win one.
 	if l.term != s.term || l.leader != 0 && l.leader != s.gone || s.quiet > n.cfg.ElectionTicks+quietTicks {
 		s.gone = 0
 		return
@@ -69,27 +69,28 @@ func (n *Node) succeed() {
 		_ = n.raw.ForgetLeader()
 	}
 	if (s.quiet-quietTicks)%turns == turn {
-		_ = n.raw.Campaign() // for a pre-vote; refused while membership changes wait to be applied
+		_ = n.raw.Campaign() // starts a pre-vote; refused while membership changes are unapplied
 	}
 }
 
-// called is the word of a leader that hands over to this node. The loop's own.
+// called holds the MsgTimeoutNow of a leadership transfer to this node. The loop owns it.
 type called struct {
-	by    *raftpb.Message // nil: none
-	ticks int             // since it came
-	last  uint64          // the last index of the log when it came
+	by    *raftpb.Message // nil if there is none
+	ticks int             // ticks since it arrived
+	last  uint64          // the log's last index when it arrived
 }
 
-// answerCall stands for election where a leader that hands over said so. Raft refuses that to a member that has a membership change to apply,
-// and the leader says it once: without this, nobody could write until it gives up, an election timeout later. So it is tried again whenever
-// something was applied.
+// answerCall replays a MsgTimeoutNow after each apply. Raft ignores the message while a membership
+// change is unapplied, and the leader does not keep resending it. Without the replay, writes would
+// be blocked until the transfer times out.
 func (n *Node) answerCall() {
 	c := &n.loop.called
 	if c.by == nil {
 		return
 	}
 	st := n.raw.BasicStatus()
-	// A leader that hands over takes no writes: after an election timeout, or with the first new entry, it goes on.
+	// A leader accepts no writes during a transfer, so a new entry or an election timeout means
+	// that the transfer was aborted.
 	if st.RaftState != raft.StateFollower || st.GetTerm() != c.by.GetTerm() || c.ticks >= n.cfg.ElectionTicks-1 || n.loop.lastIndex != c.last {
 		c.by = nil
 		return
@@ -97,8 +98,9 @@ func (n *Node) answerCall() {
 	_ = n.raw.Step(c.by)
 }
 
-// turnOf is this node's place among the voters that are not gone, and how many they are; negative if it is none of them. While the members
-// change, elections take their time.
+// turnOf returns this node's position among the voters other than gone, and their number. turn is
+// negative if this node is not one of them or the configuration is joint; the normal election
+// timeout applies then.
 func (n *Node) turnOf(gone uint64) (turn, turns int) {
 	turn = -1
 	if n.loop.joint {
