@@ -1,0 +1,62 @@
+// Package methods lists every RPC of etcd's API and every call between a proxy and a consensus node,
+// with the properties that do not depend on the request. A new RPC starts with a row here.
+package methods
+
+import (
+	"iter"
+	"slices"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// Method describes one RPC.
+type Method struct {
+	// Service is the full name of the gRPC service, such as "etcdserverpb.KV", and Name the method's
+	// name in it. Both are empty for a call that only Holdfast's own services make.
+	Service, Name string
+	// ID identifies the method in a consensusv1.Call. It is zero if consensus nodes have no call for it.
+	ID consensusv1.Method
+	// ClientStreams and ServerStreams report which sides send a stream of messages.
+	ClientStreams, ServerStreams bool
+	// Writes is set if every call changes state, so a call with an unknown outcome must not be retried.
+	// MayWrite is set instead if that depends on the request.
+	Writes, MayWrite bool
+	// BarredByCorrupt is set if a call that writes is rejected while a CORRUPT alarm is raised.
+	BarredByCorrupt bool
+	// ServedByLearner is set if a learner serves the method. A learner can lag without limit, so it
+	// serves only methods that are about the member itself.
+	ServedByLearner bool
+	// LongRunning is set if the work can grow with the database, so a server's request timeout does not
+	// apply to it.
+	LongRunning bool
+}
+
+// FullName returns the name that gRPC uses, such as "/etcdserverpb.KV/Put", or "" for an internal call.
+func (m Method) FullName() string {
+	if m.Service == "" {
+		return ""
+	}
+	return "/" + m.Service + "/" + m.Name
+}
+
+// All returns every method, grouped by service.
+func All() iter.Seq[Method] { return slices.Values(table) }
+
+// ByID returns the method with the given ID, or the zero Method if there is none. It is an array
+// lookup and does not allocate.
+func ByID(id consensusv1.Method) Method {
+	if id < 0 || int(id) >= len(byID) {
+		return Method{}
+	}
+	return byID[id]
+}
+
+var byID = func() (index []Method) {
+	for _, m := range table {
+		if m.ID != consensusv1.Method_METHOD_UNSPECIFIED {
+			index = append(index, make([]Method, max(0, int(m.ID)+1-len(index)))...)
+			index[m.ID] = m
+		}
+	}
+	return index
+}()
