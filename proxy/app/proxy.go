@@ -27,6 +27,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/httpapi"
+	"github.com/holdfastdb/holdfast/proxy/internal/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
@@ -84,6 +85,7 @@ type Proxy struct {
 	metrics  *edge.Metrics
 	http     *httpapi.API
 	server   *grpcserver.Server
+	local    *inprocess.Conn
 	ready    chan struct{}
 }
 
@@ -106,19 +108,21 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
 	p.wire(deps, listeners)
 	sent, received := p.metrics.Bytes()
+	codec, requestBytesMax := wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received), int(config.RequestBytesMax)+requestOverhead
+	p.local = inprocess.New(codec, requestBytesMax)
 	p.server = deps.Network.Serve(grpcserver.Config{
 		Logger: deps.Logger, HTTP: p.HTTP(deps.MetricsHandler),
-		RecvBytesMax: int(config.RequestBytesMax) + requestOverhead, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
+		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		Options: []grpc.ServerOption{
-			grpc.ForceServerCodecV2(wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received)),
+			grpc.ForceServerCodecV2(codec),
 			grpc.Creds(edge.Connections(insecure.NewCredentials())),
 			grpc.MaxSendMsgSize(math.MaxInt32),
 		},
 	}, listeners...)
-	p.edge.Register(p.server) //nolint:contextcheck // each call has its own
-	p.edge.RegisterAuth(p.server)
-	statusv1.RegisterClusterServer(p.server, &overview.Server{Cluster: p.topology.Client, Calls: p.calls})
+	chain := p.edge.Chain(p.server, p.local)
+	p.edge.Register(chain) //nolint:contextcheck // each call has its own
+	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls})
 	return p, nil
 }
 
@@ -223,6 +227,10 @@ func (p *Proxy) fence(ctx context.Context) (watch.Fence, error) {
 	}, nil
 }
 
+// Client returns a connection to the proxy's own API within this process. Its calls pass the same
+// interceptors and limits as those from the network. It works while the Parts run.
+func (p *Proxy) Client() grpc.ClientConnInterface { return p.local }
+
 // Addresses are the client addresses that are bound.
 func (p *Proxy) Addresses() []net.Addr { return p.server.Addresses() }
 
@@ -255,6 +263,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
 		{Name: "proxy readiness", Run: endless(p.readiness)},
+		{Name: "proxy in-process clients", Stop: closing(p.local.Close)},
 		p.clients(),
 	}...)
 }

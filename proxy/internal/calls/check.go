@@ -5,6 +5,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // check has any node look at a call that finds no leader: what is wrong with the request its client hears at once, as from etcd. The call itself is
@@ -27,13 +28,11 @@ func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Out
 	return &fault, routing.Answered
 }
 
-// proposed tells whether etcd takes a call through its log. There it waits for a leader until its context ends, and others end in words of etcd's.
+// proposed reports whether etcd passes the call through its log. Such a call waits for a leader until
+// its context ends; the others time out with one of etcd's errors.
 func proposed(call *Call) bool {
-	switch call.Method { //nolint:exhaustive // the others are what their class says
-	case consensusv1.Method_METHOD_ALARM:
-		return true
-	case consensusv1.Method_METHOD_TXN:
-		return !call.Patient // as those are that only read
+	if methods.ByID(call.Method).MayWrite {
+		return !call.Patient // a read-only transaction has no server timeout; even listing alarms is proposed
 	}
 	return call.Class == routing.Write
 }

@@ -5,7 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -15,58 +14,34 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
-const serviceAuth = "etcdserverpb.Auth"
+// Authentication cannot be enabled yet. These handlers answer as an etcd with authentication off
+// does, so clients that are configured with a name and a password continue without them.
 
-// authRevision is etcd's while no users or roles were ever changed. Those that a restored snapshot may hold do not count here.
+// authRevision is etcd's value before any user or role was changed. Users in a restored snapshot do
+// not count.
 const authRevision = 1
 
-// RegisterAuth adds what an etcd answers whose authentication is off, as far as that is true here, where it cannot be enabled: clients that
-// are configured with a name and a password go on without them. All about users and roles gets gRPC's own Unimplemented.
-func (e *Edge) RegisterAuth(server grpc.ServiceRegistrar) {
-	desc := &grpc.ServiceDesc{ServiceName: serviceAuth, HandlerType: (*any)(nil), Metadata: "rpc.proto"}
-	for _, r := range []rpc{
-		{service: serviceAuth, name: "Authenticate", steps: reading(&pb.AuthenticateRequest{}, authenticate)},
-		{service: serviceAuth, name: "AuthDisable", steps: reading(&pb.AuthDisableRequest{}, authDisable)},
-		{service: serviceAuth, name: "AuthStatus", steps: reading(&pb.AuthStatusRequest{}, authStatus)},
-	} {
-		desc.Methods = append(desc.Methods, grpc.MethodDesc{MethodName: r.name, Handler: e.unary(r)})
-	}
-	server.RegisterService(desc, e)
-}
-
-// answering answers one call.
-type answering = func(context.Context, *calls.Call) (*consensusv1.Answer, error)
-
-// reading refuses what is no such request, in gRPC's words; what it says does not matter to the answer.
-func reading(request proto.Message, steps func(*Edge) answering) func(*Edge) answering {
-	return func(e *Edge) answering {
-		answer := steps(e)
-		return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-			if err := proto.Unmarshal(call.Request, request.ProtoReflect().New().Interface()); err != nil {
-				return nil, status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
-			}
-			return answer(ctx, call)
+// validated rejects a malformed request with gRPC's error. serve ignores the request's content.
+func validated(request proto.Message, serve answering) answering {
+	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+		if err := proto.Unmarshal(call.Request, request.ProtoReflect().New().Interface()); err != nil {
+			return nil, status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 		}
+		return serve(ctx, call)
 	}
 }
 
-func authenticate(e *Edge) answering {
-	return func(_ context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-		if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
-			return nil, rpctypes.ErrGRPCNoLeader
-		}
-		return nil, rpctypes.ErrGRPCAuthNotEnabled
+func (e *Edge) authenticate(_ context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
+		return nil, rpctypes.ErrGRPCNoLeader
 	}
+	return nil, rpctypes.ErrGRPCAuthNotEnabled
 }
 
-func authDisable(e *Edge) answering {
-	return e.headed(func(h *pb.ResponseHeader) proto.Message { return &pb.AuthDisableResponse{Header: h} })
-}
+func authDisable(h *pb.ResponseHeader) proto.Message { return &pb.AuthDisableResponse{Header: h} }
 
-func authStatus(e *Edge) answering {
-	return e.headed(func(h *pb.ResponseHeader) proto.Message {
-		return &pb.AuthStatusResponse{Header: h, AuthRevision: authRevision}
-	})
+func authStatus(h *pb.ResponseHeader) proto.Message {
+	return &pb.AuthStatusResponse{Header: h, AuthRevision: authRevision}
 }
 
 // headed answers with a response that needs only the header of a linearizable read.

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"context"
 	"errors"
 	"io"
 	"time"
@@ -127,8 +128,11 @@ func (m *Metrics) Bytes() (sent, received wire.Counter) { return m.sentBytes, m.
 // counted is a stream whose messages are counted.
 type counted struct {
 	grpc.ServerStream
+	ctx    context.Context // carries the span, if there is one
 	counts *methodCounts
 }
+
+func (s *counted) Context() context.Context { return s.ctx }
 
 // SendMsg counts what was sent.
 func (s *counted) SendMsg(message any) error {

@@ -16,25 +16,23 @@ import (
 // statusWithUnreachable adds an error for each unreachable member to Status. Clients of the split
 // system cannot ask each member, so they would not otherwise see one fail. The Join streams supply the
 // errors, so no call waits for a dead member. A standalone member reports only on itself, as in etcd.
-func statusWithUnreachable(e *Edge) answering {
-	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-		answer, err := e.config.Calls.DoOrLocal(ctx, e.config.Monitor, call)
-		if err != nil || e.config.Topology.Table().Own != "" {
-			return answer, err
-		}
-		state, _ := e.config.Topology.State()
-		var unreachable []string
-		for _, m := range state.Members {
-			if m.Err != nil {
-				text := fmt.Sprintf("member %q (%x) at %s is unreachable: %v", m.Name, m.ID, m.Address, m.Err)
-				unreachable = append(unreachable, strings.ToValidUTF8(text, "?"))
-			}
-		}
-		if unreachable == nil {
-			return answer, nil
-		}
-		// Concatenating protobuf messages appends their repeated fields.
-		more, err := proto.Marshal(&pb.StatusResponse{Errors: unreachable})
-		return &consensusv1.Answer{Response: slices.Concat(answer.GetResponse(), more), Revision: answer.GetRevision()}, err
+func (e *Edge) statusWithUnreachable(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+	answer, err := e.orLocal(ctx, call)
+	if err != nil || e.config.Topology.Table().Own != "" {
+		return answer, err
 	}
+	state, _ := e.config.Topology.State()
+	var unreachable []string
+	for _, m := range state.Members {
+		if m.Err != nil {
+			text := fmt.Sprintf("member %q (%x) at %s is unreachable: %v", m.Name, m.ID, m.Address, m.Err)
+			unreachable = append(unreachable, strings.ToValidUTF8(text, "?"))
+		}
+	}
+	if unreachable == nil {
+		return answer, nil
+	}
+	// Concatenating protobuf messages appends their repeated fields.
+	more, err := proto.Marshal(&pb.StatusResponse{Errors: unreachable})
+	return &consensusv1.Answer{Response: slices.Concat(answer.GetResponse(), more), Revision: answer.GetRevision()}, err
 }

@@ -2,27 +2,23 @@ package edge
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 // streamed is one method of etcd's API that answers one request with a stream. The messages pass through as they are, each
 // when the client has taken the one before: what lies here is one message, and gRPC's windows.
 type streamed struct {
-	service, name string
-	method        consensusv1.Method
-	classify      func(request []byte, table *routing.Table) routing.Class
+	method   consensusv1.Method
+	classify func(request []byte, table *routing.Table) routing.Class
 	// prepare, if set, completes the call before it is made and gives the endpoints to ask; otherwise those of its class are.
 	prepare func(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.Table) []string, error)
 	// patience is how long the client may take nothing; 0: for ever.
@@ -34,9 +30,9 @@ const snapshotPatience = 2 * time.Minute
 
 func streams() []streamed {
 	return []streamed{
-		{service: serviceKV, name: "RangeStream", method: consensusv1.Method_METHOD_RANGE_STREAM, classify: classifyRange},
+		{method: consensusv1.Method_METHOD_RANGE_STREAM, classify: classifyRange},
 		{
-			service: serviceMaintenance, name: "Snapshot", method: consensusv1.Method_METHOD_SNAPSHOT,
+			method:   consensusv1.Method_METHOD_SNAPSHOT,
 			classify: anyMember, prepare: spareLeader, patience: snapshotPatience,
 		},
 	}
@@ -65,12 +61,8 @@ func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.
 
 // fence asks for the revision of everything acknowledged before, or for one member's revision without a quorum.
 func (e *Edge) fence(ctx context.Context, requireLeader bool) (int64, error) {
-	request, err := proto.Marshal(&consensusv1.FenceRequest{})
-	if err != nil {
-		return 0, fmt.Errorf("edge: %w", err)
-	}
-	answer, err := e.config.Calls.DoOrLocal(ctx, e.config.Monitor, &calls.Call{
-		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Request: request, RequireLeader: requireLeader,
+	answer, err := e.orLocal(ctx, &calls.Call{
+		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, RequireLeader: requireLeader,
 	})
 	if err != nil {
 		return 0, err
@@ -78,26 +70,9 @@ func (e *Edge) fence(ctx context.Context, requireLeader bool) (int64, error) {
 	return answer.GetRevision(), nil
 }
 
-// streamed makes the handler of one method.
-func (e *Edge) streamed(r streamed) grpc.StreamDesc {
-	counts := e.config.Metrics.method(r.service, r.name, "server_stream")
-	name := r.service + "/" + r.name
-	return grpc.StreamDesc{StreamName: r.name, ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
-		start := counts.begin()
-		stream = &counted{ServerStream: stream, counts: counts}
-		ctx, span := e.span(stream.Context(), name)
-		call := &calls.Call{Method: r.method, RequireLeader: requireLeader(ctx)}
-		if span != nil && span.SpanContext().IsSampled() {
-			call.SpanContext = telemetry.EncodeSpanContext(span.SpanContext())
-		}
-		err := e.serveStreamed(ctx, r, call, stream)
-		end(span, err)
-		counts.handled(start, err)
-		return err
-	}}
-}
-
-func (e *Edge) serveStreamed(ctx context.Context, r streamed, call *calls.Call, stream grpc.ServerStream) error {
+func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
+	ctx := stream.Context()
+	call := &calls.Call{Method: r.method, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx)}
 	request := &wire.Frame{}
 	if err := stream.RecvMsg(request); err != nil {
 		return err

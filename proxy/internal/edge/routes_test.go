@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,8 +28,8 @@ func TestWhatReadsMuchIsTreatedAsARange(t *testing.T) {
 	} {
 		request, err := proto.Marshal(c.request)
 		require.NoError(t, err)
-		all := rpcs()
-		r := all[slices.IndexFunc(all, func(r rpc) bool { return r.name == c.method })]
+		r, ok := New(Config{}).routes()[c.method]
+		require.True(t, ok)
 		require.Equal(t, c.large, r.large != nil && r.large(request), c.request)
 		require.Equal(t, c.patient, r.patient != nil && r.patient(request), c.request)
 	}

@@ -1,0 +1,83 @@
+package edge
+
+import (
+	"context"
+	"strings"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/lease"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// keepAliveTrace makes a server span of each keepalive of a stream: the stream itself may last for months. It is nil while tracing
+// is off.
+func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
+	if e.config.Tracer == nil {
+		return nil
+	}
+	ctx = telemetry.Incoming(ctx)
+	const name = "etcdserverpb.Lease/LeaseKeepAlive"
+	return func() ([]byte, func(int64, error)) {
+		_, span := e.config.Tracer.Start(ctx, name, e.server...)
+		if !span.SpanContext().IsSampled() {
+			span.End()
+			return nil, nil
+		}
+		return telemetry.EncodeSpanContext(span.SpanContext()), func(ttlS int64, err error) {
+			span.SetAttributes(attribute.Int64("holdfast.lease.ttl_s", ttlS))
+			if err != nil {
+				span.SetStatus(codes.Error, err.Error())
+			}
+			span.End()
+		}
+	}
+}
+
+// span starts the server span of a call; nil while tracing is off.
+func (e *Edge) span(ctx context.Context, name string) (context.Context, trace.Span) {
+	if e.config.Tracer == nil {
+		return ctx, nil
+	}
+	return e.start(telemetry.Incoming(ctx), name)
+}
+
+// start starts the server span of a service/method by OpenTelemetry's conventions for RPC. Attributes are made for spans that
+// are kept.
+func (e *Edge) start(ctx context.Context, name string) (context.Context, trace.Span) {
+	ctx, span := e.config.Tracer.Start(ctx, name, e.server...)
+	if span.IsRecording() {
+		service, method, _ := strings.Cut(name, "/")
+		span.SetAttributes(attribute.String("rpc.system", "grpc"),
+			attribute.String("rpc.service", service), attribute.String("rpc.method", method))
+	}
+	return ctx, span
+}
+
+// end ends the span of a call with its outcome.
+func end(span trace.Span, err error) {
+	if span == nil {
+		return
+	}
+	if span.IsRecording() {
+		span.SetAttributes(attribute.Int("rpc.grpc.status_code", int(status.Code(err))))
+		if err != nil {
+			span.SetStatus(codes.Error, status.Convert(err).Message())
+		}
+	}
+	span.End()
+}
+
+// spanContext returns the encoded context of the call's span, or nil if it is not sampled.
+func (e *Edge) spanContext(ctx context.Context) []byte {
+	if e.config.Tracer == nil {
+		return nil
+	}
+	if span := trace.SpanContextFromContext(ctx); span.IsSampled() {
+		return telemetry.EncodeSpanContext(span)
+	}
+	return nil
+}
