@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	"github.com/holdfastdb/holdfast/lease-service/internal/server"
 	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -29,7 +30,7 @@ import (
 )
 
 // Conn is a connection to a consensus node or another instance, over the network or direct.
-type Conn = cluster.Conn
+type Conn = tier.Conn
 
 // Dependencies are what an instance is given by its process.
 type Dependencies struct {
@@ -59,7 +60,7 @@ type Dependencies struct {
 // Instance is one lease-service. Make one with New.
 type Instance struct {
 	config  *Config
-	tier    *tier.Tier
+	nodes   *nodeclient.Client
 	service *server.Service
 }
 
@@ -81,8 +82,8 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		deps.Address = config.address
 	}
 	i := &Instance{config: config}
-	i.tier = tier.New(cluster.Config{
-		Endpoints: config.ConsensusEndpoints, Dial: deps.Dial, Network: deps.Network, Log: deps.Logger,
+	i.nodes = nodeclient.New(cluster.Config{
+		Endpoints: config.ConsensusEndpoints, Dial: cluster.Dialer(deps.Dial), Network: deps.Network, Log: deps.Logger,
 		Health: func() (uint64, error) { return i.service.Lag(), i.check() },
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
@@ -92,7 +93,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	i.service = server.New(server.Config{
 		Instance: &feedv1.Instance{Name: config.Name, Incarnation: deps.Incarnation, Address: config.address()},
 		Address:  deps.Address,
-		Tier:     i.tier, Dial: i.tier.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: assignment.Drift(config.DriftPercent), Logger: deps.Logger,
+		Nodes:    i.nodes, Dial: i.nodes.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: assignment.Drift(config.DriftPercent), Logger: deps.Logger,
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics),
 	})
@@ -108,11 +109,11 @@ func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 // Parts are the instance's work in the order of its start. serving, which may have none, are the parts that serve what Register
 // registered: they run before the instance enters the view, and stop only after it has given its leases up.
 func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
-	return slices.Concat(i.tier.Parts(), serving, i.service.Parts())
+	return slices.Concat(i.nodes.Parts(), serving, i.service.Parts())
 }
 
 // Close closes the connections. Call it after the Parts have ended.
-func (i *Instance) Close() { i.tier.Pool().Close() }
+func (i *Instance) Close() { i.nodes.Pool().Close() }
 
 // Serving tells whether the instance is in the view and may acknowledge keepalives.
 func (i *Instance) Serving() bool { return i.service.Serving() }
@@ -132,7 +133,7 @@ func (i *Instance) check() error {
 	if i.Serving() {
 		return nil
 	}
-	state, _ := i.tier.State()
+	state, _ := i.nodes.State()
 	if err := state.Err(); err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/buffers"
@@ -43,7 +44,7 @@ import (
 )
 
 // Conn is a connection to another service, over the network or direct.
-type Conn = cluster.Conn
+type Conn = upstream.Conn
 
 // Dependencies are what a proxy is given by its process.
 type Dependencies struct {
@@ -148,7 +149,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	}
 	p.topology = topology.New(topology.Config{
 		Own: p.config.Own, Endpoints: p.config.ConsensusEndpoints, Log: p.log,
-		Dial: deps.Dial, Network: deps.Network, Buffers: deps.Buffers,
+		Dial: cluster.Dialer(deps.Dial), Network: deps.Network, Buffers: deps.Buffers,
 		Announcement: self, Health: p.status,
 	})
 	p.pool = p.topology.Pool()

@@ -76,9 +76,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address,
 		},
 	}
-	if deps.Dial != nil {
-		nodes.Dial = func(address string) (cluster.Conn, error) { return deps.Dial(address) }
-	}
+	nodes.Dial = cluster.Dialer(deps.Dial)
 	h.cluster = cluster.New(nodes)
 	var tracer trace.Tracer
 	if deps.Tracers != nil {

@@ -18,7 +18,7 @@ func (s *Service) announceLocked(events []decider.Event) {
 	if len(events) == 0 {
 		return
 	}
-	cluster, _ := s.cfg.Tier.Cluster()
+	cluster, _ := s.cfg.Nodes.Cluster()
 	subject := bus.LeaseEventsSubject(cluster)
 	counter := s.cfg.Metrics.events.WithLabelValues(kindLabel(events[0].Kind))
 	for i := range events {

@@ -64,11 +64,11 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 }
 
 func (s *Service) checkpointOnce(ctx context.Context, request *consensusv1.CheckpointLeasesRequest) (sequence uint64, err error) {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return 0, err
 	}
-	bounded, cancel := s.cfg.Tier.Ask(ctx, node, proposeTimeout)
+	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, proposeTimeout)
 	defer cancel()
 	response, err := node.CheckpointLeases(bounded, request)
 	if err != nil {

@@ -180,11 +180,11 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 }
 
 func (s *Service) expireOnce(ctx context.Context, decision decider.Decision) (*consensusv1.ExpireLeasesResponse, error) {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := s.cfg.Tier.Ask(telemetry.Outgoing(ctx), node, proposeTimeout)
+	bounded, cancel := s.cfg.Nodes.Ask(telemetry.Outgoing(ctx), node, proposeTimeout)
 	defer cancel()
 	response, err := node.ExpireLeases(bounded, &consensusv1.ExpireLeasesRequest{
 		Ids: decision.IDs, Epoch: decision.Epoch, Name: s.cfg.Instance.GetName(), Incarnation: s.cfg.Instance.GetIncarnation(),

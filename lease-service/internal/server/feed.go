@@ -94,7 +94,7 @@ func (s *Service) runFeed(ctx context.Context) error {
 // awaitCluster waits until a node has told which cluster this is.
 func (s *Service) awaitCluster(ctx context.Context) (uint64, bool) {
 	for {
-		cluster, changed := s.cfg.Tier.Cluster()
+		cluster, changed := s.cfg.Nodes.Cluster()
 		if cluster != 0 {
 			return cluster, true
 		}
@@ -138,7 +138,7 @@ func (s *Service) streamDirectly(ctx context.Context) {
 }
 
 func (s *Service) streamOnce(ctx context.Context) {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return
 	}
@@ -182,11 +182,11 @@ func (s *Service) feedFrom(position *uint64) *consensusv1.FeedRequest {
 
 // fetch takes in the lease changes of (after, upTo] from what a node holds in memory.
 func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return err
 	}
-	bounded, cancel := s.cfg.Tier.Ask(ctx, node, fetchTimeout)
+	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, fetchTimeout)
 	defer cancel()
 	stream, err := node.Feed(bounded, s.feedFrom(&after))
 	for err == nil && after < upTo {
@@ -208,7 +208,7 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 
 // follow takes in a feed message that has just arrived and tells whether it is one of this cluster and version.
 func (s *Service) follow(message *feedv1.Message) bool {
-	cluster, _ := s.cfg.Tier.Cluster()
+	cluster, _ := s.cfg.Nodes.Cluster()
 	if message.GetVersion() != feedVersion || message.GetClusterId() != cluster {
 		return false
 	}

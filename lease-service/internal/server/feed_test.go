@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
-	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
+	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -54,7 +54,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 			now := &overtaking{now: time.Hour, next: func() {}}
 			s := New(Config{
 				Instance: a, Clock: now, Drift: assignment.DriftDefault, Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
-				Tier: tier.New(cluster.Config{}),
+				Nodes: nodeclient.New(cluster.Config{}),
 			})
 			view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{a}}
 			s.follower.Begin().Add(&consensusv1.LeaseTableResponse{Sequence: 1, View: view, Leases: []*consensusv1.LeaseEntry{{Id: id, TtlS: ttl}}})

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
-	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
+	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -102,11 +102,11 @@ func (s *Service) confirm(answer assignment.Confirmation) {
 }
 
 func (s *Service) heartbeat(ctx context.Context, leave bool) (*consensusv1.LeaseHeartbeatResponse, error) {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := s.cfg.Tier.Ask(ctx, node, beatTimeout)
+	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, beatTimeout)
 	defer cancel()
 	instance := proto.CloneOf(s.cfg.Instance)
 	instance.Address = cmp.Or(s.cfg.Address(), instance.GetAddress())
@@ -119,9 +119,9 @@ func (s *Service) heartbeat(ctx context.Context, leave bool) (*consensusv1.Lease
 }
 
 // blame has another node asked next, unless it was the caller who gave up.
-func (s *Service) blame(ctx context.Context, node tier.Node) {
+func (s *Service) blame(ctx context.Context, node nodeclient.Node) {
 	if ctx.Err() == nil {
-		s.cfg.Tier.Blame(node)
+		s.cfg.Nodes.Blame(node)
 	}
 }
 

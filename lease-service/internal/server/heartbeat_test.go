@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
-	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
+	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -34,7 +34,7 @@ func TestHeartbeatsDoNotWaitForTheLeases(t *testing.T) {
 	s := New(Config{
 		Instance: &feedv1.Instance{Name: "a", Incarnation: 1}, Address: func() string { return "" }, Clock: clock.Boottime{}, Drift: assignment.DriftDefault,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
-		Tier: tier.New(cluster.Config{
+		Nodes: nodeclient.New(cluster.Config{
 			Endpoints: []string{"http://a:1"}, Dial: func(string) (cluster.Conn, error) { return beats{heard: heard}, nil },
 			Log: slog.New(slog.DiscardHandler),
 		}),

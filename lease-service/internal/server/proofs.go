@@ -74,11 +74,11 @@ func (s *Service) prove(ctx context.Context) bool {
 
 // read says which leases exist, at a read index taken after this call.
 func (s *Service) read(ctx context.Context, ids []int64) (*consensusv1.ReadLeasesResponse, error) {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := s.cfg.Tier.Ask(ctx, node, readTimeout)
+	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, readTimeout)
 	defer cancel()
 	response, err := node.ReadLeases(bounded, &consensusv1.ReadLeasesRequest{Ids: ids})
 	if err == nil && len(response.GetTtlS()) != len(ids) {

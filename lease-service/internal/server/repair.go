@@ -129,11 +129,11 @@ func (s *Service) take(now time.Duration, table *sequencer.Table) {
 }
 
 func (s *Service) readPage(ctx context.Context, after int64, least uint64) (*consensusv1.LeaseTableResponse, error) {
-	node, err := s.cfg.Tier.Node()
+	node, err := s.cfg.Nodes.Node()
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := s.cfg.Tier.Ask(ctx, node, pageTimeout)
+	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, pageTimeout)
 	defer cancel()
 	page, err := node.LeaseTable(bounded, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least, LeaderOnly: true})
 	if err != nil {

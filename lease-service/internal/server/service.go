@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
+	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
-	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
@@ -27,7 +27,7 @@ type Config struct {
 	Instance *feedv1.Instance
 	// Address tells where proxies reach it now; an empty one counts for nothing.
 	Address func() string
-	Tier    *tier.Tier
+	Nodes   *nodeclient.Client
 	// Dial connects to another instance at host:port, without waiting for it.
 	Dial func(address string) (cluster.Conn, error)
 	// Bus carries the feed and takes the lease events; nil: direct streams alone, and no events.

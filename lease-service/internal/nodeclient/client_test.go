@@ -1,4 +1,4 @@
-package tier
+package nodeclient
 
 import (
 	"log/slog"
@@ -16,14 +16,14 @@ type idle struct{ grpc.ClientConnInterface }
 
 func (idle) Close() error { return nil }
 
-// rig feeds reports to a Tier as its Client would.
+// rig feeds reports to a Client as its Client would.
 type rig struct {
-	*Tier
+	*Client
 	state *cluster.State
 }
 
 func newTier() *rig {
-	r := &rig{Tier: New(cluster.Config{
+	r := &rig{Client: New(cluster.Config{
 		Endpoints: []string{"http://a:1", "http://b:1"}, Dial: func(string) (cluster.Conn, error) { return idle{}, nil },
 		Log: slog.New(slog.DiscardHandler),
 	})}
@@ -59,7 +59,7 @@ func topology(term, leader uint64, members ...string) *consensusv1.Topology {
 
 func preferred(t *testing.T, tier *rig) string {
 	t.Helper()
-	node, err := tier.Node()
+	node, err := nodeclient.Node()
 	require.NoError(t, err)
 	return node.Address
 }
@@ -72,7 +72,7 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.NoError(t, tier.heard("a:1", topology(2, 1, "a", "b", "c")))
 	require.Equal(t, "c:1", preferred(t, tier), "an older term tells nothing")
 
-	node, err := tier.Node()
+	node, err := nodeclient.Node()
 	require.NoError(t, err)
 	tier.Blame(node)
 	require.Equal(t, "a:1", preferred(t, tier))
@@ -88,7 +88,7 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.ErrorContains(t, tier.heard("a:1", other), "belongs to cluster")
 	require.Equal(t, "b:1", preferred(t, tier))
 	tier.Pool().Close()
-	_, err = tier.Node()
+	_, err = nodeclient.Node()
 	require.ErrorIs(t, err, ErrNoNode)
 }
 

@@ -1,4 +1,4 @@
-package tier
+package nodeclient
 
 import (
 	"context"
@@ -12,10 +12,10 @@ import (
 )
 
 // ErrNoNode says that no consensus node is known or that none can be dialled.
-var ErrNoNode = errors.New("tier: no consensus node can be reached")
+var ErrNoNode = errors.New("nodeclient: no consensus node can be reached")
 
-// Tier is a cluster.Client with a preferred node. It is safe for concurrent use.
-type Tier struct {
+// Client is a cluster.Client with a preferred node. It is safe for concurrent use.
+type Client struct {
 	*cluster.Client
 
 	mu        sync.Mutex
@@ -38,9 +38,9 @@ type call struct {
 	cancel  context.CancelFunc
 }
 
-// New returns a Tier that prefers the first endpoint. It sets config.OnChange.
-func New(config cluster.Config) *Tier {
-	t := &Tier{asked: map[*call]bool{}}
+// New returns a Client that prefers the first endpoint. It sets config.OnChange.
+func New(config cluster.Config) *Client {
+	t := &Client{asked: map[*call]bool{}}
 	config.OnChange = t.follow
 	t.Client = cluster.New(config)
 	state, _ := t.State()
@@ -49,7 +49,7 @@ func New(config cluster.Config) *Tier {
 }
 
 // follow prefers a newly reported leader. A repeated report does not undo Blame.
-func (t *Tier) follow(state *cluster.State) {
+func (t *Client) follow(state *cluster.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.endpoints = state.Endpoints
@@ -73,7 +73,7 @@ type Node struct {
 }
 
 // Node is the node to ask: the leader where one is known. The only error is ErrNoNode.
-func (t *Tier) Node() (Node, error) {
+func (t *Client) Node() (Node, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for range t.endpoints {
@@ -87,7 +87,7 @@ func (t *Tier) Node() (Node, error) {
 
 // Ask gives the context of a call of a node. It ends after the timeout, and when another node is heard to be the leader: one that
 // stands still would keep the call for as long as its timeout. The caller calls cancel when the call is over.
-func (t *Tier) Ask(ctx context.Context, node Node, timeout time.Duration) (_ context.Context, cancel context.CancelFunc) {
+func (t *Client) Ask(ctx context.Context, node Node, timeout time.Duration) (_ context.Context, cancel context.CancelFunc) {
 	ctx, end := context.WithTimeout(ctx, timeout)
 	asking := &call{node.Address, end}
 	t.mu.Lock()
@@ -102,7 +102,7 @@ func (t *Tier) Ask(ctx context.Context, node Node, timeout time.Duration) (_ con
 }
 
 // Blame tells that a node did not answer as a leader does: the next one is asked from now on.
-func (t *Tier) Blame(node Node) {
+func (t *Client) Blame(node Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.preferred == node.Address {
@@ -111,20 +111,20 @@ func (t *Tier) Blame(node Node) {
 }
 
 // next prefers the address after the preferred one; the caller holds the lock.
-func (t *Tier) next() {
+func (t *Client) next() {
 	if len(t.endpoints) > 0 {
 		t.preferred = t.endpoints[(t.position()+1)%len(t.endpoints)].Address
 	}
 }
 
 // position returns the index of the preferred endpoint, or -1. The caller holds the lock.
-func (t *Tier) position() int {
+func (t *Client) position() int {
 	return slices.IndexFunc(t.endpoints, func(e cluster.Endpoint) bool { return e.Address == t.preferred })
 }
 
 // Cluster returns the cluster's ID, 0 until a node has reported it, and a channel that is closed at
 // the next change of the topology.
-func (t *Tier) Cluster() (id uint64, changed <-chan struct{}) {
+func (t *Client) Cluster() (id uint64, changed <-chan struct{}) {
 	state, changed := t.State()
 	return state.ClusterID, changed
 }
