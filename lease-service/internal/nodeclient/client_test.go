@@ -59,7 +59,7 @@ func topology(term, leader uint64, members ...string) *consensusv1.Topology {
 
 func preferred(t *testing.T, tier *rig) string {
 	t.Helper()
-	node, err := nodeclient.Node()
+	node, err := tier.Node()
 	require.NoError(t, err)
 	return node.Address
 }
@@ -72,7 +72,7 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.NoError(t, tier.heard("a:1", topology(2, 1, "a", "b", "c")))
 	require.Equal(t, "c:1", preferred(t, tier), "an older term tells nothing")
 
-	node, err := nodeclient.Node()
+	node, err := tier.Node()
 	require.NoError(t, err)
 	tier.Blame(node)
 	require.Equal(t, "a:1", preferred(t, tier))
@@ -88,7 +88,7 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.ErrorContains(t, tier.heard("a:1", other), "belongs to cluster")
 	require.Equal(t, "b:1", preferred(t, tier))
 	tier.Pool().Close()
-	_, err = nodeclient.Node()
+	_, err = tier.Node()
 	require.ErrorIs(t, err, ErrNoNode)
 }
 
