@@ -12,40 +12,43 @@ type Outcome uint8
 
 // The outcomes.
 const (
-	// Answered by the node, with a result or with an error of the request.
+	// Answered means that the node returned a result, or an error caused by the request.
 	Answered Outcome = iota
-	// NotProposed: the node refused and is certain that nothing happened.
+	// NotProposed means that the node refused the call and guarantees that it had no effect.
 	NotProposed
-	// NotSent: the call never left this process, or there was nowhere to send it.
+	// NotSent means that the call never left this process, or that there was no endpoint for it.
 	NotSent
-	// Lost: the stream broke after the call was sent.
+	// Lost means that the stream broke after the call was sent.
 	Lost
-	// Full: too many calls are in flight.
+	// Full means that too many calls are in flight.
 	Full
 )
 
-// Backoff bounds between attempts. A change of topology ends the wait early.
+// Minimum and maximum backoff between attempts. A topology change ends the wait early.
 const (
 	BackoffShortest = 5 * time.Millisecond
 	BackoffLongest  = 200 * time.Millisecond
 )
 
-// fullWait is between attempts that find too many calls in flight: there is room again as soon as some are answered. It does not grow, so that
-// newcomers have no better chance than those that have waited longest.
+// fullWait is the retry interval while too many calls are in flight. Capacity returns as soon as
+// some calls complete. The interval is constant, so that new calls have no advantage over those
+// that have waited longest.
 const fullWait = 100 * time.Millisecond
 
-// Step is what to do after an attempt.
+// Step is the action to take after an attempt.
 type Step struct {
-	// Again: send it again after the wait, or at the next change of topology.
+	// Again requests a retry once After has elapsed or the topology changes.
 	Again bool
 	After time.Duration
-	// Err ends the call if it is not nil; otherwise, without Again, the answer goes to the client.
+	// Err, if not nil, ends the call. If Err is nil and Again is false, the response goes to the
+	// client.
 	Err error
 }
 
-// Refused tells whether an answer is a refusal of this node rather than an error of the request: only those are sent
-// elsewhere, and of writes only those that the node says it did not propose. What one member is asked no other can answer. requireLeader is the client's wish to hear
-// of a missing leader at once.
+// Refused reports whether a response is a refusal by this node rather than an error caused by the
+// request. Only refusals are retried on another node, and a write only if the node reports that it
+// was not proposed. Member calls are never retried elsewhere, because no other member can answer
+// them. requireLeader means that the client wants to fail immediately if there is no leader.
 func Refused(class Class, notProposed bool, code codes.Code, message string, requireLeader bool) bool {
 	if class == Member || !notProposed && (class == Write || code == codes.OK) {
 		return false
@@ -62,7 +65,8 @@ func Refused(class Class, notProposed bool, code codes.Code, message string, req
 	}
 }
 
-// Next decides after the attempt-th attempt (from 1). hinted tells that the refusing node named another leader.
+// Next returns the step to take after the given attempt, counted from 1. hinted means that the
+// refusing node named another leader.
 func Next(class Class, outcome Outcome, attempt int, hinted bool) Step {
 	switch outcome {
 	case Answered:
@@ -86,8 +90,8 @@ func Next(class Class, outcome Outcome, attempt int, hinted bool) Step {
 	return Step{Again: true, After: wait}
 }
 
-// Expired is the error of a call whose time ran out here. leaderLost tells that the leader it was meant for went away
-// meanwhile.
+// Expired returns the error for a call that timed out in the proxy. leaderLost means that the
+// leader it was meant for was lost in the meantime.
 func Expired(leaderLost bool) error {
 	if leaderLost {
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail

@@ -12,7 +12,7 @@ import (
 // NewTable returns the routing table for a state of the consensus tier. own and view become Table.Own and Table.View.
 func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
 	t := &Table{Own: own, ClusterID: state.ClusterID, Leader: state.Leader, Term: state.Term, View: view, Hubs: hubs(state)}
-	busy := false // the leader
+	busy := false // whether the leader is busy
 	for _, member := range state.Members {
 		report, up := state.Reports[member.Address]
 		t.Nodes = append(t.Nodes, Node{
@@ -34,8 +34,8 @@ func NewerView(known, reported *feedv1.View) *feedv1.View {
 	return known
 }
 
-// hubs are those that any node announces; a name announced in several runs counts with the highest run, and one that
-// drains by any word of that run does not count.
+// hubs returns the watch-hubs that any node announces, sorted by name. For each name only the
+// highest run counts, and it is omitted if any node reports that run as draining.
 func hubs(state *cluster.State) []Hub {
 	newest := map[string]*consensusv1.Announcement{}
 	for _, topology := range state.Reports {

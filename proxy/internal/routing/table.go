@@ -6,22 +6,24 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Table is where everything is, at one moment. It is immutable.
+// Table is an immutable snapshot of the cluster topology.
 type Table struct {
-	// ClusterID is 0 until a node was heard.
+	// ClusterID is 0 until a node has responded.
 	ClusterID uint64
-	// Leader is 0 if no leader is known under the highest term.
+	// Leader is 0 if no leader is known for the highest term.
 	Leader, Term uint64
-	// Own is the endpoint of the node in whose process the proxy runs; empty for a proxy that is a process of its own.
+	// Own is the endpoint of the node in the proxy's process. It is empty if the proxy runs as a
+	// separate process.
 	Own string
-	// Nodes in order of preference: as configured, then by member id.
+	// Nodes lists the members in order of preference: as configured, then by member ID.
 	Nodes []Node
-	// Hubs that take watches, by name.
+	// Hubs lists the watch-hubs that accept watches, sorted by name.
 	Hubs []Hub
-	// SpareLeader tells whether linearizable reads are Spread: the leader is busy, and there are others. The reads of a proxy with a node
-	// of its own are there already.
+	// SpareLeader is set if linearizable reads should use class Spread: the leader is busy and
+	// other members are available. It is never set for a proxy with a local node, which already
+	// reads from that node.
 	SpareLeader bool
-	// View of the lease-services with the highest epoch; nil until one was heard.
+	// View is the lease-service membership with the highest epoch, or nil if none is known yet.
 	View *feedv1.View
 }
 
@@ -31,9 +33,9 @@ type Node struct {
 	// Endpoint is the host:port of its peer URL.
 	Endpoint string
 	Learner  bool
-	// Up tells whether it answers now.
+	// Up is set if the node is currently reachable.
 	Up bool
-	// Follows tells whether it is healthy, votes and knows the present leader, or leads.
+	// Follows is set if the node is a healthy voter that knows the current leader or is the leader.
 	Follows bool
 	// Unhealthy means that it has reported a storage fault. It gets reads only as a last resort.
 	Unhealthy bool
@@ -46,27 +48,29 @@ type Hub struct {
 	Address string
 }
 
-// Class says where a call may go and whether it may be sent again.
+// Class determines where a call may be sent and whether it may be retried.
 type Class uint8
 
 // The classes.
 const (
-	// Write goes to the leader and is sent again only if it was certainly not proposed.
+	// Write goes to the leader and is retried only if it was certainly not proposed.
 	Write Class = iota
-	// Linearizable is a read at the leader, or at the proxy's own node, which asks the leader how far it must be; it changes nothing
-	// and may always be sent again.
+	// Linearizable is a read served by the leader, or by the local node after it gets a read index
+	// from the leader. It is always safe to retry.
 	Linearizable
-	// Spread is a linearizable read of which each voting member answers its share: it asks the leader how far it must be.
+	// Spread is a linearizable read that is load-balanced over the voting members, each of which
+	// gets a read index from the leader.
 	Spread
-	// Serializable is a read that any member but a learner answers.
+	// Serializable is a read that any member except a learner may serve.
 	Serializable
-	// Member asks the proxy's own node about itself, and it alone.
+	// Member is a request about the local node, and goes only to that node.
 	Member
 )
 
-// Route tells the endpoint for a call, or false if there is none now. hint, if it is a reachable member, goes before the
-// table's leader: a node that just refused knows better. avoid is an endpoint that just failed a serializable read; it is
-// taken if there is no other.
+// Route returns the endpoint for a call, or false if there is currently none. If hint is a
+// reachable member, it takes precedence over the table's leader, because the node that just refused
+// the call has newer information. avoid is an endpoint that just failed a read; it is used only if
+// there is no other.
 func (t *Table) Route(class Class, hint uint64, avoid string) (string, bool) {
 	switch class {
 	case Serializable:
@@ -80,7 +84,7 @@ func (t *Table) Route(class Class, hint uint64, avoid string) (string, bool) {
 		if t.Own != avoid && t.ownVotes() {
 			return t.Own, true
 		}
-	case Write, Spread: // of a Spread read this is the leader's share
+	case Write, Spread: // for Spread, this is the leader's share of the reads
 	}
 	if endpoint, ok := t.member(hint); ok {
 		return endpoint, true
@@ -88,7 +92,7 @@ func (t *Table) Route(class Class, hint uint64, avoid string) (string, bool) {
 	return t.member(t.Leader)
 }
 
-// Endpoints are those that may answer a read of the class, in order of preference.
+// Endpoints returns the endpoints that may serve a read of the class, in order of preference.
 func (t *Table) Endpoints(class Class) []string {
 	var endpoints []string
 	if class != Serializable {
@@ -96,7 +100,7 @@ func (t *Table) Endpoints(class Class) []string {
 			endpoints = []string{endpoint}
 		}
 		if leader, ok := t.member(t.Leader); ok && class == Linearizable && !slices.Contains(endpoints, leader) {
-			endpoints = append(endpoints, leader) // where the proxy's own node lags
+			endpoints = append(endpoints, leader) // fallback if the local node lags
 		}
 		return endpoints
 	}
@@ -113,8 +117,8 @@ func (t *Table) voters(unhealthy bool) (endpoints []string) {
 	return endpoints
 }
 
-// Spare are the endpoints for work that any voting member can do and the leader should be spared: the others in order of
-// preference, then the leader, then unhealthy members.
+// Spare returns the endpoints for work that any voter can do and that should stay off the leader:
+// the other voters in order of preference, then the leader, then unhealthy members.
 func (t *Table) Spare() []string {
 	endpoints := t.voters(false)
 	leader, ok := t.member(t.Leader)
@@ -124,8 +128,9 @@ func (t *Table) Spare() []string {
 	return append(endpoints, t.voters(true)...)
 }
 
-// Serves tells whether a call that went to the endpoint may still be answered from there: whether the node is reachable
-// and, but for reads that any member answers and for what its own node is asked, leads or may lead.
+// Serves reports whether a call sent to the endpoint may still get a response. The node must be
+// reachable. It must also be the leader, unless no leader is known, any member can serve the read,
+// or the call is a non-write to the local node.
 func (t *Table) Serves(class Class, endpoint string) bool {
 	for _, node := range t.Nodes {
 		if node.Endpoint == endpoint {
@@ -135,19 +140,19 @@ func (t *Table) Serves(class Class, endpoint string) bool {
 	return class == Member && endpoint == t.Own
 }
 
-// Reaches tells whether the node behind an endpoint answers now.
+// Reaches reports whether the node at the endpoint is currently reachable.
 func (t *Table) Reaches(endpoint string) bool {
 	return slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.Endpoint == endpoint && n.Up })
 }
 
-// Lists tells whether a node, a hub or a lease-service has the address.
+// Lists reports whether the address belongs to a node, a watch-hub or a lease-service.
 func (t *Table) Lists(address string) bool {
 	return slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.Endpoint == address }) ||
 		slices.ContainsFunc(t.Hubs, func(h Hub) bool { return h.Address == address }) ||
 		slices.ContainsFunc(t.View.GetInstances(), func(i *feedv1.Instance) bool { return i.GetAddress() == address })
 }
 
-// Followers are the endpoints of the members that Follow, the leader too.
+// Followers returns the endpoints of the members with Follows set, including the leader.
 func (t *Table) Followers() (endpoints []string) {
 	for _, node := range t.Nodes {
 		if node.Follows {
@@ -157,12 +162,13 @@ func (t *Table) Followers() (endpoints []string) {
 	return endpoints
 }
 
-// ownVotes tells whether the proxy's own node answers linearizable reads: a learner or an unhealthy member does not.
+// ownVotes reports whether the local node can serve linearizable reads. A learner or an unhealthy
+// member cannot.
 func (t *Table) ownVotes() bool {
 	return t.Own != "" && t.Leader != 0 && slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.Endpoint == t.Own && n.Up && !n.Learner && !n.Unhealthy })
 }
 
-// HasLeader tells whether some reachable node knows a leader.
+// HasLeader reports whether any reachable node knows a leader.
 func (t *Table) HasLeader() bool { return t.Leader != 0 }
 
 func (t *Table) member(id uint64) (string, bool) {
@@ -177,7 +183,8 @@ func (t *Table) member(id uint64) (string, bool) {
 	return "", false
 }
 
-// any prefers a member that follows the leader, if there is one, to others, and everybody to the one to avoid.
+// any returns a reachable voter. It prefers one that follows the leader, and returns avoid only as
+// a last resort.
 func (t *Table) any(avoid string) (endpoint string, ok bool) {
 	best := 0
 	for _, node := range t.Nodes {
