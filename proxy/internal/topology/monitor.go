@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// leaderlessElections is how many election timeouts without a leader end the streams that require one, as in etcd.
+// leaderlessElections is the number of election timeouts without a leader after which streams that
+// require a leader are closed, as in etcd.
 const leaderlessElections = 3
 
-// Monitor tells the streams that require a leader when there has been none for too long. Its methods may be called from
-// any goroutine.
+// Monitor notifies streams that require a leader when there has been none for too long. It is safe
+// for concurrent use.
 type Monitor struct {
 	follower *Follower
 	election time.Duration
@@ -19,19 +20,19 @@ type Monitor struct {
 	lost chan struct{}
 }
 
-// NewMonitor makes a Monitor; election is the election timeout of the cluster.
+// NewMonitor returns a Monitor. election is the cluster's election timeout.
 func NewMonitor(follower *Follower, election time.Duration) *Monitor {
 	return &Monitor{follower: follower, election: election, lost: make(chan struct{})}
 }
 
-// Lost gives a channel that is closed once the leader has been missing for three election timeouts.
+// Lost returns a channel that is closed once there has been no leader for three election timeouts.
 func (m *Monitor) Lost() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lost
 }
 
-// Run watches until the context ends.
+// Run monitors the leader until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
 	ticker := time.NewTicker(m.election)
 	defer ticker.Stop()
@@ -44,7 +45,8 @@ func (m *Monitor) Run(ctx context.Context) {
 		if m.follower.LeaderlessFor() < leaderlessElections*m.election {
 			continue
 		}
-		// Streams that come later are refused at once while there is no leader, so the next channel is theirs.
+		// New streams are refused while there is no leader. Those accepted later get the new
+		// channel.
 		m.mu.Lock()
 		close(m.lost)
 		m.lost = make(chan struct{})

@@ -24,11 +24,11 @@ type Follower struct {
 	now atomic.Pointer[moment]
 
 	mu sync.Mutex
-	// leaderless is since when no leader is known; zero while there is one.
+	// leaderless is the time since which no leader has been known, or zero while there is one.
 	leaderless time.Time
 }
 
-// moment is a table and the channel that is closed when it is no longer the newest.
+// moment pairs a table with a channel that is closed when the table is replaced.
 type moment struct {
 	table   *routing.Table
 	changed chan struct{}
