@@ -1,12 +1,18 @@
-// Package lease serves etcd's Lease calls: keepalives and remaining times from the lease-service instance that owns the
-// lease, everything else from the consensus tier.
+// Package lease serves etcd's Lease API. Keepalives and remaining TTLs go to the lease-service
+// instance that owns the lease; everything else goes to the consensus tier.
 //
-// It promises that answers on one client stream for one lease keep their order; that one dead owner holds up its own
-// leases alone, until the view gives them to another; that an owner which the proxy does not reach is asked through an
-// instance that does, and directly again as soon as that works; that a client's stream ends with Unavailable only when no
-// instance is reachable; and that a revoke reaches the consensus tier only after the owner has stopped acknowledging
-// keepalives of the lease, or its right to do so has run out.
+// The package guarantees that:
 //
-// Owners come from the lease view of the topology, by rendezvous hashing over the instances' names; an instance that is asked
-// in error tells the newer view.
+//   - Responses for one lease on one client stream stay in order.
+//   - A dead owner delays only its own leases, until the view reassigns them.
+//   - An owner that the proxy cannot reach is contacted through another instance, and directly
+//     again as soon as that works.
+//   - A client's stream ends with Unavailable only when no instance is reachable or a keepalive
+//     times out.
+//   - A revoke reaches the consensus tier only after the owner has stopped acknowledging keepalives
+//     for the lease, or its ownership lease has expired.
+//
+// Owners are chosen by rendezvous hashing over the instance names in the lease view (the
+// lease-service membership). An instance that is asked about a lease it does not own returns its
+// newer view.
 package lease

@@ -19,10 +19,10 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// openTimeout bounds the opening of a stream while a connection is being made.
+// openTimeout limits how long opening a stream may wait for a connection.
 const openTimeout = time.Second
 
-// errNoInstance says that the view names no live instance.
+// errNoInstance means that the view contains no live instance.
 var errNoInstance = errors.New("lease: no lease-service instance is alive")
 
 type (
@@ -40,10 +40,10 @@ type Instances struct {
 	mu     sync.Mutex
 	ways   map[instance]*way
 	closed bool
-	// owners is the view prepared for look-ups.
+	// owners is the hash set built from view, for owner lookups.
 	view   *feedv1.View
 	owners rendezvous.Set
-	// waiting are the renewals that wait for their next attempt.
+	// waiting holds the renewals that are waiting to retry.
 	waiting map[*renewal]*time.Timer
 }
 
@@ -54,12 +54,13 @@ type instance struct {
 	address     string
 }
 
-// NewInstances makes an Instances without streams. own is the name of the instance in whose process the proxy runs; empty if there is none.
+// NewInstances returns an Instances with no open streams. own is the name of the instance in the
+// proxy's process, or empty if there is none.
 func NewInstances(pool *cluster.Pool, follower *topology.Follower, own string, limits batch.Limits) *Instances {
 	return &Instances{pool: pool, topology: follower, limits: limits, own: own, ways: map[instance]*way{}, waiting: map[*renewal]*time.Timer{}}
 }
 
-// after makes the next attempt at a renewal after a wait, or as soon as the view changes.
+// after retries a renewal once wait has elapsed, or as soon as the view changes.
 func (i *Instances) after(wait time.Duration, r *renewal) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -74,7 +75,8 @@ func (i *Instances) after(wait time.Duration, r *renewal) {
 	})
 }
 
-// again attempts renewals whose wait the view has ended. Opening a stream may take its time, and the others must not wait for it.
+// again retries renewals after a view change. A renewal that needs a new stream gets its own
+// goroutine, so that it does not delay the others.
 func (i *Instances) again(renewals map[*renewal]*time.Timer) {
 	for r, timer := range renewals {
 		timer.Stop()
@@ -86,7 +88,8 @@ func (i *Instances) again(renewals map[*renewal]*time.Timer) {
 	}
 }
 
-// Run follows the view until the context ends, so that what waits at an instance that left it goes to the new owner.
+// Run tracks the view until ctx is done, so that requests pending at a removed instance move to the
+// new owner.
 func (i *Instances) Run(ctx context.Context) {
 	for {
 		table, changed := i.topology.Changed()
@@ -103,7 +106,7 @@ func (i *Instances) Run(ctx context.Context) {
 	}
 }
 
-// Close ends all streams.
+// Close closes all streams.
 func (i *Instances) Close() {
 	i.mu.Lock()
 	ways := i.ways
@@ -114,7 +117,7 @@ func (i *Instances) Close() {
 	}
 }
 
-// owner is the instance that owns a lease under the newest view; errNoInstance if there is none.
+// owner returns the instance that owns a lease in the newest view, or errNoInstance.
 func (i *Instances) owner(lease int64) (instance, error) {
 	view := i.topology.Table().View
 	i.mu.Lock()
@@ -130,9 +133,9 @@ func (i *Instances) owner(lease int64) (instance, error) {
 	return instanceOf(view.GetInstances()[at]), nil
 }
 
-// adopt prepares a view, and closes the streams to instances that are not in it: what waits there goes to new owners, and what waits
-// for its next attempt is tried at once.
-// The caller holds i.mu.
+// adopt installs a view and closes the streams to instances that are not in it. Requests pending on
+// those streams move to the new owners, and renewals in backoff are retried immediately. The caller
+// must hold i.mu.
 func (i *Instances) adopt(view *feedv1.View) {
 	names := make([]string, 0, len(view.GetInstances()))
 	live := map[instance]bool{}
@@ -157,7 +160,7 @@ func instanceOf(one *feedv1.Instance) instance {
 	return instance{one.GetName(), one.GetIncarnation(), one.GetAddress()}
 }
 
-// ready tells whether the owner of a lease can be sent to at once.
+// ready reports whether a stream to the lease's owner is already open.
 func (i *Instances) ready(lease int64) bool {
 	to, err := i.owner(lease)
 	if err != nil {
@@ -173,7 +176,7 @@ func (i *Instances) ready(lease int64) bool {
 	return ok
 }
 
-// way gives the way to an instance; the error is errNoInstance, after Close.
+// way returns the route to an instance. After Close it returns errNoInstance.
 func (i *Instances) way(to instance) (*way, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -186,7 +189,7 @@ func (i *Instances) way(to instance) (*way, error) {
 	return i.ways[to], nil
 }
 
-// stream gives the live keepalive stream to an instance.
+// stream returns the keepalive stream to an instance, opening it if necessary.
 func (i *Instances) stream(to instance) (*keepStream, error) {
 	way, err := i.way(to)
 	if err != nil {
@@ -195,7 +198,8 @@ func (i *Instances) stream(to instance) (*keepStream, error) {
 	return way.Stream()
 }
 
-// reachable tells whether any instance of the view can be reached; it tries those without a stream.
+// reachable reports whether any instance in the view is reachable. It tries to connect to those
+// without a stream.
 func (i *Instances) reachable() bool {
 	for _, one := range i.topology.Table().View.GetInstances() {
 		if _, err := i.stream(instanceOf(one)); err == nil {
@@ -205,7 +209,7 @@ func (i *Instances) reachable() bool {
 	return false
 }
 
-// open opens a stream to an instance, for it or for another to which it passes everything on.
+// open opens a stream to first. If to is a different instance, first relays all requests to it.
 func (i *Instances) open(first, to instance) (*keepStream, error) {
 	keeper, err := i.keeper(first)
 	if err != nil {
@@ -227,12 +231,13 @@ func (i *Instances) open(first, to instance) (*keepStream, error) {
 		func(k *leasev1.KeepAlive, id uint64) { k.Id = id }), nil
 }
 
-// keepBinding turns batches into the messages of Keeper.KeepAlives, which knows no cancelling. It ends a stream on which answers are owed and
-// nothing comes.
+// keepBinding converts batches to Keeper.KeepAlives messages, which do not support cancellation. It
+// closes the stream if responses are outstanding and nothing arrives within silenceMax.
 type keepBinding struct {
 	stream leasev1.Keeper_KeepAlivesClient
-	passed string // the name of the instance to which all is passed on, if it is
-	// silence ends the stream; it runs while answers are owed, from when something was heard last.
+	passed string // name of the relay's target instance; empty for a direct stream
+	// silence closes the stream when it fires. It runs while responses are outstanding, and each
+	// received message resets it.
 	silence *time.Timer
 
 	mu   sync.Mutex
@@ -254,7 +259,8 @@ func (b *keepBinding) Recv() ([]*leasev1.KeepAliveAnswer, uint64, error) {
 	return message.GetAnswers(), message.GetTaken(), err
 }
 
-// owe counts what is owed: more after questions, less, or as much, after a message.
+// owe adjusts the number of outstanding responses. more is positive after a send, and zero or
+// negative after a receive.
 func (b *keepBinding) owe(more int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -268,7 +274,7 @@ func (b *keepBinding) owe(more int) {
 	}
 }
 
-// keeper is a client for single calls to an instance.
+// keeper returns a gRPC client for an instance.
 func (i *Instances) keeper(to instance) (leasev1.KeeperClient, error) {
 	conn, err := i.pool.Get(to.address)
 	if err != nil {

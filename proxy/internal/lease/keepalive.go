@@ -14,12 +14,14 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// inFlightMax bounds the leases of one client stream whose keepalives wait; past it the stream is read no further, and the leases of all owners
-// wait for one that does not answer. So it is more than a client has; each takes about a kilobyte while it waits. However often a client
-// repeats a keepalive that is not answered, it counts once: clientv3 does so every half second.
+// inFlightMax limits the leases with pending keepalives on one client stream. At the limit the
+// stream is no longer read, so one unresponsive owner would block the leases of all owners. The
+// limit is therefore higher than a client's lease count; each pending lease uses about a kilobyte.
+// A lease counts once however often the client repeats its keepalive, which clientv3 does every
+// half second.
 const inFlightMax = 1 << 16
 
-// keepStreamState is one client's LeaseKeepAlive stream at work.
+// keepStreamState is the state of one client's LeaseKeepAlive stream.
 type keepStreamState struct {
 	service *Service
 	grpc    grpc.ServerStream
@@ -29,7 +31,7 @@ type keepStreamState struct {
 	wake    chan struct{} // capacity 1
 
 	mu sync.Mutex
-	// waiting holds the leases with requests that are not answered yet.
+	// waiting holds the leases that have unanswered requests.
 	waiting map[int64]requests
 	ready   []response
 	err     error
@@ -37,20 +39,25 @@ type keepStreamState struct {
 	ended   bool
 }
 
-// requests counts those of one lease: covered by the renewal in flight, and come since that began. A client may count on the whole TTL from
-// its request on, so the outcome of a renewal tells nothing to those that came later; they share the next one.
+// requests counts the pending requests for one lease: those covered by the renewal in flight, and
+// those that arrived after it started. A client may rely on the full TTL from the time of its
+// request, so a renewal cannot answer later requests. They share the next renewal.
 type requests struct{ covered, behind int }
 
 type response struct{ lease, ttl, revision int64 }
 
-// Trace begins the span of one renewal and gives its context, for the owner, and how to end it; both are nil for one that is not
-// sampled.
+// Trace starts the span of one renewal. It returns the span context to send to the owner and a
+// function that ends the span. Both are nil if the renewal is not sampled.
 type Trace func() (spanContext []byte, end func(ttlS int64, err error))
 
-// KeepAlive serves one stream. lost, if not nil, ends it with etcd's "no leader" when closed. told is given the revision that
-// an answer's header is about to carry, and returns the highest that the client was told. An instance hears of revisions by its feed, and may be
-// behind what the client knew when it asked; so the header has the higher of the two. It has nothing newer: the lease may be gone by then, and
-// who compares revisions would find it renewed after its end. A nil trace traces nothing.
+// KeepAlive serves one stream. If lost is not nil, closing it ends the stream with etcd's "no
+// leader" error. A nil trace disables tracing.
+//
+// The callback receives the revision that a response header is about to carry, and returns the
+// highest revision sent to the client so far. An instance learns revisions from its feed and may
+// lag behind what the client knew when it sent the request, so the header carries the higher of the
+// two. It must not carry anything newer: the lease may be gone by then, and a client that compares
+// revisions would see a renewal after the lease ended.
 func (s *Service) KeepAlive(stream grpc.ServerStream, lost <-chan struct{}, told func(revision int64) int64, trace Trace) error {
 	ks := &keepStreamState{
 		service: s, grpc: stream, told: told, trace: trace,
@@ -59,7 +66,8 @@ func (s *Service) KeepAlive(stream grpc.ServerStream, lost <-chan struct{}, told
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	defer ks.end()
-	// RecvMsg returns at the latest when the handler has returned, so nobody waits for this goroutine.
+	// RecvMsg returns at the latest when the handler does, so there is no need to wait for this
+	// goroutine.
 	go ks.receive(ctx)
 	for {
 		ready, err, finished := ks.take()
@@ -113,7 +121,8 @@ func (ks *keepStreamState) receive(ctx context.Context) {
 	}
 }
 
-// joins has a request wait behind the renewal of its lease that is in flight, if one is.
+// joins queues a request behind the renewal in flight for its lease, and reports whether there is
+// one.
 func (ks *keepStreamState) joins(lease int64) bool {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
@@ -125,8 +134,8 @@ func (ks *keepStreamState) joins(lease int64) bool {
 	return ok
 }
 
-// renew starts one renewal; the next of the same lease starts when its answers are sent, so that they keep their order, and their number
-// its bound.
+// renew starts one renewal. The next renewal of the same lease starts only after these responses
+// are sent, which keeps them in order and limits their number.
 func (ks *keepStreamState) renew(lease int64) {
 	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, timeout: ks.service.timeout}
 	known := ks.told(0)
@@ -148,7 +157,7 @@ func (ks *keepStreamState) renew(lease int64) {
 		r.attempt()
 		return
 	}
-	// Opening a stream may take its time, and the client's other leases must not wait for it.
+	// Opening a stream may block, and must not delay the client's other leases.
 	go r.attempt()
 }
 
@@ -173,8 +182,8 @@ func (ks *keepStreamState) done(lease int64, o outcome) {
 	ks.notify()
 }
 
-// take gives the responses that are ready, then the error that ends the stream; finished says that the client has closed its
-// side and everything is answered.
+// take returns the responses that are ready and the error, if any, that ends the stream. finished
+// means that the client has closed its side and all requests have been answered.
 func (ks *keepStreamState) take() (ready []response, err error, finished bool) { //nolint:revive // the error is data here
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
@@ -182,7 +191,8 @@ func (ks *keepStreamState) take() (ready []response, err error, finished bool) {
 	return ready, ks.err, ks.eof && len(ks.waiting) == 0
 }
 
-// send answers all requests that a renewal covered, as etcd answers each, and starts the next one for those that came since.
+// send sends one response for each request that a renewal covered, as etcd does, and starts the
+// next renewal for requests that have arrived since.
 func (ks *keepStreamState) send(r response) error {
 	ks.mu.Lock()
 	covered := ks.waiting[r.lease].covered
@@ -196,12 +206,12 @@ func (ks *keepStreamState) send(r response) error {
 		}
 	}
 	if ks.answered(r.lease) {
-		go ks.renew(r.lease) // an attempt may block, and other leases' answers must not wait for it
+		go ks.renew(r.lease) // an attempt may block, and must not delay other leases' responses
 	}
 	return nil
 }
 
-// answered ends the wait of the requests that were covered, and tells whether the lease has others.
+// answered removes the covered requests and reports whether the lease has more pending.
 func (ks *keepStreamState) answered(lease int64) (others bool) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()

@@ -14,37 +14,40 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 )
 
-// Waits between attempts at one keepalive, jittered by as much again.
+// Backoff between attempts at one keepalive. Jitter adds up to the same amount again.
 const (
 	retryShortest = 10 * time.Millisecond
 	retryLongest  = 200 * time.Millisecond
 )
 
-// keepAliveBytes is what a keepalive counts in a batch.
+// keepAliveBytes is the size that a keepalive is charged in a batch.
 const keepAliveBytes = 32
 
-// renewal is one keepalive over its attempts. It goes to the owner of the moment, again and again: a keepalive may be
-// carried out twice without harm.
+// renewal is one keepalive and its retry state. Each attempt goes to the current owner. Retries are
+// safe because a duplicate keepalive is harmless.
 type renewal struct {
 	instances *Instances
 	lease     int64
 	span      []byte
 	attempts  int
-	// began is when the first attempt did. Past timeout the client is told, for another proxy may reach the owner.
+	// began is the time of the first attempt. After timeout the client gets an error, because
+	// another proxy may be able to reach the owner.
 	began   time.Time
 	timeout time.Duration
-	// live tells whether the client still waits; done is called once unless it does not.
+	// live reports whether the client is still waiting. done is called once, unless the client is
+	// gone.
 	live func() bool
 	done func(outcome)
 }
 
-// outcome ends a keepalive: a TTL in seconds (0: no such lease), or the error that ends the client's stream.
+// outcome is the result of a keepalive: a TTL in seconds (0 if the lease does not exist), or an
+// error that ends the client's stream.
 type outcome struct {
 	ttl, revision int64
 	err           error
 }
 
-// errUnreachable says that no instance can be reached at all.
+// errUnreachable means that no instance is reachable.
 var errUnreachable = status.Error(codes.Unavailable, "etcdserver: no lease-service is reachable")
 
 // attempt sends the keepalive to the owner. It may block while a stream opens.
@@ -73,7 +76,8 @@ func (r *renewal) attempt() {
 	}
 }
 
-// Done implements batch.Waiter. It must not block, so whatever opens a stream goes elsewhere.
+// Done implements batch.Waiter. It must not block, so retries, which may open a stream, run on
+// another goroutine.
 func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 	if err != nil {
 		r.later()
@@ -92,7 +96,8 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 	}
 }
 
-// later makes the next attempt after a wait that grows, or under the next view.
+// later schedules a retry after an exponential backoff or at the next view change. It fails the
+// renewal if the timeout has passed.
 func (r *renewal) later() {
 	if time.Since(r.began) >= r.timeout {
 		r.done(outcome{err: timeoutError(r.instances.topology)})
@@ -103,7 +108,7 @@ func (r *renewal) later() {
 		wait = retryShortest << (r.attempts - 1)
 	}
 	if r.attempts == 1 {
-		wait = retryShortest / 10 // most often it only moved
+		wait = retryShortest / 10 // usually the lease has just moved
 	}
 	r.instances.after(wait+rand.N(wait), r)
 }

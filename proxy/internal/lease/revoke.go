@@ -20,39 +20,47 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// askAgain is the wait between attempts to reach an owner.
+// askAgain is the interval between attempts to reach an owner.
 const askAgain = 50 * time.Millisecond
 
-// stopMargin is what an owner gets beyond the removal time to answer a stop. One that has just taken the lease over waits for as long as that
-// from when it learned the view, and then for its next tick.
+// stopMargin is the time that an owner gets, beyond the removal time, to answer a stop request (a
+// request to block renewals). A new owner waits for the removal time from when it learned the view,
+// and then for its next tick.
 const stopMargin = 500 * time.Millisecond
 
-// revokeMargin is what the owner is told beyond the time that a revoke may take: calls end a little late, and clocks differ.
+// revokeMargin is added to the maximum revoke duration sent to the owner, to allow for calls that
+// end slightly late and for clock drift.
 const revokeMargin = time.Second
 
-// revoking is one client's revoke on its way.
+// revoking is the state of one revoke in progress.
 type revoking struct {
 	service *Service
 	call    *calls.Call
 	lease   int64
-	// ticket tells the owner which revoke this is: it hears of one again if an answer was lost.
+	// ticket identifies this revoke to the owner, which receives it again if a response was lost.
 	ticket uint64
-	// stopped is who was asked last to acknowledge nothing, if anybody was. epoch is the latest under whose view nobody acknowledges any more.
+	// stopped is the instance most recently asked to block renewals, or nil. epoch is the latest
+	// view epoch in which renewals are known to be blocked.
 	stopped *instance
 	epoch   uint64
-	// granted tells the lease that was stopped from a later one of its id, 0 if that is not known.
+	// granted distinguishes the blocked lease from a later lease with the same ID. It is 0 if
+	// unknown.
 	granted uint64
-	// missed: an owner that may live was not reached.
+	// missed is set if an owner that may be alive could not be reached.
 	missed bool
 }
 
-// Revoke stops the owner's acknowledgements, then has the lease revoked, and tells the owner if that came to nothing. call is the
-// client's, of class Write. A lease that the owner proves not to exist is not revoked, so that one which is granted meanwhile does not end
-// behind its owner's back. The consensus tier is asked to revoke the lease 0 then, which there never is: its answer is etcd's "requested
-// lease not found", or what it has against the call before it looks for any lease, such as an alarm.
+// Revoke blocks renewals at the owner, revokes the lease, and notifies the owner if the revoke had
+// no effect. call is the client's call, of class Write.
 //
-// What is revoked is the lease that the owner stopped, and no later one of the id, of which it acknowledges keepalives. Where there was one by then,
-// because the owner had not heard of it yet, all begins anew.
+// If the owner proves that the lease does not exist, it is not revoked, so that a lease granted in
+// the meantime cannot end without its owner's knowledge. The consensus tier is asked to revoke
+// lease 0 instead, which never exists. It returns etcd's "requested lease not found", or any error
+// that precedes the lease lookup, such as an alarm.
+//
+// Only the lease that the owner blocked is revoked, never a later lease with the same ID, whose
+// keepalives the owner still acknowledges. If such a lease exists and the owner did not know of it
+// yet, Revoke starts over.
 func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	var request pb.LeaseRevokeRequest
 	if err := proto.Unmarshal(call.Request, &request); err != nil {
@@ -72,7 +80,8 @@ func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.An
 	}
 }
 
-// revoke makes one attempt. The error is of code Aborted if the lease that was stopped is gone, and another has its id.
+// revoke makes one attempt. It returns code Aborted if the blocked lease is gone and another lease
+// has its ID.
 func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer, error) {
 	switch err := r.stop(ctx); {
 	case errors.Is(err, errAbsent):
@@ -93,12 +102,13 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 	}
 	answer, err := s.caller.Do(ctx, &call)
 	switch {
-	case r.missed && (err == nil || status.Code(err) == codes.NotFound): // this revoke or another's was carried out
+	case r.missed && (err == nil || status.Code(err) == codes.NotFound): // this revoke or a concurrent one succeeded
 		if err != nil {
 			r.resume()
 		}
-		// Others may reach the owner, and it may not have heard of the revoke. It acknowledges nothing on the word of a heartbeat that was
-		// confirmed since, until its table has come as far, and by an earlier one for no longer than the removal time.
+		// Other proxies may still reach the owner, which may not know of the revoke. A heartbeat
+		// confirmed after the revoke lets the owner acknowledge keepalives only once its table has
+		// caught up, and an earlier heartbeat is valid for at most the removal time.
 		if ended := clock.Pause(ctx, s.removal); ended != nil {
 			return nil, status.FromContextError(ended).Err()
 		}
@@ -110,15 +120,17 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 	return answer, err
 }
 
-// follow comes after a revoke that was carried out under an epoch, or an earlier one. If the owner was stopped under another, the lease has
-// moved, and its owner of then may not know yet that it is gone: it is stopped too, before the client hears of its revoke. What is told to it
-// as a revoke that came to nothing ends the stop as soon as its table has come so far. Within the removal time it comes to that by itself.
+// follow runs after a revoke that was applied in the given epoch or an earlier one. If renewals
+// were blocked in an older epoch, the lease may have moved, and its new owner may not know yet that
+// it is gone. follow blocks renewals there too before the client gets its response. The resume that
+// it then sends lifts the block as soon as that owner's table has caught up. follow gives up after
+// the removal time, by which the owner has caught up anyway.
 func (r *revoking) follow(ctx context.Context, epoch uint64) {
 	ctx, cancel := context.WithTimeout(ctx, r.service.removal)
 	defer cancel()
 	for r.epoch < epoch && ctx.Err() == nil {
 		if r.stop(ctx) != nil {
-			return // it does not know the lease
+			return // the owner does not know the lease
 		}
 		r.resume()
 		if r.epoch < epoch {
@@ -130,8 +142,9 @@ func (r *revoking) follow(ctx context.Context, epoch uint64) {
 	}
 }
 
-// settled tells whether a revoke that failed so did not happen and is not under way: it was refused, or found nothing. An error that
-// leaves that open leaves the stop to the owner, which finds out later.
+// settled reports whether err guarantees that the revoke did not happen and is not in progress: it
+// was refused or found no lease. After an ambiguous error the block stays in place until the owner
+// resolves it itself.
 func settled(err error) bool {
 	switch status.Code(err) {
 	case codes.NotFound, codes.Aborted, codes.ResourceExhausted, codes.DataLoss, codes.FailedPrecondition, codes.InvalidArgument,
@@ -139,18 +152,20 @@ func settled(err error) bool {
 		return true
 	case codes.Unavailable:
 		return status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader)
-	case codes.Unknown: // the Caller found no room for it, and says so with the code of etcd's server
+	case codes.Unknown: // the Caller had no capacity, which it reports with the same code as etcd's server
 		return status.Convert(err).Message() == rpctypes.ErrTooManyRequests.Error()
 	default:
 		return false
 	}
 }
 
-// errAbsent says that the owner proved by a read that there is no such lease. Nothing was stopped then.
+// errAbsent means that the owner proved with a read that the lease does not exist. No renewals were
+// blocked.
 var errAbsent = errors.New("lease: no such lease")
 
-// stop returns when the owner has promised to acknowledge nothing for the lease, when there is none or it was missed, with errAbsent, or with
-// the error of the client's context.
+// stop asks the owner to block renewals of the lease. It returns nil once the owner has agreed, if
+// there is no owner, or if the owner could not be reached (r.missed). Otherwise it returns
+// errAbsent or the error of the client's context.
 func (r *revoking) stop(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, r.service.removal+stopMargin)
 	defer cancel()
@@ -183,16 +198,17 @@ func (r *revoking) stop(ctx context.Context) error {
 	}
 }
 
-// stopAt asks one instance to stop.
+// stopAt asks one instance to block renewals.
 func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	stream, err := r.service.instances.stream(to)
 	if err != nil {
 		return leasev1.Outcome_OUTCOME_UNAVAILABLE
 	}
-	// Whatever comes of it: the instance may have heard it.
+	// Record the instance whatever the outcome, because it may have received the request.
 	r.stopped = &to
 	answered := make(verdict, 1)
-	// The answer takes the removal time and the margin at most, or is not waited for; then the call begins.
+	// The proxy waits at most the removal time plus the margin for the response, and then starts
+	// the revoke call.
 	succeeds := r.service.removal + stopMargin + r.service.timeout + revokeMargin
 	id, err := stream.Go(&leasev1.KeepAlive{
 		Lease: r.lease, Ask: leasev1.Ask_ASK_STOP, Ticket: r.ticket, SpanContext: r.call.SpanContext, RevokeMs: uint32(succeeds.Milliseconds()),
@@ -203,7 +219,7 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	select {
 	case answer := <-answered:
 		if answer.GetOutcome() == leasev1.Outcome_OUTCOME_DONE {
-			r.epoch = cmp.Or(max(r.epoch, answer.GetEpoch()), math.MaxUint64) // one of an older version tells none
+			r.epoch = cmp.Or(max(r.epoch, answer.GetEpoch()), math.MaxUint64) // older versions report no epoch
 			r.granted = answer.GetGrantedSequence()
 		}
 		if answer.GetOutcome() == leasev1.Outcome_OUTCOME_NOT_OWNER {
@@ -216,7 +232,8 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	}
 }
 
-// resume tells who stopped that nothing comes of it. If it does not hear that, it finds out by itself, later.
+// resume notifies the instance that blocked renewals that the revoke had no effect. If the message
+// is lost, the instance finds out by itself later.
 func (r *revoking) resume() {
 	if r.stopped == nil {
 		return
@@ -228,7 +245,7 @@ func (r *revoking) resume() {
 	_, _ = stream.Go(&leasev1.KeepAlive{Lease: r.lease, Ask: leasev1.Ask_ASK_RESUME, Ticket: r.ticket}, keepAliveBytes, make(verdict, 1))
 }
 
-// verdict waits for one answer; a stream that ended gives nil. It holds one.
+// verdict receives one response, or nil if the stream ended. Its capacity must be 1.
 type verdict chan *leasev1.KeepAliveAnswer
 
 // Done implements batch.Waiter.

@@ -18,11 +18,12 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 )
 
-// RemovalTimeDefault is how long an instance that the consensus tier does not hear of keeps its right to acknowledge keepalives, as that tier
-// sets it. An owner that it hears of knows after as long what had happened at the beginning of that time.
+// RemovalTimeDefault is how long an instance keeps its ownership lease, and so may acknowledge
+// keepalives, without contact with the consensus tier. That tier sets the value. An owner that is
+// in contact learns of any change within the same time.
 const RemovalTimeDefault = 2 * time.Second
 
-// Caller makes calls to the consensus tier; calls.Client is one.
+// Caller sends calls to the consensus tier. calls.Client implements it.
 type Caller interface {
 	Do(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error)
 }
@@ -37,19 +38,20 @@ type Service struct {
 	log       *slog.Logger
 }
 
-// NewService makes a Service; removal is the removal time, RemovalTimeDefault unless the cluster says otherwise, and timeout bounds the calls
-// of the Caller.
+// NewService returns a Service. removal is the cluster's removal time, normally RemovalTimeDefault,
+// and timeout is the time limit of the Caller's calls.
 func NewService(
 	instances *Instances, follower *topology.Follower, caller Caller, removal, timeout time.Duration, log *slog.Logger,
 ) *Service {
 	return &Service{instances: instances, topology: follower, caller: caller, removal: removal, timeout: timeout, log: log}
 }
 
-// looksMax bounds how often a question for the rest of a lease begins anew.
+// looksMax limits the attempts at one TimeToLive request.
 const looksMax = 3
 
-// TimeToLive joins the keys and the granted TTL from the consensus tier with the rest of the time from the owner. Where the owner says that the
-// lease is gone, the consensus tier is asked again: at the revision of its first answer the lease and its keys were there.
+// TimeToLive combines the keys and granted TTL from the consensus tier with the remaining TTL from
+// the owner. If the owner reports that the lease is gone, it queries the consensus tier again,
+// because the lease and its keys still existed at the revision of the first response.
 func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	for range looksMax {
 		if answer, err := s.timeToLive(ctx, call); answer != nil || err != nil {
@@ -59,7 +61,7 @@ func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	return nil, status.Error(codes.Unavailable, "etcdserver: the lease is revoked and granted again all the time")
 }
 
-// timeToLive gives no answer if the lease went between the two questions.
+// timeToLive makes one attempt. It returns nil, nil if the lease ended between the two queries.
 func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	answer, err := s.caller.Do(ctx, call)
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
@@ -79,7 +81,7 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 		return nil, err
 	}
 	if response.GetTTL() == -1 {
-		return nil, nil //nolint:nilnil // as the comment says
+		return nil, nil //nolint:nilnil // see the doc comment
 	}
 	encoded, err := proto.Marshal(&response)
 	if err != nil {
@@ -88,7 +90,7 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	return &consensusv1.Answer{Response: encoded, Revision: answer.GetRevision()}, nil
 }
 
-// remaining asks the owner for the rest of a lease in seconds, -1 if the lease is gone.
+// remaining returns a lease's remaining TTL in seconds from its owner, or -1 if the lease is gone.
 func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.removal)
 	defer cancel()
@@ -99,7 +101,7 @@ func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
 			return 0, unreached
 		}
 		if rest := s.remainingAt(ctx, to, lease); rest != nil {
-			switch rest.GetOutcome() { //nolint:exhaustive // the others are asked again
+			switch rest.GetOutcome() { //nolint:exhaustive // other outcomes are retried
 			case leasev1.Outcome_OUTCOME_RENEWED:
 				return rest.GetRemainingTtlS(), nil
 			case leasev1.Outcome_OUTCOME_NOT_FOUND:

@@ -10,19 +10,24 @@ import (
 )
 
 const (
-	// silenceMax is how long an instance may owe answers and say nothing. It answers within half a second, if only to be asked again, or within
-	// a second where it asks the consensus tier. A network that drops packets ends no stream for 13 s.
+	// silenceMax is how long an instance with outstanding responses may stay silent. An instance
+	// responds within half a second, if only to request a retry, or within a second if it queries
+	// the consensus tier. Without this limit, a network that drops packets would take 13 s to break
+	// the stream.
 	silenceMax = 1500 * time.Millisecond
-	// directlyEvery is how often an instance that is reached through another one is asked directly.
+	// directlyEvery is the interval between direct probes of an instance that is reached through a
+	// relay.
 	directlyEvery = time.Second
 )
 
-// way leads to one instance: directly, or through another one that passes calls on. Whenever its stream has ended it tries the next of these.
+// way is the route to one instance, either direct or relayed through another instance. Each time
+// its stream ends, it tries the next route.
 type way struct {
 	*keepHolder
 	instances *Instances
 	to        instance
-	// tried counts those that were tried since the direct one worked, and through is whom the last leads to first.
+	// tried counts the routes tried since the direct one last worked. through is the first hop of
+	// the latest route.
 	tried   atomic.Uint32
 	through atomic.Pointer[instance]
 }
@@ -37,7 +42,8 @@ func newWay(instances *Instances, to instance) *way {
 func (w *way) open() (*keepStream, error) {
 	firsts := []instance{w.to}
 	for _, one := range w.instances.topology.Table().View.GetInstances() {
-		// One in this process reaches no more than the proxy itself. Its address may change, its name does not.
+		// An instance in this process has the same connectivity as the proxy, so it is useless as a
+		// relay. Compare names, because its address may change.
 		if other := instanceOf(one); other != w.to && other.name != w.instances.own {
 			firsts = append(firsts, other)
 		}
@@ -51,7 +57,7 @@ func (w *way) open() (*keepStream, error) {
 	return stream, err
 }
 
-// returns ends a stream through another instance as soon as the direct way works again.
+// returns closes a relayed stream as soon as the direct route works again.
 func (w *way) returns(stream *keepStream) {
 	for {
 		select {
@@ -73,7 +79,8 @@ func (w *way) returns(stream *keepStream) {
 	}
 }
 
-// remaining asks for the rest of a lease on the way that keepalives take. If that does not work, the next one does for both.
+// remaining requests a lease's remaining TTL over the route that keepalives use. On failure it
+// closes the stream, so that both move to the next route.
 func (w *way) remaining(ctx context.Context, lease int64) (*leasev1.RemainingResponse, error) {
 	stream, err := w.Stream()
 	if err != nil {
