@@ -43,19 +43,18 @@ func TestAwaitEnds(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newClient()
-			for _, pause := range []time.Duration{0, lookEvery / 2, lookEvery - 1, time.Second} {
+			for _, pause := range []time.Duration{0, 25 * time.Millisecond, time.Second} {
 				time.Sleep(pause)
 				outcome, after := await(t.Context(), c, class, c.config.Topology.Table())
 				require.Equal(t, want.outcome, outcome)
 				require.GreaterOrEqual(t, after, want.after)
-				require.LessOrEqual(t, after, want.after+lookEvery)
+				require.LessOrEqual(t, after, want.after)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			outcome, after := await(ctx, c, class, c.config.Topology.Table())
 			require.Equal(t, expired, outcome)
-			require.LessOrEqual(t, after, time.Second+contextEvery*lookEvery)
-			time.Sleep(2 * lookEvery) // until the attendant has gone
+			require.LessOrEqual(t, after, time.Second)
 		})
 	}
 }
@@ -66,17 +65,16 @@ func TestAwaitFollowsTheTopology(t *testing.T) {
 		c := newClient()
 		before := c.config.Topology.Table()
 		go func() {
-			time.Sleep(lookEvery / 2)
+			time.Sleep(25 * time.Millisecond)
 			c.config.Topology.Viewed(&feedv1.View{Epoch: 1})
 		}()
 		outcome, after := await(t.Context(), c, routing.Linearizable, before)
 		require.Equal(t, routing.Lost, outcome)
-		require.Equal(t, lookEvery/2, after)
+		require.Equal(t, 25*time.Millisecond, after)
 		require.NotSame(t, before, c.config.Topology.Table())
 		outcome, after = await(t.Context(), c, routing.Linearizable, before)
 		require.Equal(t, routing.Lost, outcome)
 		require.Zero(t, after)
-		time.Sleep(2 * lookEvery) // until the attendant has gone
 	})
 }
 
@@ -89,7 +87,7 @@ func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 		outcome, after := await(t.Context(), c, routing.Write, before)
 		require.Equal(t, routing.Lost, outcome)
 		require.GreaterOrEqual(t, after, settledAfter)
-		require.LessOrEqual(t, after, settledAfter+lookEvery)
+		require.LessOrEqual(t, after, settledAfter)
 
 		w, answer := newWaiter(), &consensusv1.Answer{NotProposed: true}
 		time.AfterFunc(settledAfter/2, func() { w.Done(answer, nil) })
@@ -97,7 +95,6 @@ func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 		r, outcome := a.await(w, &own{}, 0, "own", before)
 		require.Equal(t, routing.Answered, outcome)
 		require.Same(t, answer, r.answer)
-		time.Sleep(2 * lookEvery) // until the attendant has gone
 	})
 }
 
@@ -121,7 +118,6 @@ func TestAwaitLeavesNothingBehind(t *testing.T) {
 			require.Same(t, answer, r.answer)
 			require.Empty(t, w.done)
 		}
-		time.Sleep(2 * lookEvery) // until the attendant has gone
 	})
 }
 

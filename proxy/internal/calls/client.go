@@ -61,9 +61,8 @@ type Config struct {
 
 // Client makes calls. Its methods may be called from any goroutine.
 type Client struct {
-	config    Config
-	waiters   sync.Pool
-	attendant attendant
+	config  Config
+	waiters sync.Pool
 
 	// nodes maps endpoints to node; they are few and looked up by every call.
 	nodes sync.Map
@@ -75,9 +74,8 @@ type Client struct {
 // New makes a Client; streams open with the first calls.
 func New(config Config) *Client {
 	return &Client{
-		config:    config,
-		attendant: attendant{changed: config.Topology.Changed},
-		waiters:   sync.Pool{New: func() any { return newWaiter() }},
+		config:  config,
+		waiters: sync.Pool{New: func() any { return newWaiter() }},
 	}
 }
 
@@ -92,7 +90,18 @@ func (c *Client) Close() {
 type result struct {
 	answer *consensusv1.Answer
 	err    error
-	called bool // no outcome, but the attendant's word
+}
+
+// waiter receives the outcome of one attempt. It is reused by later calls.
+type waiter struct {
+	done  chan result
+	timer *time.Timer
+}
+
+func newWaiter() *waiter {
+	w := &waiter{done: make(chan result, 1), timer: time.NewTimer(time.Hour)}
+	w.timer.Stop()
+	return w
 }
 
 func (w *waiter) Done(answer *consensusv1.Answer, err error) {

@@ -108,34 +108,31 @@ func (a *attempts) await(w *waiter, way way, id uint64, endpoint string, table *
 		return r, routing.Answered
 	default:
 	}
-	f, attendant := a.newFailover(endpoint, table), &a.client.attendant
-	attendant.add(a.ctx, w, f.until)
-	defer attendant.remove(w)
+	f := a.newFailover(endpoint, table)
+	defer w.timer.Stop()
 	for {
-		// The first pass covers topology changes from before add, which the attendant does not report.
-		until := f.until
-		if f.observe(a.client.config.Topology.Table()) {
+		current, changed := a.client.config.Topology.Changed()
+		if f.observe(current) {
 			a.admission.release() // the writes behind this one go elsewhere
 			if outcome, abandon := f.nodeLost(way, id); abandon {
 				a.avoid = endpoint
 				return result{}, outcome
 			}
 		}
-		if !f.until.Equal(until) {
-			attendant.expect(w, f.until)
-		}
-		r := <-w.done
-		if !r.called {
+		w.timer.Reset(time.Until(f.until))
+		select {
+		case r := <-w.done:
 			return r, routing.Answered
-		}
-		now := time.Now()
-		over := a.ctx.Err() != nil || !now.Before(a.over)
-		timedOut := !over && f.timedOut(now, a.began, &a.client.lag)
-		attendant.heard(w, f.until)
-		switch {
-		case over:
+		case <-a.ctx.Done():
 			return result{}, expired
-		case timedOut:
+		case <-changed:
+			continue
+		case <-w.timer.C:
+		}
+		switch now := time.Now(); {
+		case !now.Before(a.over):
+			return result{}, expired
+		case f.timedOut(now, a.began, &a.client.lag):
 			a.avoid = endpoint
 			return result{}, routing.Lost
 		}

@@ -10,11 +10,14 @@ import (
 // lagsFor is how long a lagging member gets no reads that others can answer.
 const lagsFor = 10 * time.Second
 
+// answeredResolution limits how often the time of a member's last answer is stored.
+const answeredResolution = 50 * time.Millisecond
+
 // lagTracker records how members serve the reads that any of them can answer. It is safe for concurrent use.
 type lagTracker struct {
 	// timedOut maps endpoints to the time at which such a read last timed out there.
 	timedOut sync.Map
-	// answered maps endpoints to their lastAnswer, to within lookEvery. It is kept by class, because a member that is cut off from
+	// answered maps endpoints to their lastAnswer, to within answeredResolution. It is kept by class, because a member that is cut off from
 	// the leader still answers serializable reads.
 	answered [routing.Serializable + 1]sync.Map
 }
@@ -35,7 +38,7 @@ func (l *lagTracker) lagging(endpoint string) bool {
 
 // markAnswered records a successful read. Most calls only read the map.
 func (l *lagTracker) markAnswered(endpoint string, class routing.Class, revision int64) {
-	if now := time.Now(); !l.answeredSince(endpoint, class, now.Add(-lookEvery), 0) {
+	if now := time.Now(); !l.answeredSince(endpoint, class, now.Add(-answeredResolution), 0) {
 		l.answered[class].Store(endpoint, lastAnswer{at: now, revision: revision})
 	}
 }

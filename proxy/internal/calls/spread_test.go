@@ -82,7 +82,7 @@ func followed(t *testing.T) (c *Client, follower *member) {
 		cancel()
 		<-ended
 		pool.Close()
-		time.Sleep(7 * time.Second) // until the last answer has come and the attendant has gone
+		time.Sleep(7 * time.Second) // until the last answer has come
 	})
 	synctest.Wait()
 	require.Equal(t, []string{"follower"}, c.config.Topology.Table().Followers())
@@ -156,7 +156,7 @@ func TestSerializableReadsSpareALaggard(t *testing.T) {
 		c, follower := followed(t)
 		c.nodes.Store("leader", &member{id: 1})
 		follower.hangs.Store(true)
-		for _, longest := range []time.Duration{hungAfter + lookEvery + routing.BackoffLongest, 10 * time.Millisecond} {
+		for _, longest := range []time.Duration{hungAfter + routing.BackoffLongest, 10 * time.Millisecond} {
 			began := time.Now()
 			_, err := c.Do(t.Context(), &Call{Class: routing.Serializable, Request: []byte("1ms")})
 			require.NoError(t, err)

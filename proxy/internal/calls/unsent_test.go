@@ -105,7 +105,6 @@ func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 		cancel()
 		<-ended
 		pool.Close()
-		time.Sleep(2 * lookEvery) // until the attendant has gone
 	})
 	return c, voters
 }
