@@ -21,7 +21,8 @@ func TestImports(t *testing.T) {
 		{Import: "go.etcd.io/bbolt", Allowed: []string{"internal/store"}, TestsMay: true, Because: "the store alone knows what the database is"},
 		{
 			Import: "go.etcd.io/raft/v3", Except: []string{"go.etcd.io/raft/v3/raftpb"},
-			Allowed: []string{"internal/raftnode", "app"}, TestsMay: true, Because: "the raft loop alone drives raft",
+			Allowed: []string{"internal/raftnode", "internal/datadir"}, TestsMay: true,
+			Because: "only the Raft loop drives Raft; datadir bootstraps it and forces a new cluster offline",
 		},
 	}
 	pure := []string{

@@ -63,7 +63,7 @@ func differing(t *testing.T, members []*member3) (wrong *member3) {
 		}
 	}
 	require.NoError(t, wrong.stop())
-	falsify(t, wrong.cfg.databasePath(), "k")
+	falsify(t, wrong.cfg.dir().DatabasePath(), "k")
 	return wrong
 }
 
@@ -75,7 +75,7 @@ func TestTheMemberThatDiffersIsNamed(t *testing.T) {
 	var leader *member3
 	compared := func() bool { // by a member that leads all the time
 		leader = leaderOf(t, members)
-		return consistency.New(peerHashes{leader.node}, slog.New(slog.DiscardHandler)).Compare(t.Context()) == nil
+		return consistency.New(leader.node.hashes, slog.New(slog.DiscardHandler)).Compare(t.Context()) == nil
 	}
 	require.Eventually(t, compared, 20*time.Second, 50*time.Millisecond, "a member that is down is passed over")
 	require.Empty(t, leader.node.machine.Alarms())
@@ -121,11 +121,11 @@ func TestTheCompactHashesDiffer(t *testing.T) {
 	compact(t, members, revision)
 	require.Eventually(t, func() bool {
 		leader := leaderOf(t, members)
-		checker := consistency.New(peerHashes{leader.node}, slog.New(slog.DiscardHandler))
+		checker := consistency.New(leader.node.hashes, slog.New(slog.DiscardHandler))
 		if err := checker.Compacted(t.Context()); err != nil {
 			return false
 		}
-		return peerHashes{leader.node}.Raised(wrong.node.memberID)
+		return leader.node.hashes.Raised(wrong.node.memberID)
 	}, 20*time.Second, 50*time.Millisecond)
 }
 

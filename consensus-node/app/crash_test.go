@@ -97,7 +97,7 @@ func newVictim(t *testing.T, rng *rand.Rand) *victim {
 
 func (v *victim) readDatabase() []byte {
 	v.t.Helper()
-	data, err := os.ReadFile(v.cfg.databasePath())
+	data, err := os.ReadFile(v.cfg.dir().DatabasePath())
 	require.NoError(v.t, err)
 	return data
 }
@@ -121,7 +121,7 @@ func (v *victim) burst() (images []image) {
 		v.outOfBand()
 	}
 	v.fs.ForkAt(0, 0, nil) // what was not reached is called off
-	v.seen.read(v.t, v.fs.Fork(0), v.cfg.logDir())
+	v.seen.read(v.t, v.fs.Fork(0), v.cfg.dir().LogDir())
 	return images
 }
 
@@ -198,10 +198,10 @@ func (v *victim) commit() (images []image) {
 	_, applied := nodeText(v.t, v.node.Node)
 	log, acknowledged := v.fs.Fork(v.rng.Uint64()), v.acknowledged.Load()
 	before := v.database
-	require.NoError(v.t, v.node.disk.store.Flush(v.t.Context()))
+	require.NoError(v.t, v.node.disk.Store.Flush(v.t.Context()))
 	v.database = v.readDatabase()
-	v.seen.read(v.t, v.fs.Fork(0), v.cfg.logDir())
-	if v.node.disk.store.Durable() > applied {
+	v.seen.read(v.t, v.fs.Fork(0), v.cfg.dir().LogDir())
+	if v.node.disk.Store.Durable() > applied {
 		return nil // the node has written something of its own between the two: they are not of one moment
 	}
 	torn := func(what string, database []byte) {
@@ -261,9 +261,9 @@ func (v *victim) restore(img image) {
 	seen := maps.Clone(v.seen)
 	what := fmt.Sprintf("%s, power cut %v", img.what, powerCut)
 	cfg := crashConfig(t, t.TempDir())
-	cfg.logFS = redirected{FS: img.log, from: cfg.logDir(), to: v.cfg.logDir()}
-	require.NoError(t, os.MkdirAll(cfg.snapDir(), 0o700))
-	require.NoError(t, os.WriteFile(cfg.databasePath(), img.database, 0o600))
+	cfg.logFS = redirected{FS: img.log, from: cfg.dir().LogDir(), to: v.cfg.dir().LogDir()}
+	require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
+	require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), img.database, 0o600))
 
 	opened, err := Open(cfg, discarding())
 	require.NoError(t, err, what)
@@ -274,7 +274,7 @@ func (v *victim) restore(img image) {
 	node := runNode(t, cfg)
 	require.Eventually(t, node.Listed, 20*time.Second, time.Millisecond)
 	text, index = nodeText(t, node.Node)
-	seen.read(t, redirected{FS: img.log.Fork(0), from: cfg.logDir(), to: v.cfg.logDir()}, cfg.logDir())
+	seen.read(t, redirected{FS: img.log.Fork(0), from: cfg.dir().LogDir(), to: v.cfg.dir().LogDir()}, cfg.dir().LogDir())
 	want := replay(t, seen, index)
 	require.Equal(t, want.text(t), text, what+": state is not that of the log replayed once")
 	view := want.machine.View()
@@ -299,7 +299,7 @@ func (m *model) keys() (keys []string) {
 
 func storedKeys(t *testing.T, n *Node) (keys []string) {
 	t.Helper()
-	reader, err := n.disk.store.Reader()
+	reader, err := n.disk.Store.Reader()
 	require.NoError(t, err)
 	defer reader.Close()
 	var damage error

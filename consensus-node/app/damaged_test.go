@@ -23,7 +23,7 @@ func TestADamagedDatabaseIsRefused(t *testing.T) {
 		c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 3000)}))
 	}
 	node.stop()
-	good, err := os.ReadFile(cfg.databasePath())
+	good, err := os.ReadFile(cfg.dir().DatabasePath())
 	require.NoError(t, err)
 	pageBytes := os.Getpagesize()
 	for name, damage := range map[string]func() (data []byte, says string){
@@ -44,17 +44,17 @@ func TestADamagedDatabaseIsRefused(t *testing.T) {
 		},
 	} {
 		data, says := damage()
-		require.NoError(t, os.WriteFile(cfg.databasePath(), data, 0o600))
+		require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), data, 0o600))
 		_, err := Open(testConfig(t, dir), discarding())
-		require.ErrorContains(t, err, cfg.databasePath(), name)
+		require.ErrorContains(t, err, cfg.dir().DatabasePath(), name)
 		require.ErrorContains(t, err, says, name)
 		require.ErrorContains(t, err, "remove this member from the cluster, empty its data directory and add it again", name)
 		require.NotContains(t, err.Error(), "\n", name)
 		require.Equal(t, failure.ExitStorage, failure.ExitCode(err), name)
-		after, err := os.ReadFile(cfg.databasePath())
+		after, err := os.ReadFile(cfg.dir().DatabasePath())
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(data, after), "%s: a refused file was written to", name)
 	}
-	require.NoError(t, os.WriteFile(cfg.databasePath(), good, 0o600))
+	require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), good, 0o600))
 	runNode(t, testConfig(t, dir))
 }

@@ -62,7 +62,7 @@ func TestForceNewCluster(t *testing.T) {
 		require.Equal(t, clusterID, gotCluster)
 		require.Equal(t, memberID, gotMember)
 		for _, id := range ids {
-			require.True(t, leader.node.isRemoved(id))
+			require.True(t, leader.node.views.Members().IsRemoved(id))
 		}
 		got := read[pb.RangeResponse](t, askLeader(t, forced, call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})))
 		require.EqualValues(t, 21, got.GetCount())
@@ -124,7 +124,7 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 			}
 			alone.cfg.ForceNewCluster = true
 		},
-		func([]*member3) { require.NoError(t, os.Remove(alone.cfg.forcedPath())) },
+		func([]*member3) { require.NoError(t, os.Remove(alone.cfg.dir().ForcedPath())) },
 	} {
 		alone.start(listen(t, alone.address))
 		put(t, forced, "forced")
@@ -153,7 +153,7 @@ func TestForceNewClusterWaitsForAnElection(t *testing.T) {
 	put(t, members, "a")
 	awaitNames(t, members)
 	forced := members[0]
-	require.Eventually(t, func() bool { return forced.node.disk.store.Durable() >= forced.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return forced.node.disk.Store.Durable() >= forced.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
 	for _, m := range members {
 		require.NoError(t, m.stop())
 	}

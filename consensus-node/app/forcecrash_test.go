@@ -23,7 +23,7 @@ func TestForceNewClusterOfTheOnlyVoterKeepsWhatWasAcknowledged(t *testing.T) {
 		read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
 	}
 	killed := testConfig(t, t.TempDir(), "--force-new-cluster")
-	require.NoError(t, os.CopyFS(killed.logDir(), os.DirFS(node.cfg.logDir()))) // as a kill would leave it
+	require.NoError(t, os.CopyFS(killed.dir().LogDir(), os.DirFS(node.cfg.dir().LogDir()))) // as a kill would leave it
 
 	forced := runNode(t, killed)
 	got := read[pb.RangeResponse](t, newCaller(t, forced.direct).do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k")}))[0])
@@ -38,35 +38,35 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 	source := testConfig(t, t.TempDir())
 	node := runNode(t, source)
 	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
-	require.NoError(t, node.disk.store.Flush(t.Context()))
-	meta, err := node.disk.store.Meta()
+	require.NoError(t, node.disk.Store.Flush(t.Context()))
+	meta, err := node.disk.Store.Meta()
 	require.NoError(t, err)
 	mark := wal.SnapshotMark{Index: meta.Index, Term: meta.Term, ConfState: meta.ConfState}
 	node.stop()
-	database, err := os.ReadFile(source.databasePath())
+	database, err := os.ReadFile(source.dir().DatabasePath())
 	require.NoError(t, err)
 
 	for name, image := range map[string]bool{"without the image": false, "with it": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := testConfig(t, t.TempDir())
-			first, err := cfg.firstMembers()
+			first, err := cfg.flags().Member()
 			require.NoError(t, err)
-			require.NoError(t, createLog(cfg, first))
-			log, _, err := wal.Open(vfs.OS{}, cfg.logDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
+			require.NoError(t, cfg.dir().Create(first))
+			log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 			require.NoError(t, err)
 			require.NoError(t, log.MarkSnapshot(mark))
 			require.NoError(t, log.Close())
-			require.NoError(t, os.MkdirAll(cfg.snapDir(), 0o700))
+			require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
 			if image {
-				require.NoError(t, os.WriteFile(cfg.databasePath(), database, 0o600))
+				require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), database, 0o600))
 			}
 			cfg.ForceNewCluster = true
 			if !image {
 				_, err := Open(cfg, discarding())
 				require.ErrorContains(t, err, "the database ends before the log begins")
 				require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
-				log, state, err := wal.Open(vfs.OS{}, cfg.logDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
+				log, state, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 				require.NoError(t, err)
 				require.Empty(t, state.Entries)
 				require.NoError(t, log.Close())

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -119,12 +120,12 @@ func TestKilledDuringAnInstall(t *testing.T) {
 		_ = away.stop() // with the failure that it was given
 
 		away.cfg.DataDir, away.cfg.onSnapshot = copied, nil
-		incoming, err := filepath.Glob(filepath.Join(away.cfg.snapDir(), "incoming-*"))
+		incoming, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
 		require.NoError(t, err)
 		require.Len(t, incoming, map[raftnode.SnapshotStep]int{raftnode.SnapshotReceived: 1, raftnode.SnapshotMarked: 1}[step], "%s", step)
 		node, err := Open(away.cfg, discarding())
 		require.NoError(t, err, "%s", step)
-		begins := node.disk.state.Snapshot.Index
+		begins := node.disk.State.Snapshot.Index
 		if step == raftnode.SnapshotReceived {
 			require.LessOrEqual(t, begins, before, "the old state goes on")
 		} else {
@@ -132,7 +133,7 @@ func TestKilledDuringAnInstall(t *testing.T) {
 			require.Equal(t, begins, node.raft.Status().Applied, "the image is the state")
 		}
 		require.NoError(t, node.Close())
-		left, err := filepath.Glob(filepath.Join(away.cfg.snapDir(), "incoming-*"))
+		left, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
 		require.NoError(t, err)
 		require.Empty(t, left)
 
@@ -316,7 +317,7 @@ func TestAnotherImageIsRefused(t *testing.T) {
 	_, err = image.WriteTo(f)
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(f.Close(), image.Close()))
-	require.NoError(t, checkImage(image.Metadata(), path))
+	require.NoError(t, peers.CheckSnapshot(image.Metadata(), path))
 	for says, change := range map[string]func(*raftpb.SnapshotMetadata){
 		"announced as of index": func(m *raftpb.SnapshotMetadata) { m.Index = new(m.GetIndex() + 1) },
 		"in term":               func(m *raftpb.SnapshotMetadata) { m.Term = new(m.GetTerm() + 1) },
@@ -325,12 +326,12 @@ func TestAnotherImageIsRefused(t *testing.T) {
 		changed := proto.Clone(image.Metadata()).(*raftpb.SnapshotMetadata)
 		change(changed)
 		m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: changed}}
-		err := receiver{node.raft}.ReceiveSnapshot(t.Context(), m, path)
+		err := peers.Receiver{Node: node.raft}.ReceiveSnapshot(t.Context(), m, path)
 		require.ErrorIs(t, err, raftnode.ErrSnapshotRefused)
 		require.ErrorContains(t, err, says)
 	}
 	require.NoError(t, os.WriteFile(path, []byte(strings.Repeat("x", 1<<16)), 0o600))
-	require.ErrorContains(t, checkImage(image.Metadata(), path), "cannot be read")
+	require.ErrorContains(t, peers.CheckSnapshot(image.Metadata(), path), "cannot be read")
 }
 
 // Old segments of the log go while writes go on, so the log takes as much space as its newest entries need.
@@ -346,7 +347,7 @@ func TestLogOnDiskIsBounded(t *testing.T) {
 	}
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		bytes := int64(0)
-		files, err := os.ReadDir(cfg.logDir())
+		files, err := os.ReadDir(cfg.dir().LogDir())
 		require.NoError(c, err)
 		for _, f := range files {
 			info, err := f.Info()

@@ -28,8 +28,8 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 			request := &pb.PutRequest{Key: []byte{'a' + byte(i)}, Value: []byte(value)}
 			read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, request))[0])
 		}
-		require.NoError(t, node.disk.store.Flush(t.Context()))
-		opened, err := node.disk.store.Image(t.Context())
+		require.NoError(t, node.disk.Store.Flush(t.Context()))
+		opened, err := node.disk.Store.Image(t.Context())
 		require.NoError(t, err)
 		var data bytes.Buffer
 		_, err = opened.WriteTo(&data)
@@ -44,29 +44,29 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 	require.NoError(t, os.CopyFS(early, os.DirFS(source.DataDir)))
 	image, mark := fill("new")
 	seen := history{}
-	seen.read(t, vfs.OS{}, source.logDir())
+	seen.read(t, vfs.OS{}, source.dir().LogDir())
 	before := history{}
 	before.read(t, vfs.OS{}, filepath.Join(early, "member", "log"))
 	require.Greater(t, mark.Index, uint64(len(before)))
 
 	received := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		require.NoError(t, os.WriteFile(raftnode.IncomingImage(cfg.snapDir(), mark.Index), image, 0o600))
+		require.NoError(t, os.WriteFile(raftnode.IncomingImage(cfg.dir().SnapDir(), mark.Index), image, 0o600))
 	}
 	marked := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		log, _, err := wal.Open(vfs.OS{}, cfg.logDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
+		log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 		require.NoError(t, err)
 		require.NoError(t, log.MarkSnapshot(mark))
 		require.NoError(t, log.Close())
 	}
 	renamed := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		require.NoError(t, os.WriteFile(cfg.databasePath(), image, 0o600))
+		require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), image, 0o600))
 	}
 	partial := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		name := filepath.Join(cfg.snapDir(), "incoming-1"+raftnode.PartialSuffix)
+		name := filepath.Join(cfg.dir().SnapDir(), "incoming-1"+raftnode.PartialSuffix)
 		require.NoError(t, os.WriteFile(name, image[:len(image)/2], 0o600))
 	}
 	for name, c := range map[string]struct {
@@ -103,7 +103,7 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 			require.NoError(t, opened.Close())
 			node := runNode(t, cfg)
 			read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
-			names, err := filepath.Glob(filepath.Join(cfg.snapDir(), "incoming-*"))
+			names, err := filepath.Glob(filepath.Join(cfg.dir().SnapDir(), "incoming-*"))
 			require.NoError(t, err)
 			require.Empty(t, names)
 		})

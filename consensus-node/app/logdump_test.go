@@ -10,18 +10,19 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // dump runs "log dump" and gives its lines.
-func dump(t *testing.T, dir string) (lines []dumped, err error) {
+func dump(t *testing.T, dir string) (lines []cli.DumpLine, err error) {
 	t.Helper()
 	var out strings.Builder
 	err = DumpLog(config.Source{Args: []string{"--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"}}, &out)
 	for text := range strings.Lines(out.String()) {
-		var line dumped
+		var line cli.DumpLine
 		require.NoError(t, json.Unmarshal([]byte(text), &line), text)
 		lines = append(lines, line)
 	}
@@ -31,7 +32,7 @@ func dump(t *testing.T, dir string) (lines []dumped, err error) {
 // lastSegment is the newest file of a log.
 func lastSegment(t *testing.T, cfg *Config) string {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(cfg.logDir(), "*.log"))
+	names, err := filepath.Glob(filepath.Join(cfg.dir().LogDir(), "*.log"))
 	require.NoError(t, err)
 	require.NotEmpty(t, names)
 	return names[len(names)-1]

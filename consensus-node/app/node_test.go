@@ -436,7 +436,7 @@ func TestTheOnlyMemberMayBeRenamed(t *testing.T) {
 	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("a")}))[0])
 	node.stop()
 	cfg := testConfig(t, dir, "--initial-cluster-token=other", "--name=n2", "--initial-advertise-peer-urls=http://127.0.0.1:3")
-	cfg.recall(t.Context(), slog.New(slog.DiscardHandler))
+	require.NoError(t, Join(t.Context(), cfg, slog.New(slog.DiscardHandler)))
 	c := newCaller(t, runNode(t, cfg).direct)
 	require.EqualValues(t, 1, read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")}))[0]).Count)
 	require.Eventually(t, func() bool {

@@ -26,20 +26,20 @@ func TestAKilledFirstStartBeginsAgain(t *testing.T) {
 	t.Parallel()
 	first := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		members, err := cfg.firstMembers()
+		members, err := cfg.flags().Member()
 		require.NoError(t, err)
-		require.NoError(t, createLog(cfg, members))
+		require.NoError(t, cfg.dir().Create(members))
 	}
 	for name, leave := range map[string]func(t *testing.T, cfg *Config){
 		"an empty log": first,
 		"an empty directory for the log": func(t *testing.T, cfg *Config) {
 			t.Helper()
-			require.NoError(t, os.MkdirAll(cfg.logDir(), 0o700))
+			require.NoError(t, os.MkdirAll(cfg.dir().LogDir(), 0o700))
 		},
 		"first entries without a hard state": func(t *testing.T, cfg *Config) {
 			t.Helper()
 			first(t, cfg)
-			log, _, err := wal.Open(vfs.OS{}, cfg.logDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
+			log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 			require.NoError(t, err)
 			entry := &raftpb.Entry{Index: new(uint64(1)), Term: new(uint64(1)), Type: raftpb.EntryConfChange.Enum(), Data: []byte("torn")}
 			require.NoError(t, log.Append([]*raftpb.Entry{entry}, nil, true))
@@ -70,7 +70,7 @@ func TestALostDatabaseIsReplayed(t *testing.T) {
 	node := runNode(t, cfg)
 	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
 	node.stop()
-	require.NoError(t, os.Remove(cfg.databasePath()))
+	require.NoError(t, os.Remove(cfg.dir().DatabasePath()))
 	node = runNode(t, testConfig(t, dir))
 	got := read[pb.RangeResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("k")}))[0])
 	require.Len(t, got.GetKvs(), 1)
@@ -100,11 +100,11 @@ func TestTheDirectoryOfAnotherMemberIsRefused(t *testing.T) {
 func TestExitCodesOfFailures(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, testConfig(t, t.TempDir()))
-	require.Equal(t, failure.ExitRemoved, failure.ExitCode(node.errRemoved()))
+	require.Equal(t, failure.ExitRemoved, failure.ExitCode(node.cfg.dir().RemovedError(node.memberID)))
 
 	cfg := testConfig(t, t.TempDir())
-	require.NoError(t, os.MkdirAll(cfg.snapDir(), 0o700))
-	require.NoError(t, os.WriteFile(cfg.databasePath(), []byte("x"), 0o600))
+	require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
+	require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), []byte("x"), 0o600))
 	_, err := Open(cfg, discarding())
 	require.Equal(t, failure.ExitStorage, failure.ExitCode(err), "a database without its log")
 }

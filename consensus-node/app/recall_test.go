@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -24,7 +25,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 	put(t, members, "a")
 	awaitNames(t, members)
 	away := members[2]
-	require.Eventually(t, func() bool { return away.node.disk.store.Durable() >= away.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return away.node.disk.Store.Durable() >= away.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
 	require.NoError(t, away.stop())
 	recalled := func(flags ...string) *Config {
 		t.Helper()
@@ -84,7 +85,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 	restart := func() {
 		t.Helper()
 		equalHashes(t, members, put(t, members, "d"))
-		require.Eventually(t, func() bool { return away.node.disk.store.Durable() >= away.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return away.node.disk.Store.Durable() >= away.node.raft.Status().Applied }, 20*time.Second, time.Millisecond)
 		require.NoError(t, away.stop())
 		away.cfg = recalled("--initial-advertise-peer-urls=" + url)
 		away.start(listen(t, moved.Addr().String()))
@@ -98,10 +99,9 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 	restart()
 	require.NotContains(t, away.node.PeerAddresses(), former)
 	require.Eventually(t, func() bool {
-		others := &members[0].node.hints
-		others.mu.Lock()
-		defer others.mu.Unlock()
-		return slices.Equal([]string{"http://" + moved.Addr().String()}, others.urls[away.node.memberID])
+		learned := map[uint64][]string{}
+		members[0].node.events.AddLearned(learned, &member.List{})
+		return slices.Equal([]string{"http://" + moved.Addr().String()}, learned[away.node.memberID])
 	}, 20*time.Second, time.Millisecond, "nor do the others hear of it")
 }
 

@@ -6,9 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/bootstrap"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -38,12 +43,40 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 	}.Main(ctx, src, stdout, stderr)
 }
 
+// Snapshot runs "snapshot restore" or "snapshot status" with etcdutl's arguments and flags. Like
+// etcdutl, it ignores the environment. Errors are one line each.
+func Snapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
+	return cli.Snapshot(ctx, program, args, stdout, stderr)
+}
+
+// DumpLog prints the entries of a stopped node's Raft log as JSON lines, in the order of writing.
+func DumpLog(src config.Source, stdout io.Writer) error { return cli.DumpLog(src, stdout) }
+
+// Join is JoinWith on the default network.
+func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
+	return JoinWith(ctx, cfg, Dependencies{Logger: logger})
+}
+
+// JoinWith determines this member's identity and peer URLs from its data directory and the other
+// members, and records them in cfg. It uses the Logger and Network of deps. It takes up to 10 s for a
+// member that joins a running cluster, and up to 2 s on the first start of a new cluster.
+//
+// Call it before Open and before binding the peer address, so that members that start together do
+// not wait for each other. Errors are one line each, of kind failure.Config.
+func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
+	cfg.discovered, err = bootstrap.Discover(ctx, cfg.flags(), peers.Client{Network: deps.Network}, deps.Logger)
+	if urls := cfg.discovered.PeerURLs; err == nil && len(urls) > 0 {
+		return cfg.AdvertisePeerURLs.Set(strings.Join(urls, ","))
+	}
+	return err
+}
+
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
-	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}}
+	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}, Network: p.Network}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}
-	if err := Join(ctx, c, p.Logger); err != nil {
+	if err := JoinWith(ctx, c, deps); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}
 	// Bind before the data directory is touched, so that a port in use leaves nothing written.
@@ -62,13 +95,13 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	}
 	p.Defer(n.Close)
 
-	peers := p.Network.Serve(grpcserver.Config{Logger: p.Logger, RecvBytesMax: PeerBytesMax, Internal: true, Payloads: deps.Buffers}, peerListeners...)
-	n.Register(peers)
+	peerServer := p.Network.Serve(grpcserver.Config{Logger: p.Logger, RecvBytesMax: PeerBytesMax, Internal: true, Payloads: deps.Buffers}, peerListeners...)
+	n.Register(peerServer)
 	observed := grpcserver.Config{Logger: p.Logger, HTTP: n.httpHandler(telemetry.MetricsHandler(p.Metrics))}
 	admin, metrics := p.Network.Serve(observed, adminListeners...), p.Network.Serve(observed, metricsListeners...)
 	n.RegisterAdmin(admin)
 	ready := lifecycle.Part{Name: "ready line", Run: func(ctx context.Context) error { n.announceReady(ctx, admin, p.Stdout); return nil }}
-	parts := append(n.Parts(), peers.Part("peer server"), admin.Part("admin server"), metrics.Part("metrics server"), n.LastPart(), ready)
+	parts := append(n.Parts(), peerServer.Part("peer server"), admin.Part("admin server"), metrics.Part("metrics server"), n.LastPart(), ready)
 	return p.Run(ctx, 0, parts...)
 }
 
@@ -80,8 +113,8 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
-		const patience = 2 * time.Second
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		const timeout = 2 * time.Second
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		w.Header().Set("Content-Type", "application/json")
 		if err := n.Healthy(ctx); err != nil {
@@ -97,7 +130,7 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 
 // announceReady says that the node serves, once it can answer a linearizable read.
 func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdout io.Writer) {
-	if n.readable(ctx) != nil { // it waits as long as there is no leader; what ends it is the node's end
+	if n.machine.Readable(ctx) != nil { // it waits as long as there is no leader; what ends it is the node's end
 		return
 	}
 	admin.SetServing(true)

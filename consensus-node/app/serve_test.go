@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/direct"
@@ -245,5 +246,5 @@ func TestAStreamEndsWithCallsInFlight(t *testing.T) {
 	cancel()
 	began := time.Now()
 	node.stop()
-	require.Less(t, time.Since(began), cfg.requestTimeout-closeMax, "the calls are waited for")
+	require.Less(t, time.Since(began), cfg.requestTimeout-datadir.CloseTimeout, "the calls are waited for")
 }

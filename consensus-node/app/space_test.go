@@ -79,7 +79,7 @@ func TestQuota(t *testing.T) {
 	require.Greater(t, taken, 5)
 	requireNoSpace(t, last)
 	require.Equal(t, []uint64{n.memberID}, c.alarms(), "it is raised when the write is answered")
-	require.NoError(t, n.disk.store.Flush(t.Context()))
+	require.NoError(t, n.disk.Store.Flush(t.Context()))
 	st := read[pb.StatusResponse](t, c.one(consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{}))
 	require.EqualValues(t, quotaBytes, st.GetDbSizeQuota())
 	require.Len(t, st.GetErrors(), 1)
@@ -101,14 +101,14 @@ func TestQuota(t *testing.T) {
 		Revision: deleted.GetHeader().GetRevision(), Physical: true,
 	}))
 	requireNoSpace(t, c.put("k", 1)) // by apply: the alarm is still raised
-	require.Less(t, n.disk.store.SizeInUse(), int64(quotaBytes/4), "what was compacted is free")
+	require.Less(t, n.disk.Store.SizeInUse(), int64(quotaBytes/4), "what was compacted is free")
 	c.disarm(n.memberID)
 	for i := range 5 {
 		answer := c.put("k", 30_000)
 		require.Zero(t, answer.GetCode(), "put %d: %s", i, answer.GetMessage())
 	}
 	require.Empty(t, c.alarms())
-	require.Greater(t, n.disk.store.Size(), int64(quotaBytes/2), "the file itself has not shrunk")
+	require.Greater(t, n.disk.Store.Size(), int64(quotaBytes/2), "the file itself has not shrunk")
 }
 
 // A negative quota is none, and without one etcd's default holds.
@@ -217,12 +217,12 @@ func TestDefragmentEmptiesAFullDisk(t *testing.T) {
 	for range 50 {
 		last = read[pb.PutResponse](t, c.put("k", 1_000_000)).GetHeader().GetRevision()
 	}
-	store := n.disk.store
+	store := n.disk.Store
 	require.NoError(t, store.Flush(t.Context()))
 	read[pb.CompactionResponse](t, c.one(consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: last, Physical: true}))
 	full := store.SizeInUse() + 16<<20 // the copy and its margin
 	free.Store(full)
-	require.Eventually(t, func() bool { return n.storage.disk.State().Low }, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return n.volume.State().Low }, 20*time.Second, 10*time.Millisecond)
 	free.Store(full - 1)
 	refused := c.one(consensusv1.Method_METHOD_DEFRAGMENT, &pb.DefragmentRequest{})
 	require.Equal(t, codes.ResourceExhausted, codes.Code(refused.GetCode()))

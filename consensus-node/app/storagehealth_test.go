@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/space"
@@ -93,7 +94,7 @@ func cutLogs(t *testing.T, members []*member3) {
 	for _, m := range members {
 		for m.node.raft.LogBegins() <= last {
 			put(t, members, "filler")
-			require.NoError(t, m.node.disk.store.Flush(t.Context()))
+			require.NoError(t, m.node.disk.Store.Flush(t.Context()))
 		}
 	}
 }
@@ -128,7 +129,7 @@ func TestADamagedLeaderStepsDownInsteadOfSendingASnapshot(t *testing.T) {
 			putOldValue(t, running)
 			cutLogs(t, running)
 			damaged := leaderOf(t, running)
-			zeroOldLeaf(t, damaged.cfg.databasePath())
+			zeroOldLeaf(t, damaged.cfg.dir().DatabasePath())
 			if receiver == "follower" {
 				behind.start(listen(t, behind.address))
 			} else {
@@ -157,7 +158,7 @@ func TestMaintenanceOfADamagedMemberFails(t *testing.T) {
 	putOldValue(t, members)
 	m := followerOf(t, members)
 	require.NoError(t, saveSnapshot(t, m))
-	zeroOldLeaf(t, m.cfg.databasePath())
+	zeroOldLeaf(t, m.cfg.dir().DatabasePath())
 
 	err := saveSnapshot(t, m)
 	require.Equal(t, codes.DataLoss, status.Code(err))
@@ -193,7 +194,7 @@ func TestADamagedSnapshotIsRefused(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, good.Bytes(), 0o600))
 		damage(path)
 		message := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: image.Metadata()}}
-		err := receiver{m.node.raft}.ReceiveSnapshot(t.Context(), message, path)
+		err := peers.Receiver{Node: m.node.raft}.ReceiveSnapshot(t.Context(), message, path)
 		require.ErrorIs(t, err, raftnode.ErrSnapshotRefused, name)
 		require.ErrorIs(t, err, store.ErrCorrupt, name)
 		if name != "undecodable member" { // a restore replaces the members

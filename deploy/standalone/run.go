@@ -30,7 +30,8 @@ import (
 
 // run is the server: all four services in one group, the durable one first and the client side last.
 func (s *settings) run(ctx context.Context, p *process.Process) error {
-	if err := consensus.Join(ctx, s.node, component(p.Logger, consensus.Program)); err != nil {
+	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network}
+	if err := consensus.JoinWith(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}
 	if err := s.introduce(); err != nil { // again: Join may have learned other addresses
@@ -103,6 +104,7 @@ func (a *assembly) buildNode(ctx context.Context, peers grpc.ServiceRegistrar) e
 	}
 	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // closing at a failure must not be cut short
 		Logger: component(a.Logger, consensus.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
+		Network: a.Network,
 	})
 	if err != nil {
 		return err

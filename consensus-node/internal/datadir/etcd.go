@@ -1,31 +1,18 @@
-// Package datadir checks a node's data directory before it is used. It recognises directories that
-// etcd wrote, or that etcd was started on by mistake.
 package datadir
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
-
-func logDir(dir string) string       { return filepath.Join(dir, "member", "log") }
-func etcdWALDir(dir string) string   { return filepath.Join(dir, "member", "wal") }
-func databasePath(dir string) string { return filepath.Join(dir, "member", "snap", "db") }
 
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
-}
-
-func refuse(format string, args ...any) error {
-	return failure.New(failure.Config, fmt.Sprintf(format, args...))
 }
 
 // migrateHint goes through a running etcd on purpose: the database file of a stopped member lacks the
@@ -33,64 +20,64 @@ func refuse(format string, args ...any) error {
 const migrateHint = `to migrate, start etcd on it, stop its clients, run "etcdctl snapshot save FILE", ` +
 	`then "holdfast snapshot restore FILE --data-dir %s"`
 
-// CheckUnused refuses to create a new member in dir if that would hide existing data. dir must hold
-// no Raft log of ours. etcdDefault is the directory that etcd would use with the same flags, or ""
-// if --data-dir was given.
-func CheckUnused(dir, name, etcdDefault string) error {
-	_, err := store.ReadMeta(databasePath(dir))
+// checkUnused refuses to create a new member in the directory if that would hide existing data. The
+// directory must hold no Raft log of ours.
+func (d Dir) checkUnused(name string) error {
+	dir, etcdDefault, etcd := d.Path, d.EtcdDefault, Dir{Path: d.EtcdDefault}
+	_, err := store.ReadMeta(d.DatabasePath())
 	switch {
-	case exists(etcdWALDir(dir)), errors.Is(err, store.ErrForeign):
+	case exists(d.etcdWALDir()), errors.Is(err, store.ErrForeign):
 		return refuse("data directory %s was written by etcd: "+migrateHint, dir, name+".holdfast")
 	case exists(filepath.Join(dir, "snap", "db")):
 		return refuse("%s is the member folder of a data directory: set --data-dir to %s", dir, filepath.Join(dir, ".."))
 	case etcdDefault == "":
 		return nil
-	case wal.Exists(vfs.OS{}, logDir(etcdDefault)):
+	case etcd.HasLog():
 		return refuse("--data-dir is not set and %s holds a Holdfast member: set --data-dir %s to use it, or --data-dir %s to start empty",
 			etcdDefault, etcdDefault, dir)
-	case exists(databasePath(etcdDefault)) || exists(etcdWALDir(etcdDefault)):
+	case exists(etcd.DatabasePath()) || exists(etcd.etcdWALDir()):
 		return refuse("--data-dir is not set and etcd's data directory %s exists, which Holdfast does not read: "+migrateHint+
 			"; to start empty instead, set --data-dir %s", etcdDefault, dir, dir)
 	}
 	return nil
 }
 
-// CheckEtcdVisit handles a directory of ours that etcd was started on. Call it with the log locked
+// checkEtcdVisit handles a directory of ours that etcd was started on. Call it with the log locked
 // and the database closed. logIsWhole reports whether the log still begins at its first entry.
 //
 // etcd ignores our log, starts one of its own at index 1, and skips its entries up to the index that
 // the database has applied. Until it gets that far the directory is safe to use. From then on etcd
 // mixes its own entries into the database, and the start is refused.
-func CheckEtcdVisit(dir string, logIsWhole bool, log *slog.Logger) error {
-	walDir := etcdWALDir(dir)
+func (d Dir) checkEtcdVisit(logIsWhole bool, log *slog.Logger) error {
+	walDir := d.etcdWALDir()
 	if !exists(walDir) {
 		return nil
 	}
-	meta, err := store.ReadMeta(databasePath(dir))
+	meta, err := store.ReadMeta(d.DatabasePath())
 	if errors.Is(err, store.ErrForeign) { // etcd created the database
-		return errMixed(dir, logIsWhole)
+		return d.errMixed(logIsWhole)
 	}
 	if err != nil {
 		return nil //nolint:nilerr // opening the database reports it, or creates it
 	}
 	last, err := lastEtcdIndex(walDir)
 	if err != nil {
-		return failure.Wrap(failure.Config, "etcd was started on "+dir+", and its WAL cannot be read to check what it changed", err)
+		return failure.Wrap(failure.Config, "etcd was started on "+d.Path+", and its WAL cannot be read to check what it changed", err)
 	}
 	if last >= meta.Index && meta.Index > 0 {
-		return errMixed(dir, logIsWhole)
+		return d.errMixed(logIsWhole)
 	}
 	log.Warn("etcd was started on this data directory but applied nothing; its WAL is not used and can be deleted", "path", walDir)
 	return nil
 }
 
-func errMixed(dir string, logIsWhole bool) error {
+func (d Dir) errMixed(logIsWhole bool) error {
 	const found = "etcd was started on the Holdfast data directory %s and may have written to its database: "
 	if logIsWhole {
 		return refuse(found+"move %s and %s out of it and start again; Holdfast then rebuilds the database from its own log, "+
-			"with every write that it acknowledged and none that etcd did", dir, etcdWALDir(dir), databasePath(dir))
+			"with every write that it acknowledged and none that etcd did", d.Path, d.etcdWALDir(), d.DatabasePath())
 	}
 	return refuse(found+"if other members are healthy, remove this member and add it again with an empty --data-dir; otherwise "+
 		`copy the directory and run "holdfast snapshot restore %s --skip-hash-check", which LOSES the newest writes, those that `+
-		`are only in a log ("holdfast log dump" lists Holdfast's)`, dir, databasePath(dir))
+		`are only in a log ("holdfast log dump" lists Holdfast's)`, d.Path, d.DatabasePath())
 }

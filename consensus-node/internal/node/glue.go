@@ -70,8 +70,8 @@ func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	return cc, nil
 }
 
-// ringState is what the outbox says after the machine's last entry.
-func ringState(view *apply.View) outbox.State {
+// RingState is what the outbox says after the machine's last entry.
+func RingState(view *apply.View) outbox.State {
 	return outbox.State{
 		Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence(),
 	}
@@ -106,7 +106,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 		return err
 	}
 	view := machine.View()
-	n.cfg.Ring.Reset(ringState(view))
+	n.cfg.Ring.Reset(RingState(view))
 	n.advance(view)
 	n.cfg.Waiting.Jumped(view.Index)
 	n.cfg.Waiting.Applied(view.Term)

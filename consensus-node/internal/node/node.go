@@ -1,11 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -43,8 +43,11 @@ type Raft interface {
 type Config struct {
 	Machine *apply.Machine
 	Store   Store
+	Raft    Raft
 	Ring    *outbox.Ring
 	Waiting Waiting
+	// Views, if set, is where the node publishes its views.
+	Views *Views
 	// Changed is called after the member list or the view of the lease-service changed. It must not block.
 	Changed func()
 	// Observer, if set, is told what the node does.
@@ -61,8 +64,8 @@ type Config struct {
 
 // Node is the assembly. Apply and InstallSnapshot are called by the raft loop; all else from any goroutine.
 type Node struct {
-	cfg  Config
-	raft Raft
+	*Views
+	cfg Config
 
 	// mu serialises everything that changes the machine and the store: entries, steps of compaction, installs.
 	mu      sync.Mutex
@@ -71,8 +74,6 @@ type Node struct {
 	// of it may reach the store or readers any more; the process is about to end.
 	broken bool
 
-	view    atomic.Pointer[View]
-	closed  atomic.Bool
 	applied progress
 	// revisions and leases count the KV revision and the lease sequence for those who wait for them.
 	revisions, leases progress
@@ -93,9 +94,9 @@ type Node struct {
 	compacted progress
 }
 
-// New makes a node whose state is what machine and store hold. UseRaft comes before anything else is called.
+// New makes a node whose state is what machine and store hold.
 func New(cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg, machine: cfg.Machine, refresh: make(chan struct{}, 1), compact: make(chan struct{}, 1)}
+	n := &Node{Views: cmp.Or(cfg.Views, &Views{}), cfg: cfg, machine: cfg.Machine, refresh: make(chan struct{}, 1), compact: make(chan struct{}, 1)}
 	n.cfg.Machine = nil // an installed snapshot lets it go
 	n.cfg.setDefaults()
 	n.listen(n.machine)
@@ -107,8 +108,10 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// UseRaft gives the raft loop, which itself needs the node.
-func (n *Node) UseRaft(raft Raft) { n.raft = raft }
+// UseRaft replaces Config.Raft.
+//
+// Deprecated: Set Config.Raft.
+func (n *Node) UseRaft(raft Raft) { n.cfg.Raft = raft }
 
 // Run carries compaction on and keeps the published view fresh until the context ends.
 func (n *Node) Run(ctx context.Context) error {
@@ -155,23 +158,6 @@ func (n *Node) refreshView() error {
 		return nil
 	}
 	return n.publish()
-}
-
-// Close releases the published view: from then on Current fails, also if a round of apply is still under way (as after a
-// failure of the disk, which nobody waits for).
-func (n *Node) Close() {
-	n.closed.Store(true)
-	n.show(nil)
-}
-
-// show makes a view, or none, the published one, and gives the reference to the last one back.
-func (n *Node) show(next *View) {
-	if last := n.view.Swap(next); last != nil {
-		last.Release()
-	}
-	if next != nil && n.closed.Load() {
-		n.show(nil)
-	}
 }
 
 // Refresh tells the node that the store has a newer generation: readers should move to it. It does not block.
@@ -252,7 +238,7 @@ func (r *round) applyConf(entry *raftpb.Entry) (apply.Result, error) {
 	if err != nil {
 		return apply.Result{}, err
 	}
-	conf.Batch.ConfState, err = r.node.raft.ApplyConfChange(conf.Change)
+	conf.Batch.ConfState, err = r.node.cfg.Raft.ApplyConfChange(conf.Change)
 	if errors.Is(err, raftnode.ErrStopped) {
 		return apply.Result{}, err
 	}
@@ -307,7 +293,7 @@ func (r *round) finish() {
 	n := r.node
 	view := n.machine.View()
 	// Also without changes: a compaction moves the compact revision alone, and followers must hear of it.
-	if state := ringState(view); len(r.revisions) > 0 || len(r.leases) > 0 || state != n.cfg.Ring.State() {
+	if state := RingState(view); len(r.revisions) > 0 || len(r.leases) > 0 || state != n.cfg.Ring.State() {
 		n.cfg.Ring.Append(state, r.revisions, r.leases)
 	}
 	n.cfg.Observer.Applied(r.ops, r.leases)
@@ -340,7 +326,7 @@ func (n *Node) publish() error {
 	if err != nil {
 		return err
 	}
-	n.show(newView(n.machine.View(), values))
+	n.set(newView(n.machine.View(), values))
 	return nil
 }
 

@@ -73,6 +73,7 @@ func (r *raft) ApplyConfChange(raftpb.ConfChangeI) (*raftpb.ConfState, error) {
 type bench struct {
 	t       *testing.T
 	node    *node.Node
+	raft    *raft
 	store   *store.Store
 	ring    *outbox.Ring
 	waiting *waiting
@@ -103,11 +104,11 @@ func startWith(t *testing.T, dir string, change func(*node.Config)) *bench {
 	require.NoError(t, err)
 	b.index = machine.Index()
 	b.ring = outbox.NewRing(outbox.State{Head: machine.View().KV.Revision()}, 1<<20)
-	cfg := node.Config{Machine: machine, Store: node.Database(b.store), Ring: b.ring, Waiting: b.waiting}
+	b.raft = &raft{}
+	cfg := node.Config{Machine: machine, Store: node.Database(b.store), Raft: b.raft, Ring: b.ring, Waiting: b.waiting}
 	change(&cfg)
 	b.node, err = node.New(cfg)
 	require.NoError(t, err)
-	b.node.UseRaft(&raft{})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- b.node.Run(ctx) }()
@@ -222,7 +223,7 @@ func TestSnapshotInstall(t *testing.T) {
 	b := start(t, dir)
 	defer b.close()
 	require.NoError(t, b.node.Apply(entries[:1]))
-	b.node.UseRaft(&raft{index: 5})
+	b.raft.index = 5
 	old, err := b.node.Current()
 	require.NoError(t, err)
 	cursor := b.ring.Cursor(outbox.Speaker{Leadership: func() outbox.Leadership { return outbox.Leadership{} }}, 1<<20)
@@ -381,7 +382,7 @@ func TestAFailedEntryIsAppliedAfterARestart(t *testing.T) {
 	require.NoError(t, err)
 	change := entry(t, 4, 1)
 	change.Type, change.Data = raftpb.EntryConfChangeV2.Enum(), encoded(t, add)
-	b.node.UseRaft(&raft{stopped: true})
+	b.raft.stopped = true
 	require.ErrorIs(t, b.node.Apply([]*raftpb.Entry{change}), raftnode.ErrStopped)
 	b.node.Refresh()
 	for more := true; more; {

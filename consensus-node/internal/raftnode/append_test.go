@@ -39,8 +39,9 @@ func response(typ raftpb.MessageType, to, term, index uint64) *raftpb.Message {
 func newAppender(t *testing.T) (*appender, *wire) {
 	t.Helper()
 	w := &wire{log: &testLog{}}
-	n, err := New(Config{ID: 1, Transport: w, Log: w.log, Applier: &testState{}})
+	n, err := New(Config{ID: 1, Log: w.log})
 	require.NoError(t, err)
+	n.transport = w
 	return &appender{n: n}, w
 }
 

@@ -49,7 +49,7 @@ func (n *Node) apply(w applyWork) error {
 func (n *Node) applyEntries(m *raftpb.Message) error {
 	entries := m.GetEntries()
 	last := entries[len(entries)-1]
-	if err := n.cfg.Applier.Apply(entries); err != nil {
+	if err := n.applier.Apply(entries); err != nil {
 		return fmt.Errorf("entries %d to %d: %w", entries[0].GetIndex(), last.GetIndex(), err)
 	}
 	n.noteApplied(last.GetIndex(), last.GetTerm())
@@ -58,7 +58,7 @@ func (n *Node) applyEntries(m *raftpb.Message) error {
 }
 
 func (n *Node) replaceState(w *installWork) error {
-	if err := n.cfg.Applier.InstallSnapshot(n.ctx, w.meta, w.path); err != nil {
+	if err := n.applier.InstallSnapshot(n.ctx, w.meta, w.path); err != nil {
 		return fmt.Errorf("install the snapshot of index %d: %w", w.meta.GetIndex(), err)
 	}
 	n.confState = w.meta.GetConfState()

@@ -72,7 +72,7 @@ func TestCallerLeavesBeforeTheProposal(t *testing.T) {
 }
 
 func TestMessagesOfOthersAreSortedAndChecked(t *testing.T) {
-	n, err := New(Config{ID: 1, Transport: &link{}, Log: &testLog{}, Applier: &testState{}})
+	n, err := New(Config{ID: 1, Log: &testLog{}})
 	require.NoError(t, err)
 	msg := func(typ raftpb.MessageType, from, to, term uint64, entries int) *raftpb.Message {
 		return &raftpb.Message{Type: typ.Enum(), From: &from, To: &to, Term: &term, Entries: make([]*raftpb.Entry, entries)}
@@ -107,7 +107,7 @@ func TestMessagesOfOthersAreSortedAndChecked(t *testing.T) {
 }
 
 func TestStepWaitsWhileTheNodeIsBusy(t *testing.T) {
-	n, err := New(Config{ID: 1, Transport: &link{}, Log: &testLog{}, Applier: &testState{}})
+	n, err := New(Config{ID: 1, Log: &testLog{}})
 	require.NoError(t, err)
 	m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(1))}
 	for range cap(n.bulk) {

@@ -238,7 +238,7 @@ func (m *member) start(bootstrap []raft.Peer) {
 	cfg := Config{
 		ID: m.id, Mark: d.mark, Entries: d.entries, HardState: d.hard,
 		Applied: m.state.durable.Index, AppliedTerm: m.state.durable.Term, ConfState: m.state.durable.confState(),
-		Bootstrap: bootstrap, Transport: &link{m.c.net, m.id}, Log: m.log, Applier: m.state,
+		Bootstrap: bootstrap, Log: m.log,
 	}
 	if m.c.tune != nil {
 		m.c.tune(&cfg)
@@ -249,7 +249,8 @@ func (m *member) start(bootstrap []raft.Peer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stop, m.ended = cancel, make(chan error, 1)
 	m.c.net.set(func() { m.node = node })
-	go func() { m.ended <- node.Run(ctx) }()
+	state := m.state
+	go func() { m.ended <- node.Run(ctx, &link{m.c.net, m.id}, state) }()
 }
 
 // mend does what the assembly does at a start: an image for which the log has a mark, and which is not installed, takes the database's place.

@@ -97,7 +97,7 @@ func (n *Node) cutTarget(mark, bytes uint64) uint64 {
 	if applied > mark && applied-mark >= n.cfg.SnapshotCount+n.cfg.CatchUpEntries {
 		target = applied - n.cfg.CatchUpEntries
 	}
-	if needless := min(n.loop.everywhere, n.cfg.Applier.Durable()); n.storage.exceeds(needless, n.cfg.LogBytesKept/needlessShare) {
+	if needless := min(n.loop.everywhere, n.applier.Durable()); n.storage.exceeds(needless, n.cfg.LogBytesKept/needlessShare) {
 		target = max(target, needless)
 	}
 	held := uint64(nothingHeld)
@@ -123,7 +123,7 @@ func (n *Node) cutTarget(mark, bytes uint64) uint64 {
 		return target
 	}
 	// Raft may still read entries that it does not yet know to be applied.
-	return min(target, n.raw.BasicStatus().Applied, n.cfg.Applier.Durable())
+	return min(target, n.raw.BasicStatus().Applied, n.applier.Durable())
 }
 
 // LogBegins returns the index before the first entry in the log. A member that is behind this index

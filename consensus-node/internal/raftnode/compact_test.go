@@ -40,11 +40,12 @@ func TestCutTarget(t *testing.T) {
 			state := &testState{}
 			state.durable.Index = tc.durable
 			n, err := New(Config{
-				ID: 1, Transport: &link{}, Log: &testLog{}, Applier: state, Entries: entries, Applied: 100,
+				ID: 1, Log: &testLog{}, Entries: entries, Applied: 100,
 				ConfState:     &raftpb.ConfState{Voters: []uint64{1, 2}},
 				SnapshotCount: tc.count, CatchUpEntries: tc.catchUp, LogBytesKept: tc.kept, LogBytesMax: tc.bytes,
 			})
 			require.NoError(t, err)
+			n.applier = state
 			if tc.sending != nil {
 				n.loop.sending = tc.sending
 			}

@@ -85,10 +85,8 @@ type Config struct {
 	// membership change that adds it.
 	Bootstrap []raft.Peer
 
-	Transport Transport
-	Log       Log
-	Applier   Applier
-	Hooks     Hooks
+	Log   Log
+	Hooks Hooks
 	// Logger logs events of interest to operators. Nil disables logging.
 	Logger *slog.Logger
 }
@@ -132,8 +130,8 @@ func (c *Config) check() error {
 		return fmt.Errorf("election after %d ticks: must be at least 2", c.ElectionTicks)
 	case c.Tick < 0 || c.ConfirmAfter < 0 || c.CommitHold < 0:
 		return errors.New("a negative interval")
-	case c.Transport == nil || c.Log == nil || c.Applier == nil:
-		return errors.New("transport, log and applier must be given")
+	case c.Log == nil:
+		return errors.New("a log must be given")
 	}
 	return c.checkStart()
 }

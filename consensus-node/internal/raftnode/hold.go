@@ -120,6 +120,6 @@ func (n *Node) release() {
 	}
 	clear(h.byMember)
 	if len(out) > 0 {
-		n.cfg.Transport.Send(out)
+		n.transport.Send(out)
 	}
 }

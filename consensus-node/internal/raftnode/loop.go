@@ -269,7 +269,7 @@ func (n *Node) dispatch(msgs []*raftpb.Message) {
 		}
 	}
 	if len(out) > 0 {
-		n.cfg.Transport.Send(out)
+		n.transport.Send(out)
 	}
 	clear(out) // allow garbage collection
 	n.loop.outbox = out

@@ -23,6 +23,9 @@ type Node struct {
 	cfg     Config
 	raw     *raft.RawNode // owned by the loop
 	storage *memlog
+	// transport and applier are the arguments of Run.
+	transport Transport
+	applier   Applier
 
 	proposals chan *proposal
 	urgent    chan *raftpb.Message // from the network, all but MsgApp
@@ -201,11 +204,13 @@ func recoverRaft(err *error) {
 
 // Run runs the node. It returns nil when ctx is done, or a [*FatalError] on failure. After a
 // failure it does not wait for the storage goroutines, which may be hung, and the process must
-// exit. Run may be called only once.
-func (n *Node) Run(ctx context.Context) error {
+// exit. Run may be called only once. It takes the transport and the applier because both call back
+// into the node, so they are built after it.
+func (n *Node) Run(ctx context.Context, transport Transport, applier Applier) error {
 	if !n.started.CompareAndSwap(false, true) {
 		return errors.New("raft: Run was called twice")
 	}
+	n.transport, n.applier = transport, applier
 	stop := context.AfterFunc(ctx, func() { n.cancel(nil) })
 	defer stop()
 	var storage sync.WaitGroup

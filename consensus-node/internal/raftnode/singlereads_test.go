@@ -20,12 +20,12 @@ func TestTheOnlyVoterAnswersNoReadBeforeItsTermBegan(t *testing.T) {
 	require.NoError(t, log.Append(entries, hard, true))
 	out := &wire{log: log}
 	n, err := New(Config{
-		ID: 1, Transport: out, Log: log, Applier: state, HardState: hard, Entries: entries, Applied: 2, AppliedTerm: 2,
+		ID: 1, Log: log, HardState: hard, Entries: entries, Applied: 2, AppliedTerm: 2,
 		ConfState: &raftpb.ConfState{Voters: []uint64{1}, Learners: []uint64{2}},
 	})
 	require.NoError(t, err)
 	state.node = n
-	s, err := NewStepper(n, 8)
+	s, err := NewStepper(n, out, state, 8)
 	require.NoError(t, err)
 	ask := func() (answers []uint64) {
 		out.sent = nil

@@ -303,7 +303,7 @@ func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
 	defer func() { err = errors.Join(err, img.Close()) }()
 	began, member, index := time.Now(), fmt.Sprintf("%x", m.GetTo()), own.GetSnapshot().GetMetadata().GetIndex()
 	n.cfg.Logger.Info("sending a snapshot", "member", member, "index", index, "bytes", img.Size())
-	if err := n.cfg.Transport.SendSnapshot(ctx, own, img, n.pressing.Load); err != nil {
+	if err := n.transport.SendSnapshot(ctx, own, img, n.pressing.Load); err != nil {
 		return err
 	}
 	n.cfg.Logger.Info("snapshot sent", "member", member, "index", index, "took", time.Since(began).String())
@@ -313,7 +313,7 @@ func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
 // openImage opens a database snapshot for Raft's MsgSnap m and returns it with the message to send.
 // The caller must close the snapshot.
 func (n *Node) openImage(ctx context.Context, m *raftpb.Message) (*raftpb.Message, Image, error) {
-	img, err := n.cfg.Applier.Image(ctx)
+	img, err := n.applier.Image(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open an image of the database: %w", err)
 	}

@@ -127,7 +127,7 @@ func TestStartRefusesWhatDoesNotBelongTogether(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cfg := tc.cfg
 			cfg.ID, cfg.ConfState = 1, voters
-			cfg.Transport, cfg.Log, cfg.Applier = &link{}, &testLog{}, &testState{}
+			cfg.Log = &testLog{}
 			_, err := New(cfg)
 			var start *StartError
 			require.ErrorAs(t, err, &start)
@@ -146,7 +146,7 @@ func TestCommitAtStartIsAtLeastTheDatabases(t *testing.T) {
 	n, err := New(Config{
 		ID: 1, Entries: entries, HardState: &raftpb.HardState{Term: &term, Commit: new(uint64(1))},
 		Applied: 4, AppliedTerm: 2, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
-		Transport: &link{}, Log: &testLog{}, Applier: &testState{},
+		Log: &testLog{},
 	})
 	require.NoError(t, err)
 	require.Equal(t, uint64(4), n.Status().Commit)

@@ -20,11 +20,11 @@ func TestASnapshotWaitsForWhatIsCommittedBeforeIt(t *testing.T) {
 	require.NoError(t, log.MarkSnapshot(mark))
 	n, err := New(Config{
 		ID: 2, Mark: mark, HardState: &raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(5))},
-		Applied: 5, AppliedTerm: 1, ConfState: first, Transport: &wire{log: log}, Log: log, Applier: state,
+		Applied: 5, AppliedTerm: 1, ConfState: first, Log: log,
 	})
 	require.NoError(t, err)
 	state.node = n
-	s, err := NewStepper(n, 8)
+	s, err := NewStepper(n, &wire{log: log}, state, 8)
 	require.NoError(t, err)
 
 	change, err := proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(4))})

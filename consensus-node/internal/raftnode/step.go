@@ -27,10 +27,11 @@ type Stepper struct {
 
 // NewStepper returns a Stepper for a node that is not running, and runs its first step. queue is
 // the capacity of each work queue and is raised to at least 4.
-func NewStepper(n *Node, queue int) (*Stepper, error) {
+func NewStepper(n *Node, transport Transport, applier Applier, queue int) (*Stepper, error) {
 	if !n.started.CompareAndSwap(false, true) {
 		return nil, errors.New("raft: the node runs")
 	}
+	n.transport, n.applier = transport, applier
 	queue = max(queue, 4)
 	n.appendQ, n.applyQ = make(chan appendWork, queue), make(chan applyWork, queue)
 	s := &Stepper{n: n, append: startAppender(n)}

@@ -10,12 +10,12 @@ import (
 // A single member does, step by step, what Run does: nothing is durable before Append, committed before Answer, or applied before Apply.
 func TestStepsOfASingleMember(t *testing.T) {
 	log, state := &testLog{}, &testState{}
-	n, err := New(Config{ID: 1, Bootstrap: []raft.Peer{{ID: 1}}, Transport: &wire{log: log}, Log: log, Applier: state})
+	n, err := New(Config{ID: 1, Bootstrap: []raft.Peer{{ID: 1}}, Log: log})
 	require.NoError(t, err)
 	state.node = n
-	s, err := NewStepper(n, 8)
+	s, err := NewStepper(n, &wire{log: log}, state, 8)
 	require.NoError(t, err)
-	_, err = NewStepper(n, 8)
+	_, err = NewStepper(n, &wire{log: log}, state, 8)
 	require.Error(t, err, "a node is driven once")
 
 	settle := func() {
@@ -57,10 +57,10 @@ func TestStepsOfASingleMember(t *testing.T) {
 // While a queue is full the loop takes no work, and a proposal may be withdrawn.
 func TestStepperIsBusy(t *testing.T) {
 	log, state := &testLog{}, &testState{}
-	n, err := New(Config{ID: 1, Bootstrap: []raft.Peer{{ID: 1}}, Transport: &wire{log: log}, Log: log, Applier: state})
+	n, err := New(Config{ID: 1, Bootstrap: []raft.Peer{{ID: 1}}, Log: log})
 	require.NoError(t, err)
 	state.node = n
-	s, err := NewStepper(n, 4)
+	s, err := NewStepper(n, &wire{log: log}, state, 4)
 	require.NoError(t, err)
 	for s.CanAppend() || s.CanAnswer() || s.CanApply() {
 		require.NoError(t, s.Append())

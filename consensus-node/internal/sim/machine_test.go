@@ -149,27 +149,26 @@ func (m *machine) open() error {
 	}
 	view := machine.View()
 	m.stored = view.Index
-	ring := outbox.NewRing(outbox.State{Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence()}, 1<<16)
-	m.packer = propose.New(propose.Config{Raft: proposer{m}, FirstID: m.id<<48 ^ m.run<<32, Timeout: proposalTimeout, Now: m.clock})
-	if m.node, err = node.New(node.Config{Machine: machine, Store: m.db, Ring: ring, Waiting: m.packer}); err != nil {
-		return err
-	}
 	w.note(m, evStart, state.Snapshot.Index, state.Snapshot.Index+uint64(len(state.Entries)), view.Index)
 	m.raft, err = raftnode.New(raftnode.Config{
 		ID: m.id, ElectionTicks: w.faults.ElectionTicks, SnapshotCount: w.faults.SnapshotCount, CatchUpEntries: w.faults.CatchUpEntries,
 		LogBytesMax: w.faults.LogBytesMax, CommitHold: w.faults.CommitHold, UncommittedBytesMax: 64 << 10,
 		Mark: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: view.Index, AppliedTerm: view.Term, ConfState: meta.ConfState, Bootstrap: bootstrap,
-		Transport: wire{m}, Log: m.log, Applier: m,
+		Log:   m.log,
 		Eager: func() bool { return (m.clock()/time.Second+time.Duration(m.id))%2 == 0 }, // now and then
 	})
 	if err != nil {
 		return err
 	}
-	m.node.UseRaft(m.raft)
+	ring := outbox.NewRing(node.RingState(view), 1<<16)
+	m.packer = propose.New(propose.Config{Raft: proposer{m}, FirstID: m.id<<48 ^ m.run<<32, Timeout: proposalTimeout, Now: m.clock})
+	if m.node, err = node.New(node.Config{Machine: machine, Store: m.db, Raft: m.raft, Ring: ring, Waiting: m.packer}); err != nil {
+		return err
+	}
 	m.up, m.unreachable, m.refused, m.receipts, m.outgoing, m.packable, m.work = true, nil, nil, nil, nil, true, true
 	m.quiet, m.confirmed = w.now, false
-	m.stepper, err = raftnode.NewStepper(m.raft, w.faults.Queue)
+	m.stepper, err = raftnode.NewStepper(m.raft, wire{m}, m, w.faults.Queue)
 	return err
 }
 

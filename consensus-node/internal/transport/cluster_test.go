@@ -185,7 +185,7 @@ func (r *real) start(t *testing.T) {
 	r.state = loadState(t, filepath.Join(r.dir, "db"))
 	cfg := raftnode.Config{
 		ID: r.id, Tick: 20 * time.Millisecond, ElectionTicks: 50, SnapshotCount: 20, CatchUpEntries: 5,
-		Applied: r.state.now.Index, AppliedTerm: r.state.now.Term, ConfState: r.state.confState(), Applier: r.state,
+		Applied: r.state.now.Index, AppliedTerm: r.state.now.Term, ConfState: r.state.confState(),
 	}
 	var log *wal.Log
 	var err error
@@ -199,20 +199,19 @@ func (r *real) start(t *testing.T) {
 		require.NoError(t, err)
 		cfg.Bootstrap = r.peers
 	}
-	own := Config{ID: r.id, ClusterID: cluster, Dir: r.dir}
-	out := New(own)
-	cfg.Log, cfg.Transport = log, out
+	cfg.Log = log
 	r.node, err = raftnode.New(cfg)
 	require.NoError(t, err)
 	r.state.node = r.node
-	out.Start(r.node)
+	own := Config{ID: r.id, ClusterID: cluster, Dir: r.dir, Reporter: r.node}
+	out := New(own)
 	for id, url := range r.urls {
 		require.NoError(t, out.AddPeer(id, []string{url}))
 	}
 	_, stopServer := serve(t, own, r.node, strings.TrimPrefix(r.urls[r.id], "http://"))
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- r.node.Run(ctx) }()
+	go func() { ended <- r.node.Run(ctx, out, r.state) }()
 	var once sync.Once
 	r.stop = func() {
 		once.Do(func() {

@@ -7,12 +7,11 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/network"
 )
 
 // Version is the peer protocol version that this package implements.
@@ -34,14 +33,18 @@ const (
 // entryBytesMax. It covers a batch or one Raft append, which holds at least one entry of any size.
 func ServerMessageBytes(entryBytesMax int) int { return 2*batchBytesMax + entryBytesMax + 64<<10 }
 
-// Node receives messages from the transport. raftnode.Node implements it.
-type Node interface {
-	// Step delivers a message. It may block, which applies backpressure to the sender.
-	Step(ctx context.Context, m *raftpb.Message) error
+// Reporter receives delivery failures from the sending side. raftnode.Node implements it.
+type Reporter interface {
 	// ReportUnreachable reports that a message to member id was lost. It does not block.
 	ReportUnreachable(id uint64)
 	// ReportGone reports that all addresses of member id refuse connections. It does not block.
 	ReportGone(id uint64)
+}
+
+// Node receives messages from the transport. raftnode.Node implements it.
+type Node interface {
+	// Step delivers a message. It may block, which applies backpressure to the sender.
+	Step(ctx context.Context, m *raftpb.Message) error
 	// ReceiveSnapshot takes ownership of the database snapshot at path. If it returns
 	// raftnode.ErrSnapshotRefused, the transport still owns the file.
 	ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error
@@ -59,10 +62,10 @@ type Config struct {
 	PeerURLs []string
 	// Dir is the directory for received snapshots.
 	Dir string
-	// Credentials secure the connections to https URLs; nil allows http URLs only.
-	Credentials credentials.TransportCredentials
-	// DialOptions are added to every outgoing connection.
-	DialOptions []grpc.DialOption
+	// Network dials the peers; nil means the defaults.
+	Network *network.Network
+	// Reporter, if set, is notified of lost messages and of members that refuse connections.
+	Reporter Reporter
 	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
 	// MiB/s; 0 means no limit.
 	SnapshotBytesPerSecond int64

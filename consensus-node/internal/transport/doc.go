@@ -25,7 +25,7 @@
 //
 // # Caller requirements
 //
-//   - Bind a [Transport] to its node with [Transport.Start] before the node runs, and close it
+//   - Pass a [Transport] to the Run method of the node in [Config.Reporter], and close it
 //     after the node has stopped.
 //   - Register the [Server] on a gRPC server that accepts messages of [ServerMessageBytes] for the
 //     largest allowed request.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -269,17 +268,4 @@ func (p *peer) note(err error) {
 	}
 	p.reason, p.reasonAt, p.told = reason, time.Now(), true
 	p.cfg.Logger.Warn("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
-}
-
-// dial returns a client connection that connects on first use.
-func (c *Config) dial(to target, more ...grpc.DialOption) (*grpc.ClientConn, error) {
-	opts, err := c.dialOptions(to)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := grpc.NewClient(to.dial, append(more, opts...)...)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", to.url, err)
-	}
-	return conn, nil
 }

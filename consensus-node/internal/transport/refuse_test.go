@@ -61,10 +61,9 @@ func accept(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageA
 func sending(t *testing.T, url string) (*Transport, *fakeNode, *lines) {
 	t.Helper()
 	log := &lines{}
-	out := New(Config{ID: 1, ClusterID: cluster, Logger: slog.New(slog.NewTextHandler(log, nil))})
-	t.Cleanup(out.Close)
 	from := &fakeNode{}
-	out.Start(from)
+	out := New(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	t.Cleanup(out.Close)
 	require.NoError(t, out.AddPeer(2, []string{url}))
 	return out, from, log
 }

@@ -12,17 +12,15 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/holdfastdb/holdfast/services/codec"
+	"github.com/holdfastdb/holdfast/services/grpcclient"
 )
 
 // target is one address of a member.
 type target struct {
-	url    string
-	dial   string // gRPC dial target
-	secure bool
+	url      string
+	endpoint string // scheme://host:port
 }
 
 // parseTargets parses peer URLs of the form http://host:port or https://host:port.
@@ -42,7 +40,7 @@ func parseTargets(urls []string) ([]target, error) {
 		if _, _, err := net.SplitHostPort(u.Host); err != nil {
 			return nil, fmt.Errorf("peer URL %q: %w", raw, err)
 		}
-		targets = append(targets, target{url: raw, dial: "passthrough:///" + u.Host, secure: u.Scheme == "https"})
+		targets = append(targets, target{url: raw, endpoint: u.Scheme + "://" + u.Host})
 	}
 	return targets, nil
 }
@@ -50,6 +48,9 @@ func parseTargets(urls []string) ([]target, error) {
 // receiveWindow is the flow-control window for data from the peer, which sends only
 // acknowledgements and replies. A fixed window disables gRPC's bandwidth estimation pings.
 const receiveWindow = 1 << 20
+
+// replyBytesMax limits one reply from the peer.
+const replyBytesMax = 4 << 20
 
 // A connection that has received nothing for keepaliveTime is pinged, and closed if there is no
 // reply within keepaliveTimeout. Otherwise TCP's retransmission backoff would delay votes until
@@ -66,22 +67,13 @@ func dialer(refused *atomic.Bool) grpc.DialOption {
 	})
 }
 
-func (c *Config) dialOptions(to target) ([]grpc.DialOption, error) {
-	creds := c.Credentials
-	switch {
-	case !to.secure:
-		creds = insecure.NewCredentials()
-	case creds == nil:
-		return nil, fmt.Errorf("peer URL %s needs TLS, which is not configured", to.url)
-	}
+// dial returns a client connection that connects on first use.
+func (c *Config) dial(to target, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	retry := backoff.Config{BaseDelay: backoffLeast, Multiplier: 2, Jitter: 0.2, MaxDelay: backoffMost}
-	return append([]grpc.DialOption{
-		grpc.WithTransportCredentials(creds),
+	return c.Network.Dial(grpcclient.Config{RecvBytesMax: replyBytesMax, Options: append(more,
 		grpc.WithStaticStreamWindowSize(receiveWindow),
 		grpc.WithStaticConnWindowSize(receiveWindow),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 2 * time.Second}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
-		grpc.WithDisableServiceConfig(),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.New(nil))),
-	}, c.DialOptions...), nil
+	)}, to.endpoint)
 }

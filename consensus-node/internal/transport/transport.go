@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -20,14 +19,11 @@ type Transport struct {
 	cfg    Config
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	node   atomic.Pointer[boundNode]
 	images *bucket // rate limit shared by all snapshots
 
 	mu    sync.RWMutex
 	peers map[uint64]*peer // nil once closed
 }
-
-type boundNode struct{ Node }
 
 var _ raftnode.Transport = (*Transport)(nil)
 
@@ -39,9 +35,6 @@ func New(cfg Config) *Transport {
 	t.cfg.Metrics.known.WithLabelValues(label(t.cfg.ID), label(t.cfg.ID)).Set(1)
 	return t
 }
-
-// Start sets the node to notify of lost messages.
-func (t *Transport) Start(n Node) { t.node.Store(&boundNode{n}) }
 
 // AddPeer connects to member id at any of urls, or updates the URLs of a known member. The local
 // member is ignored. If a URL is malformed, AddPeer returns an error naming it and changes nothing.
@@ -98,14 +91,14 @@ func (t *Transport) Send(msgs []*raftpb.Message) {
 		if p != nil && p.send(m) {
 			continue
 		}
-		if n := t.node.Load(); n != nil {
+		if n := t.cfg.Reporter; n != nil {
 			n.ReportUnreachable(m.GetTo())
 		}
 	}
 }
 
 func (t *Transport) reportGone(id uint64) {
-	if n := t.node.Load(); n != nil {
+	if n := t.cfg.Reporter; n != nil {
 		n.ReportGone(id)
 	}
 }

@@ -145,9 +145,8 @@ func newPair(t *testing.T, cfg Config, to *fakeNode) *pair {
 	t.Helper()
 	p := &pair{from: &fakeNode{}, to: to}
 	p.url, p.stop = serve(t, Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, to, ownHost()+":0")
-	cfg.ID, cfg.ClusterID = 1, cluster
+	cfg.ID, cfg.ClusterID, cfg.Reporter = 1, cluster, p.from
 	p.out = New(cfg)
-	p.out.Start(p.from)
 	t.Cleanup(p.out.Close)
 	require.NoError(t, p.out.AddPeer(2, []string{p.url}))
 	return p
@@ -332,9 +331,8 @@ func TestWrongMemberOrClusterIsNotTalkedTo(t *testing.T) {
 		n := &fakeNode{}
 		url, _ := serve(t, cfg, n, "127.0.0.1:0")
 		log := &lines{}
-		out := New(Config{ID: 1, ClusterID: cluster, Logger: slog.New(slog.NewTextHandler(log, nil))})
 		from := &fakeNode{}
-		out.Start(from)
+		out := New(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
 		require.NoError(t, out.AddPeer(2, []string{url}))
 		eventually(t, says, func() bool { return strings.Contains(log.String(), says) })
 		time.Sleep(200 * time.Millisecond) // several attempts, one line

@@ -1,4 +1,5 @@
-package app
+// Package cli implements the offline commands: snapshot restore, snapshot status and log dump.
+package cli
 
 import (
 	"context"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/bootstrap"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/restore"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -62,12 +65,12 @@ type restoreFlags struct {
 }
 
 func (r *restoreFlags) declare(f *pflag.FlagSet) {
-	r.peers = config.NewURLs(config.Advertise, "http://localhost:2380")
-	f.StringVar(&r.name, "name", defaultName, "human-readable name of this member")
+	r.peers = config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)
+	f.StringVar(&r.name, "name", bootstrap.DefaultName, "human-readable name of this member")
 	f.StringVar(&r.dataDir, "data-dir", "", "path to the data directory to make (default \"${name}.holdfast\")")
 	f.StringVar(&r.walDir, "wal-dir", "", "not supported: the raft log lies in the data directory")
-	f.StringVar(&r.cluster, "initial-cluster", defaultName+"=http://localhost:2380", "members of the new cluster, name=url,...")
-	f.StringVar(&r.token, "initial-cluster-token", defaultToken, "name of the new cluster")
+	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "members of the new cluster, name=url,...")
+	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "name of the new cluster")
 	f.Var(r.peers, "initial-advertise-peer-urls", "this member's peer URLs as the others know them")
 	f.BoolVar(&r.skipHash, "skip-hash-check", false,
 		"accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost")
@@ -88,22 +91,20 @@ func (r *restoreFlags) plan(file string) (restore.Plan, error) {
 	case r.mapBytes > math.MaxInt64:
 		return restore.Plan{}, failure.New(failure.Config, "--initial-memory-map-size is larger than any address space")
 	}
-	cfg := NewConfig()
-	cfg.DeclareMember(config.NewSet(Program)) // the defaults of all that is not asked for here, and checked
-	cfg.Name, cfg.DataDir, cfg.InitialCluster, cfg.InitialToken, cfg.AdvertisePeerURLs = r.name, r.dataDir, r.cluster, r.token, r.peers
-	if err := cfg.Finish(); err != nil {
+	flags := bootstrap.Flags{Name: r.name, Dir: datadir.Dir{Path: r.dataDir}, Cluster: r.cluster, Token: r.token, PeerURLs: r.peers}
+	if err := flags.Finish(); err != nil {
 		return restore.Plan{}, err
 	}
-	members, err := cfg.firstMembers()
+	m, err := flags.Member()
 	if err != nil {
 		return restore.Plan{}, err
 	}
-	self, err := cfg.self(members)
+	self, err := m.Self()
 	if err != nil {
 		return restore.Plan{}, err
 	}
 	return restore.Plan{
-		Snapshot: file, Dir: cfg.DataDir, SkipHash: r.skipHash, Members: members, Self: self.ID,
+		Snapshot: file, Dir: flags.Dir.Path, SkipHash: r.skipHash, Members: m.Initial, Self: self.ID,
 		BumpRevision: r.bump, MapBytes: int(r.mapBytes),
 	}, nil
 }

@@ -1,4 +1,4 @@
-package app
+package peers
 
 import (
 	"context"
@@ -13,20 +13,20 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// receiver is the raft loop as the transport sees it. It verifies a received snapshot before Raft sees it:
+// Receiver is the Raft loop as the transport sees it. It verifies a received snapshot before Raft sees it:
 // once the log records the snapshot, the node cannot go back to its own database.
-type receiver struct{ *raftnode.Node }
+type Receiver struct{ *raftnode.Node }
 
 // ReceiveSnapshot refuses a snapshot that is damaged or differs from its message.
-func (r receiver) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error {
-	if err := checkImage(m.GetSnapshot().GetMetadata(), path); err != nil {
+func (r Receiver) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error {
+	if err := CheckSnapshot(m.GetSnapshot().GetMetadata(), path); err != nil {
 		return fmt.Errorf("%w: %w", raftnode.ErrSnapshotRefused, err)
 	}
 	return r.Node.ReceiveSnapshot(ctx, m, path)
 }
 
-// checkImage returns an error if the snapshot is damaged or differs from what was announced.
-func checkImage(announced *raftpb.SnapshotMetadata, path string) error {
+// CheckSnapshot returns an error if the snapshot is damaged or differs from what was announced.
+func CheckSnapshot(announced *raftpb.SnapshotMetadata, path string) error {
 	found, err := store.VerifyFile(path, node.CheckRows)
 	switch {
 	case errors.Is(err, store.ErrCorrupt):

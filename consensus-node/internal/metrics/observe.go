@@ -1,4 +1,4 @@
-package app
+package metrics
 
 import (
 	"time"
@@ -10,25 +10,34 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-func (m *metrics) synced(took time.Duration) { m.walSync.Observe(took.Seconds()) }
+// LogSynced records an fsync of the Raft log.
+func (m *Metrics) LogSynced(took time.Duration) { m.walSync.Observe(took.Seconds()) }
 
-func (m *metrics) written(bytes int, took time.Duration) {
+// LogWritten records a write to the Raft log.
+func (m *Metrics) LogWritten(bytes int, took time.Duration) {
 	m.walWrite.Observe(took.Seconds())
 	m.walBytes.Add(float64(bytes))
 }
 
-func (m *metrics) committed(times store.CommitTimes) {
+// Committed records a database commit.
+func (m *Metrics) Committed(times store.CommitTimes) {
 	m.commit.Observe(times.Whole.Seconds())
 	m.rebalance.Observe(times.Rebalance.Seconds())
 	m.spill.Observe(times.Spill.Seconds())
 	m.write.Observe(times.Write.Seconds())
 }
 
-func (m *metrics) defragmented(took time.Duration) { m.defragment.Observe(took.Seconds()) }
-func (m *metrics) imaged(open time.Duration)       { m.image.Observe(open.Seconds()) }
+// Defragmented records a defragmentation.
+func (m *Metrics) Defragmented(took time.Duration) { m.defragment.Observe(took.Seconds()) }
+
+// SnapshotClosed records how long a database snapshot was open.
+func (m *Metrics) SnapshotClosed(open time.Duration) { m.image.Observe(open.Seconds()) }
+
+// LeaderChanged counts a change of leader.
+func (m *Metrics) LeaderChanged() { m.changes.Inc() }
 
 // Command implements node.Observer.
-func (m *metrics) Command(op apply.Op, failed bool, took time.Duration) {
+func (m *Metrics) Command(op apply.Op, failed bool, took time.Duration) {
 	m.applied[op].observe(failed, took)
 	if took > slowAfter {
 		m.slow.Inc()
@@ -36,7 +45,7 @@ func (m *metrics) Command(op apply.Op, failed bool, took time.Duration) {
 }
 
 // Applied implements node.Observer.
-func (m *metrics) Applied(ops mvcc.Ops, leases []*feedv1.LeaseChange) {
+func (m *Metrics) Applied(ops mvcc.Ops, leases []*feedv1.LeaseChange) {
 	m.Ops(ops)
 	for _, change := range leases {
 		switch c := change.GetChange().(type) {
@@ -50,7 +59,7 @@ func (m *metrics) Applied(ops mvcc.Ops, leases []*feedv1.LeaseChange) {
 }
 
 // Ops implements edge.Observer.
-func (m *metrics) Ops(ops mvcc.Ops) {
+func (m *Metrics) Ops(ops mvcc.Ops) {
 	add := func(to interface{ Add(value float64) }, n int) {
 		if n > 0 {
 			to.Add(float64(n))
@@ -66,20 +75,20 @@ func (m *metrics) Ops(ops mvcc.Ops) {
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // CompactStep implements node.Observer.
-func (m *metrics) CompactStep(took time.Duration) { m.compactPause.Observe(milliseconds(took)) }
+func (m *Metrics) CompactStep(took time.Duration) { m.compactPause.Observe(milliseconds(took)) }
 
 // Compacted implements node.Observer.
-func (m *metrics) Compacted(took time.Duration, dropped int) {
+func (m *Metrics) Compacted(took time.Duration, dropped int) {
 	m.compactTotal.Observe(milliseconds(took))
 	m.compactKeys.Add(float64(dropped))
 	m.compactLast.SetToCurrentTime()
 }
 
 // Installing implements node.Observer.
-func (m *metrics) Installing(now bool) { m.installing.Set(truth(now)) }
+func (m *Metrics) Installing(now bool) { m.installing.Set(truth(now)) }
 
 // Request implements edge.Observer.
-func (m *metrics) Request(kind edge.RequestKind, failed bool, took time.Duration) {
+func (m *Metrics) Request(kind edge.RequestKind, failed bool, took time.Duration) {
 	m.requests[kind].observe(failed, took)
 	if (kind == edge.RequestRange || kind == edge.RequestReadonlyTxn) && took > slowAfter {
 		m.slow.Inc()
@@ -87,13 +96,13 @@ func (m *metrics) Request(kind edge.RequestKind, failed bool, took time.Duration
 }
 
 // Ranged implements edge.Observer.
-func (m *metrics) Ranged(failed bool, took time.Duration) {
+func (m *Metrics) Ranged(failed bool, took time.Duration) {
 	m.ranges.Inc()
 	m.read.observe(failed, took)
 }
 
 // Hashed implements edge.Observer.
-func (m *metrics) Hashed(keys bool, took time.Duration) {
+func (m *Metrics) Hashed(keys bool, took time.Duration) {
 	if keys {
 		m.hashRev.Observe(took.Seconds())
 		return
@@ -102,7 +111,7 @@ func (m *metrics) Hashed(keys bool, took time.Duration) {
 }
 
 // Promoted implements edge.Observer.
-func (m *metrics) Promoted(refusal string) {
+func (m *Metrics) Promoted(refusal string) {
 	if refusal != "" {
 		m.notPromoted.WithLabelValues(refusal).Inc()
 		return

@@ -1,4 +1,4 @@
-package app
+package datadir
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
@@ -31,65 +32,63 @@ import (
 // Keys, leases, ids of cluster and member stay.
 //
 // A crash at any point leaves either the directory as it was or the whole change: log before database, as always.
-func (d *disk) forceNewCluster(cfg *Config, options store.Options) error {
-	if len(d.bootstrap) > 0 || d.unborn() {
+func (d *Disk) forceNewCluster(options store.Options) error {
+	if len(d.Bootstrap) > 0 || !d.bootstrapped() {
 		return nil // there is nothing to force: it begins as the flags say
 	}
-	if d.meta.Index < d.state.Snapshot.Index {
+	if d.Meta.Index < d.State.Snapshot.Index {
 		return nil // an image was lost: the start refuses that, and nothing may be written to such a log
 	}
-	offline, err := d.offline(cfg)
+	offline, err := d.offline()
 	if err != nil {
 		return err
 	}
 	defer offline.Close()
-	commit := max(d.state.HardState.GetCommit(), d.meta.Index)
-	if last := d.log.LastIndex(); commit > last {
+	commit := max(d.State.HardState.GetCommit(), d.Meta.Index)
+	if last := d.Log.LastIndex(); commit > last {
 		return failure.New(failure.Storage, fmt.Sprintf(
-			"--force-new-cluster: entry %d is committed, and the raft log in %s ends at %d: use the data of another member", commit, cfg.DataDir, last))
+			"--force-new-cluster: entry %d is committed, and the raft log in %s ends at %d: use the data of another member", commit, d.dir.Path, last))
 	}
 	if commit, err = d.applyCommitted(offline, commit); err != nil {
-		return failure.Wrap(failure.Storage, "the log in "+cfg.DataDir+" cannot be applied", err)
+		return failure.Wrap(failure.Storage, "the log in "+d.dir.Path+" cannot be applied", err)
 	}
-	forced, err := d.forcedEntries(cfg, offline, commit)
+	forced, err := d.forcedEntries(offline, commit)
 	if err != nil {
 		return err
 	}
 	last := forced[len(forced)-1]
-	d.state.HardState = &raftpb.HardState{Term: last.Term, Vote: new(d.state.Metadata.NodeID), Commit: last.Index}
-	if err := d.log.Append(forced, d.state.HardState, true); err != nil {
-		return openError(cfg, "raft log", err)
+	d.State.HardState = &raftpb.HardState{Term: last.Term, Vote: new(d.MemberID), Commit: last.Index}
+	if err := d.Log.Append(forced, d.State.HardState, true); err != nil {
+		return d.dir.openError("raft log", err)
 	}
-	d.state.Entries = append(d.state.Entries, forced...)
+	d.State.Entries = append(d.State.Entries, forced...)
 	if err := offline.Apply(forced); err != nil {
-		return failure.Wrap(failure.Storage, "a new cluster cannot be made of "+cfg.DataDir, err)
+		return failure.Wrap(failure.Storage, "a new cluster cannot be made of "+d.dir.Path, err)
 	}
-	return d.reopenStore(cfg, options, offline)
+	return d.reopenStore(options, offline)
 }
 
-// forcedPath is a file that is there if the last start had --force-new-cluster.
-func (c *Config) forcedPath() string { return filepath.Join(c.DataDir, "member", "forced") }
-
-// forcedBefore tells whether the flag has done its work. Left in place it would remove all who joined since, at any start: those may come up later
-// than this member after a power cut, or have yet to elect a leader after this one crashed.
-func (c *Config) forcedBefore() bool {
-	_, err := os.Stat(c.forcedPath())
+// forcedBefore reports whether the last start had --force-new-cluster. If the flag stayed in effect,
+// any restart would remove the members added since: they may come up later than this one after a
+// power failure, or may not have elected a leader yet after this one crashed.
+func (d Dir) forcedBefore() bool {
+	_, err := os.Stat(d.ForcedPath())
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// noteForce records for the next start whether this one has the flag.
-func (c *Config) noteForce() error {
-	if c.ForceNewCluster == c.forcedBefore() {
+// recordForce records for the next start whether this one has the flag.
+func (d Dir) recordForce(force bool) error {
+	if force == d.forcedBefore() {
 		return nil
 	}
 	var err error
-	if c.ForceNewCluster {
-		err = os.WriteFile(c.forcedPath(), nil, 0o600)
+	if force {
+		err = os.WriteFile(d.ForcedPath(), nil, 0o600)
 	} else {
-		err = os.Remove(c.forcedPath())
+		err = os.Remove(d.ForcedPath())
 	}
-	if err = errors.Join(err, syncDir(filepath.Dir(c.forcedPath()))); err != nil {
-		return failure.Wrap(failure.Storage, "the data directory "+c.DataDir+" could not be written", err)
+	if err = errors.Join(err, vfs.OS{}.SyncDir(filepath.Dir(d.ForcedPath()))); err != nil {
+		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
 	}
 	return nil
 }
@@ -97,65 +96,50 @@ func (c *Config) noteForce() error {
 // applyCommitted applies what is committed, and drops the rest of the entries. Beside what the log knows to be committed that is whatever
 // follows while this member is the only voter: its own log alone decides then, and the commit index is written later than the entries that
 // were acknowledged. It gives the last index.
-func (d *disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error) {
-	mark := d.state.Snapshot.Index
-	if err := offline.Apply(d.state.Entries[:commit-mark]); err != nil {
+func (d *Disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error) {
+	base := d.State.Snapshot.Index
+	if err := offline.Apply(d.State.Entries[:commit-base]); err != nil {
 		return 0, err
 	}
-	for ; commit < d.log.LastIndex(); commit++ {
-		view, err := offline.Current()
-		if err != nil {
-			return 0, err
-		}
-		self, _ := view.Members.Get(d.state.Metadata.NodeID)
-		voters, _ := view.Members.Voters()
-		view.Release()
+	for ; commit < d.Log.LastIndex(); commit++ {
+		self, _ := offline.Members().Get(d.MemberID)
+		voters, _ := offline.Members().Voters()
 		if voters != 1 || self.ID == 0 || self.Learner {
 			break
 		}
-		if err := offline.Apply(d.state.Entries[commit-mark : commit-mark+1]); err != nil {
+		if err := offline.Apply(d.State.Entries[commit-base : commit-base+1]); err != nil {
 			return 0, err
 		}
 	}
-	d.state.Entries = d.state.Entries[:commit-mark]
+	d.State.Entries = d.State.Entries[:commit-base]
 	return commit, nil
 }
 
 // reopenStore writes what was applied, so that the start finds it like that of any earlier run.
-func (d *disk) reopenStore(cfg *Config, options store.Options, offline *node.Node) error {
+func (d *Disk) reopenStore(options store.Options, offline *node.Node) error {
 	offline.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), forceMax)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*CloseTimeout)
 	defer cancel()
-	if err := d.store.Close(ctx); err != nil {
-		return failure.Wrap(failure.Storage, "the database in "+cfg.DataDir+" could not be written", err)
+	if err := d.Store.Close(ctx); err != nil {
+		return failure.Wrap(failure.Storage, "the database in "+d.dir.Path+" could not be written", err)
 	}
-	return d.openStore(cfg, options)
+	return d.openStore(options)
 }
 
-// forceMax bounds the writing of the database before the start.
-const forceMax = 10 * closeMax
-
 // forcedEntries are the entries that make this member the only one.
-func (d *disk) forcedEntries(cfg *Config, offline *node.Node, commit uint64) ([]*raftpb.Entry, error) {
-	view, err := offline.Current()
-	if err != nil {
-		return nil, err
-	}
-	list, before := view.Members, view.Leases.Cluster()
-	view.Release()
-	id := d.state.Metadata.NodeID
+func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry, error) {
+	id, list, before := d.MemberID, offline.Members(), offline.State().Leases.Cluster()
 	self, ok := list.Get(id)
 	switch {
 	case list.IsRemoved(id):
-		return nil, errRemoved(id, cfg.DataDir)
-	case len(list.Members()) > 1 && cfg.forcedBefore():
-		return nil, failure.New(failure.Config, fmt.Sprintf("--force-new-cluster was there at the last start too, and would now leave one of %d "+
-			"members: take the flag away, or remove %s first if the majority is lost for good", len(list.Members()), cfg.forcedPath()))
+		return nil, d.dir.RemovedError(id)
+	case len(list.Members()) > 1 && d.dir.forcedBefore():
+		return nil, refuse("--force-new-cluster was there at the last start too, and would now leave one of %d "+
+			"members: take the flag away, or remove %s first if the majority is lost for good", len(list.Members()), d.dir.ForcedPath())
 	case !ok:
-		return nil, failure.New(failure.Config, fmt.Sprintf(
-			"--force-new-cluster: member %x has not got as far in the log of its cluster as to know itself: use the data of another member", id))
+		return nil, refuse("--force-new-cluster: member %x has not got as far in the log of its cluster as to know itself: use the data of another member", id)
 	}
-	f := forcing{index: commit, term: d.state.HardState.GetTerm() + 1}
+	f := forcing{index: commit, term: d.State.HardState.GetTerm() + 1}
 	if self.Learner {
 		f.change(member.Promote, id)
 	}
@@ -165,7 +149,7 @@ func (d *disk) forcedEntries(cfg *Config, offline *node.Node, commit uint64) ([]
 		}
 	}
 	lineage := before.GetLineage()
-	if !cfg.forcedBefore() { // else the flag was left in place, and nothing is lost
+	if !d.dir.forcedBefore() { // else the flag was left in place, and nothing is lost
 		// By the clock, so that it is another one if the data of a second member is forced instead. Where clocks disagree services refuse that member
 		// and say so, instead of ending.
 		lineage = max(lineage+1, uint64(time.Now().UnixNano()))
@@ -201,35 +185,27 @@ func (f *forcing) add(typ raftpb.EntryType, data []byte, err error) {
 	f.entries = append(f.entries, &raftpb.Entry{Type: typ.Enum(), Index: new(f.index), Term: new(f.term), Data: data})
 }
 
-// offline is the state of this directory with nobody around it.
-func (d *disk) offline(cfg *Config) (*node.Node, error) {
-	machine, err := node.RestoreMachine(node.Database(d.store))
-	if err != nil {
-		return nil, openError(cfg, "database", err)
-	}
-	view := machine.View()
-	ring := outbox.NewRing(outbox.State{
-		Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence(),
-	}, 0)
-	offline, err := node.New(node.Config{Machine: machine, Store: node.Database(d.store), Ring: ring, Waiting: nobody{}})
+// offline returns the directory's state machine without Raft, clients or feed.
+func (d *Disk) offline() (*node.Node, error) {
+	machine, err := d.Restore()
 	if err != nil {
 		return nil, err
 	}
-	members, err := newMembership(d.meta)
+	members, err := newMembership(d.Meta)
 	if err != nil {
 		return nil, err
 	}
-	offline.UseRaft(members)
-	return offline, nil
+	ring := outbox.NewRing(node.RingState(machine.View()), 0)
+	return node.New(node.Config{Machine: machine, Store: node.Database(d.Store), Raft: members, Ring: ring, Waiting: noWaiters{}})
 }
 
 // nobody waits for outcomes.
-type nobody struct{}
+type noWaiters struct{}
 
-func (nobody) Waits(uint64) bool     { return false }
-func (nobody) Resolve(apply.Outcome) {}
-func (nobody) Applied(uint64)        {}
-func (nobody) Jumped(uint64)         {}
+func (noWaiters) Waits(uint64) bool     { return false }
+func (noWaiters) Resolve(apply.Outcome) {}
+func (noWaiters) Applied(uint64)        {}
+func (noWaiters) Jumped(uint64)         {}
 
 // membership is raft as far as the membership goes; nobody talks to it.
 type membership struct{ raw *raft.RawNode }

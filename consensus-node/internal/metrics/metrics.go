@@ -1,4 +1,5 @@
-package app
+// Package metrics defines the Prometheus metrics of a consensus node.
+package metrics
 
 import (
 	"slices"
@@ -14,12 +15,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 )
 
-// metrics are the node's own, under etcd's names where they mean what etcd's do, so that etcd's dashboards and alert rules work. What
+// Metrics are the node's own, under etcd's names where they mean what etcd's do, so that etcd's dashboards and alert rules work. What
 // can be read when somebody asks is read then and costs nothing until; the rest is observed where it happens, each through a histogram or
 // counter that was looked up when the node was built. They are the Observer of the node and of its edge.
-type metrics struct {
-	shown   []prometheus.Collector
-	traffic *transport.Metrics
+type Metrics struct {
+	collectors []prometheus.Collector
+	Transport  *transport.Metrics
 
 	changes                          prometheus.Counter
 	walSync, walWrite                prometheus.Histogram
@@ -43,8 +44,8 @@ type metrics struct {
 }
 
 var (
-	_ node.Observer = (*metrics)(nil)
-	_ edge.Observer = (*metrics)(nil)
+	_ node.Observer = (*Metrics)(nil)
+	_ edge.Observer = (*Metrics)(nil)
 )
 
 // outcomes are the two sides of the last label of a histogram, success. Each is shown from when it was first met.
@@ -76,29 +77,30 @@ func doubling(from float64, count int) []float64 {
 	return prometheus.ExponentialBuckets(from, 2, count)
 }
 
-func (m *metrics) histogram(name, help string, buckets []float64) prometheus.Histogram {
-	return show(m, prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}))
+func (m *Metrics) histogram(name, help string, buckets []float64) prometheus.Histogram {
+	return keep(m, prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}))
 }
 
-func (m *metrics) histograms(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
-	return show(m, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
+func (m *Metrics) histograms(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
+	return keep(m, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
 }
 
-func (m *metrics) counter(name, help string) prometheus.Counter {
-	return show(m, prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help}))
+func (m *Metrics) counter(name, help string) prometheus.Counter {
+	return keep(m, prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help}))
 }
 
-func (m *metrics) gauge(name, help string) prometheus.Gauge {
-	return show(m, prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
+func (m *Metrics) gauge(name, help string) prometheus.Gauge {
+	return keep(m, prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
 }
 
-func show[C prometheus.Collector](m *metrics, c C) C {
-	m.shown = append(m.shown, c)
+func keep[C prometheus.Collector](m *Metrics, c C) C {
+	m.collectors = append(m.collectors, c)
 	return c
 }
 
-func newMetrics() *metrics {
-	m := &metrics{traffic: transport.NewMetrics()}
+// New returns metrics that are not registered yet.
+func New() *Metrics {
+	m := &Metrics{Transport: transport.NewMetrics()}
 	m.changes = m.counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.")
 	m.newDiskMetrics()
 	m.newKeyMetrics()
@@ -106,7 +108,7 @@ func newMetrics() *metrics {
 	return m
 }
 
-func (m *metrics) newDiskMetrics() {
+func (m *Metrics) newDiskMetrics() {
 	disk := doubling(0.001, 14)
 	m.walSync = m.histogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", disk)
 	m.walWrite = m.histogram("etcd_disk_wal_write_duration_seconds", "Time of each write to the raft log.", disk)
@@ -124,7 +126,7 @@ func (m *metrics) newDiskMetrics() {
 	m.installing = m.gauge("etcd_server_snapshot_apply_in_progress_total", "1 while a received image is made the state.")
 }
 
-func (m *metrics) newKeyMetrics() {
+func (m *Metrics) newKeyMetrics() {
 	m.ranges = m.counter("etcd_mvcc_range_total", "Ranges read, comparisons and previous key-values among them.")
 	m.puts = m.counter("etcd_mvcc_put_total", "Puts carried out.")
 	m.deletes = m.counter("etcd_mvcc_delete_total", "Deletions of ranges carried out.")
@@ -141,7 +143,7 @@ func (m *metrics) newKeyMetrics() {
 	m.compactKeys = m.counter(compaction+"keys_total", "Revisions dropped by compactions.")
 }
 
-func (m *metrics) newRequestMetrics() {
+func (m *Metrics) newRequestMetrics() {
 	m.slow = m.counter("etcd_server_slow_apply_total", "Writes that took more than 100 ms to be applied, and reads that took more to be answered.")
 	applied := m.histograms("etcd_server_apply_duration_seconds", "Time of each command's application.", doubling(0.0001, 20),
 		"version", "op", "success")
@@ -155,7 +157,7 @@ func (m *metrics) newRequestMetrics() {
 		m.requests[kind].vec, m.requests[kind].labels = requests, []string{edge.RequestKind(kind).String()}
 	}
 	m.promoted = m.counter("etcd_server_learner_promote_successes", "Learners promoted while this member led.")
-	m.notPromoted = show(m, prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.notPromoted = keep(m, prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "etcd_server_learner_promote_failures", Help: "Promotions refused while this member led.",
 	}, []string{"Reason"}))
 }

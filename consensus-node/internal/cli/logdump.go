@@ -1,4 +1,4 @@
-package app
+package cli
 
 import (
 	"encoding/json"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"path/filepath"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -21,8 +21,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// dumped is one line of a log dump.
-type dumped struct {
+// DumpLine is one line of a log dump.
+type DumpLine struct {
 	Index    uint64            `json:"index"`
 	Term     uint64            `json:"term"`
 	Type     string            `json:"type"`
@@ -49,7 +49,7 @@ func DumpLog(src config.Source, stdout io.Writer) error {
 }
 
 func dumpLog(dir string, stdout io.Writer) (err error) {
-	logDir := filepath.Join(dir, "member", "log")
+	logDir := datadir.Dir{Path: dir}.LogDir()
 	lock, err := wal.LockStopped(vfs.OS{}, logDir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -77,8 +77,8 @@ func dumpLog(dir string, stdout io.Writer) (err error) {
 	return err
 }
 
-func dumpEntry(entry *raftpb.Entry) (dumped, error) {
-	line := dumped{Index: entry.GetIndex(), Term: entry.GetTerm(), Type: entry.GetType().String()}
+func dumpEntry(entry *raftpb.Entry) (DumpLine, error) {
+	line := DumpLine{Index: entry.GetIndex(), Term: entry.GetTerm(), Type: entry.GetType().String()}
 	if len(entry.GetData()) == 0 {
 		return line, nil
 	}

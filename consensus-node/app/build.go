@@ -1,0 +1,239 @@
+package app
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"runtime/debug"
+	"time"
+
+	"go.opentelemetry.io/otel/trace/noop"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/saturation"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/space"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storagehealth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// Open locks the data directory and builds the node. It does not listen. The caller runs the node's
+// Parts and then calls Close.
+func Open(cfg *Config, deps Dependencies) (*Node, error) {
+	if deps.Tracers == nil {
+		deps.Tracers = noop.NewTracerProvider()
+	}
+	n := &Node{
+		cfg: cfg, deps: deps, failed: make(chan error, 1), durable: make(chan struct{}, 1), damaged: make(chan struct{}, 1),
+		registry: edge.NewRegistry(), metrics: metrics.New(), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
+	}
+	if err := n.openDisk(); err != nil {
+		return nil, err
+	}
+	if err := n.build(); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
+	n.storage.Check() // before Raft writes anything
+	n.disk.State.Entries = nil
+	return n, nil
+}
+
+// build constructs the parts, each from those before it. Raft also needs the transport and the state
+// machine, and gets them in runRaft.
+func (n *Node) build() error {
+	machine, err := n.disk.Restore()
+	if err != nil {
+		return err
+	}
+	if err := n.buildRaft(machine.View()); err != nil {
+		return err
+	}
+	n.buildTransport(machine.View())
+	if err := n.buildWritePath(machine); err != nil {
+		return err
+	}
+	n.buildAPI()
+	n.buildLoops()
+	if err := n.tracker.Sync(); err != nil {
+		return err
+	}
+	gates := n.cfg.Consistency.Gates
+	return n.metrics.Register(n.deps.Metrics, &metrics.Sources{
+		MemberID: n.memberID, QuotaBytes: n.space.QuotaBytes, Raft: n.raft, Packer: n.packer, Views: n.views, Levels: n.levels,
+		Store: n.disk.Store, Disk: n.volume,
+		Gates: map[string]bool{gateCompactHash: gates.Enabled(gateCompactHash), gateInitialCheck: gates.Enabled(gateInitialCheck)},
+	})
+}
+
+func (n *Node) openDisk() error {
+	member, err := n.cfg.flags().Member()
+	if err != nil {
+		return err
+	}
+	member.Joined = n.cfg.discovered.Joined
+	options := datadir.Options{
+		Member: member, Force: n.cfg.ForceNewCluster,
+		Log: wal.Options{ObserveSync: n.metrics.LogSynced, ObserveWrite: n.metrics.LogWritten},
+		Store: store.Options{
+			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
+			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.metrics.Defragmented, ObserveImage: n.metrics.SnapshotClosed,
+			OnDamage:  func() { offer(n.damaged, struct{}{}) },
+			OnDurable: func(uint64) { offer(n.durable, struct{}{}) },
+			OnFailure: func(err error) {
+				offer[error](n.failed, failure.Wrap(failure.Storage, "the database could not be written", err))
+			},
+		},
+	}
+	if n.cfg.tuneStore != nil {
+		n.cfg.tuneStore(&options.Store)
+	}
+	if n.disk, err = datadir.Open(n.cfg.dir(), options); err != nil {
+		return err
+	}
+	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
+	n.log = n.deps.Logger.With("member_id", fmt.Sprintf("%x", n.memberID), "cluster_id", fmt.Sprintf("%x", n.clusterID))
+	n.volume = space.NewMonitor(space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated})
+	return nil
+}
+
+// offer sends v unless c is full.
+func offer[T any](c chan<- T, v T) {
+	select {
+	case c <- v:
+	default:
+	}
+}
+
+func (n *Node) buildRaft(applied *apply.View) (err error) {
+	state := n.disk.State
+	n.raft, err = raftnode.New(raftnode.Config{
+		ID: n.memberID, Tick: time.Duration(n.cfg.HeartbeatMs) * time.Millisecond,
+		ElectionTicks: int(n.cfg.ElectionMs / n.cfg.HeartbeatMs),
+		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
+		UncommittedBytesMax: 8 * propose.InFlightBytesMax, // package propose explains the factor
+		CommitHold:          commitHold, Expects: func() bool { return n.packer.Expects() }, Eager: n.eager(),
+		LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)), LogDiskBytes: n.cfg.logDiskBytes(),
+		Mark: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
+		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
+		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
+		Hooks: raftnode.Hooks{Snapshot: n.cfg.onSnapshot},
+	})
+	if _, ok := errors.AsType[*raftnode.StartError](err); ok {
+		return failure.Wrap(failure.Storage, "the data directory "+n.cfg.DataDir+" cannot be used", err)
+	}
+	return err
+}
+
+// logBytesMax limits the entries that the log keeps in memory for a member that is receiving a
+// snapshot. A second snapshot may need four times as much, which is a quarter of the process's memory
+// limit. 0 means the log's default.
+func logBytesMax(limit int64) uint64 {
+	const least, most = 32 << 20, 256 << 20
+	if limit == math.MaxInt64 {
+		return 0
+	}
+	return uint64(min(max(limit/16, least), most))
+}
+
+// commitHold is how long a commit notification to followers may be delayed: about the time between
+// two writes of a single client.
+const commitHold = 5 * time.Millisecond
+
+// eager returns a function that reports whether this member needs commits without delay, because a
+// hub in its process has watchers. It returns nil if only the leader publishes.
+func (n *Node) eager() func() bool {
+	if !n.deps.SpeakAlways {
+		return nil
+	}
+	return n.interest.Watched
+}
+
+func (n *Node) buildTransport(applied *apply.View) {
+	cfg := transport.Config{
+		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
+		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
+		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
+		SnapshotBytesPerSecond: int64(min(n.cfg.SnapshotBytesPerSecond, math.MaxInt64)), ClaimCopy: n.volume.ClaimCopy,
+		KeepRate: n.cfg.SnapshotBytesPerSecond < defaultSnapshotRate, // a lower setting reflects the network's capacity
+	}
+	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
+	n.levels = peers.Levels{Views: n.views, Transport: n.transport}
+	n.client = peers.Client{
+		Network: n.deps.Network, Hello: &consensusv1.Hello{Version: edge.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
+	}
+}
+
+// busyPressure is how full the store's queue may get before compaction steps yield to writes.
+const busyPressure = 0.5
+
+// buildWritePath builds the packer that proposes writes, the node that applies them and their feed.
+func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
+	const memberShift = 48
+	database, began := n.disk.Store, time.Now()
+	run := uint64(began.UnixNano())
+	n.processors = saturation.NewMeter(saturation.OfAllowed)
+	n.packer = propose.New(propose.Config{
+		Raft: node.Proposer{Node: n.raft}, FirstID: n.memberID<<memberShift ^ run, Timeout: n.cfg.limits().RequestTimeout,
+		Now:         func() time.Duration { return time.Since(began) },
+		Follows:     func() bool { return !n.leads() },
+		Full:        func() bool { return database.Pressure() >= 1 },
+		Saturated:   n.processors.Saturated,
+		UsableLevel: n.levels.Usable,
+	})
+	n.ring = outbox.NewRing(node.RingState(machine.View()), int(n.cfg.FeedBufferBytes))
+	n.speaker = outbox.Speaker{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
+		status := n.raft.Status()
+		return outbox.Leadership{Term: status.Term, Leader: status.Leader}
+	}}
+	n.machine, err = node.New(node.Config{
+		Machine: machine, Store: node.Database(database), Raft: n.raft, Ring: n.ring, Waiting: n.packer, Views: n.views, Observer: n.metrics,
+		Changed:      func() { n.registry.Changed(); n.events.Changed() },
+		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep,
+		Busy: func() bool { return database.Pressure() >= busyPressure },
+		// A defragmentation would have to catch up with every compaction step.
+		Full: func() bool { return database.Pressure() >= 1 || database.Defragmenting() },
+	})
+	return err
+}
+
+func (n *Node) buildAPI() {
+	n.space = &edge.Space{
+		Store: n.disk.Store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes),
+		DiskAdmits: func(cost int64) bool { return n.volume.Admits(cost, n.packer.BacklogBytes) },
+	}
+	n.server = edge.New(edge.Config{
+		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store,
+		Space: n.space, ClaimCopy: n.volume.ClaimCopy,
+		Ring: n.ring, Speaker: n.speaker, Registry: n.registry, Leases: edge.NewLeases(clock.Boottime{}.Now), Limits: n.cfg.limits(),
+		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, Buffers: n.deps.Buffers,
+		Observer: n.metrics, Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+	})
+}
+
+func (n *Node) buildLoops() {
+	n.storage = &storagehealth.Checker{
+		Disk: n.volume, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
+	}
+	n.tracker = &peers.Tracker{
+		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},
+		Dir:  n.cfg.dir(), Disk: n.disk, Views: n.views, Raft: n.raft, Events: n.events, Transport: n.transport, Server: n.peerServer,
+		Client: n.client, SetMember: n.server.SetMember, Linger: n.cfg.election(), Log: n.log,
+	}
+	n.hashes = consistency.Members{
+		MemberID: n.memberID, Leads: n.leads, Node: n.machine, Packer: n.packer, Client: n.client, Timeout: n.cfg.limits().RequestTimeout,
+	}
+}

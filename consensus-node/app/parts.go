@@ -1,0 +1,146 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"runtime/debug"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/autocompact"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/compactor"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/load"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storagehealth"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+)
+
+// Parts returns the node's goroutines in start order. Servers go after them, and LastPart after the
+// servers.
+func (n *Node) Parts() []lifecycle.Part {
+	quotaAlarm := storagehealth.QuotaAlarm{MemberID: n.memberID, Full: n.space.Full, Views: n.views, Raft: n.raft, Client: n.client, Log: n.log}
+	compaction := autocompact.Loop{
+		Mode: compactor.Mode(n.cfg.Space.CompactMode.String()), Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
+		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
+	}
+	feed := outbox.BusPublisher{
+		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Speaker: n.speaker, Raft: n.raft, Always: n.deps.SpeakAlways,
+		Tracer: n.deps.Tracers.Tracer(Program),
+	}
+	return []lifecycle.Part{
+		{Name: "data directory", Run: n.watchStore},
+		{Name: "memory of the start", Run: freeStartMemory},
+		{Name: "initial corruption check", Start: n.initialCheck},
+		{Name: "raft log", Run: n.disk.PrepareLog},
+		{Name: "transport", Stop: func(context.Context) error { n.transport.Close(); return nil }},
+		{Name: "apply", Run: n.runApply},
+		{Name: "raft", Run: n.runRaft, Stop: n.handOver},
+		{Name: "proposals", Run: n.packer.Run},
+		{Name: "leases", Run: n.server.RunLeases},
+		{Name: "members", Run: n.tracker.Run},
+		{Name: "corruption check", Run: n.checkConsistency},
+		{Name: "storage health", Run: n.storage.Run},
+		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
+		{Name: "compaction", Run: compaction.Run},
+		{Name: "feed", Run: feed.Run},
+		{Name: "leaders", Run: n.watchLeader},
+		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
+		{Name: "saturation", Run: n.processors.Run},
+	}
+}
+
+// LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while
+// the successor's messages still arrive and new calls can be redirected to it.
+func (n *Node) LastPart() lifecycle.Part { return lifecycle.Part{Name: "leadership", Stop: n.handOver} }
+
+// watchStore notifies readers and waiting writes of database commits. It returns the first write
+// failure, which ends the process.
+func (n *Node) watchStore(ctx context.Context) error {
+	for ctx.Err() == nil || len(n.failed) > 0 { // also report a failure during shutdown
+		select {
+		case err := <-n.failed:
+			return err
+		case <-n.durable:
+			n.machine.Refresh()
+			n.packer.Resume()
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// freeStartMemory returns the memory used to load the log and the database to the operating system.
+// That takes 0.1 s per million keys, so it waits until the first requests are served.
+func freeStartMemory(ctx context.Context) error {
+	if clock.Pause(ctx, time.Second) == nil {
+		debug.FreeOSMemory()
+	}
+	return nil
+}
+
+func (n *Node) runApply(ctx context.Context) error {
+	if err := n.machine.Run(ctx); err != nil { // only the database can fail
+		return failure.Wrap(failure.Storage, "the node cannot go on", err)
+	}
+	return nil
+}
+
+func (n *Node) runRaft(ctx context.Context) error {
+	err := n.raft.Run(ctx, n.transport, n.machine)
+	if _, ok := errors.AsType[*raftnode.FatalError](err); ok {
+		return failure.Wrap(failure.Storage, "the node cannot go on", err)
+	}
+	return err
+}
+
+// handOver transfers leadership to another voter, if there is one, before the node stops.
+func (n *Node) handOver(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.election())
+	defer cancel()
+	if err := n.raft.HandOver(ctx); err != nil {
+		n.log.Info("leadership was not handed over before the stop", "error", err)
+	}
+	return nil
+}
+
+// watchLeader counts leader changes and wakes the packer, so that writes that wait here for the disk
+// move to the new leader.
+func (n *Node) watchLeader(ctx context.Context) error {
+	var last raftnode.Leadership
+	for {
+		now, changed := n.raft.Leadership()
+		if now.Leader != 0 && (now.Leader != last.Leader || now.Term != last.Term) { // a re-election counts too
+			n.metrics.LeaderChanged()
+		}
+		last = now
+		n.packer.Resume()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// initialCheck compares this member with the others before Raft starts, if the gate is enabled.
+func (n *Node) initialCheck(ctx context.Context) error {
+	if !n.cfg.Consistency.Gates.Enabled(gateInitialCheck) {
+		return nil
+	}
+	if err := consistency.New(n.hashes, n.log).Initial(ctx); err != nil {
+		return failure.Wrap(failure.Storage, "the data in "+n.cfg.DataDir+" cannot be served", err)
+	}
+	return nil
+}
+
+func (n *Node) checkConsistency(ctx context.Context) error {
+	settings := n.cfg.Consistency
+	schedule := consistency.Schedule{Compare: settings.CheckTime, Timeout: n.hashes.Timeout, Leads: n.leads}
+	if settings.Gates.Enabled(gateCompactHash) {
+		schedule.Compacted = settings.CompactHashCheckTime
+	}
+	return consistency.New(n.hashes, n.log).Run(ctx, schedule)
+}

@@ -1,0 +1,145 @@
+// Package bootstrap determines, before the data directory is opened, which member this process is
+// and where its peers are. There are three cases:
+//
+//   - First start of a new cluster: the other members are asked, for at most 2 s, whether this
+//     member has run before or was removed.
+//   - Join (--initial-cluster-state existing, nothing applied yet): the cluster is asked, for at most
+//     10 s, for its member list, which must match the flags.
+//   - Restart: the stored member list takes precedence over the flags.
+//
+// Errors are one line each, of kind failure.Config.
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// Flag defaults, the same as etcd's.
+const (
+	DefaultName    = "default"
+	DefaultPeerURL = "http://localhost:2380"
+	DefaultToken   = "etcd-cluster"
+)
+
+// Flags are the flags that identify a member.
+type Flags struct {
+	Name     string
+	Dir      datadir.Dir
+	PeerURLs *config.URLs // --initial-advertise-peer-urls
+	Cluster  string       // --initial-cluster
+	Token    string       // --initial-cluster-token
+	Existing bool         // --initial-cluster-state existing
+	Force    bool         // --force-new-cluster
+	Election time.Duration
+}
+
+// Finish fills in the default data directory and cluster, and checks that the flags agree. It may
+// resolve host names.
+func (f *Flags) Finish() error {
+	if f.Name == "" {
+		return refuse("--name is empty: give this member a name")
+	}
+	if f.Dir.Path == "" {
+		f.Dir.Path, f.Dir.EtcdDefault = f.Name+".holdfast", f.Name+".etcd"
+	}
+	if urls := f.PeerURLs.Strings(); f.Cluster == "" && len(urls) > 0 {
+		f.Cluster = f.Name + "=" + strings.Join(urls, ","+f.Name+"=")
+	}
+	cluster, err := config.ParseCluster(f.Cluster)
+	switch {
+	case err != nil || f.Dir.HasLog(): // on a restart the flag only says where others may be found
+		return err
+	case f.Existing:
+		return cluster.CheckExisting(f.Name)
+	}
+	if err := cluster.CheckNew(f.Name, f.PeerURLs); err != nil {
+		return err
+	}
+	// The two flags may spell the same address differently. The member list will have this spelling.
+	return f.PeerURLs.Set(strings.Join(cluster.Strings(f.Name), ","))
+}
+
+// Member returns the member that the flags describe.
+func (f *Flags) Member() (datadir.Member, error) {
+	cluster, err := config.ParseCluster(f.Cluster)
+	if err != nil {
+		return datadir.Member{}, err
+	}
+	return f.member(cluster)
+}
+
+func (f *Flags) member(cluster config.Cluster) (datadir.Member, error) {
+	urls := map[string][]string{}
+	for name := range cluster {
+		urls[name] = cluster.Strings(name)
+	}
+	initial, err := member.Initial(f.Token, urls)
+	if err != nil {
+		return datadir.Member{}, failure.Wrap(failure.Config, "--initial-cluster does not make a cluster", err)
+	}
+	return datadir.Member{Name: f.Name, Initial: initial, Existing: f.Existing}, nil
+}
+
+// Result is what Discover learned. With the zero value the member goes by its flags alone.
+type Result struct {
+	// PeerURLs, if set, replace --initial-advertise-peer-urls.
+	PeerURLs []string
+	// FlagURLs are the replaced URLs after a restart. The member may have moved there without a
+	// member update.
+	FlagURLs []string
+	// Others are the peer URLs of the other members in the stored member list.
+	Others []string
+	// Joined is the reply of the cluster to join.
+	Joined *datadir.Joined
+}
+
+// discovery is one call of Discover.
+type discovery struct {
+	*Flags
+	client peers.Client
+	log    *slog.Logger
+}
+
+// Discover reads the data directory and queries the other members; it writes nothing. Call it before
+// binding the peer address, so that members that start together refuse each other's queries instead
+// of waiting for each other.
+func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.Logger) (Result, error) {
+	if err := flags.Dir.Check(flags.Name); err != nil {
+		return Result{}, err
+	}
+	d, fresh := discovery{flags, client, log}, !flags.Dir.HasLog()
+	if !fresh && (!flags.Existing || !d.databaseEmpty()) {
+		return d.restart(ctx)
+	}
+	cluster, err := config.ParseCluster(flags.Cluster)
+	switch {
+	case err != nil:
+		return Result{}, err
+	case flags.Existing:
+		return d.join(ctx, cluster, fresh)
+	}
+	return Result{}, d.checkFirstStart(ctx, cluster)
+}
+
+// databaseEmpty reports whether nothing was applied yet. Read errors are left to datadir.Open.
+func (d discovery) databaseEmpty() bool {
+	meta, err := store.ReadMeta(d.Dir.DatabasePath())
+	return errors.Is(err, fs.ErrNotExist) || err == nil && meta.Index == 0
+}
+
+func refuse(format string, args ...any) error {
+	return failure.New(failure.Config, fmt.Sprintf(format, args...))
+}

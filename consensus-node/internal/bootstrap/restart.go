@@ -1,0 +1,111 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// restart takes all peer URLs from the stored member list. As in etcd, --initial-cluster and
+// --initial-advertise-peer-urls apply to the first start only, and may be missing or stale later.
+func (d discovery) restart(ctx context.Context) (Result, error) {
+	var members []member.Member
+	// Read errors are left to datadir.Open.
+	_ = store.ReadRows(d.Dir.DatabasePath(), member.Bucket, func(key, value []byte) error {
+		m, err := member.ParseRow(key, value)
+		members = append(members, m)
+		return err
+	})
+	// A sole member may be renamed. A joining member's only entry may be another member.
+	if len(members) == 1 && !d.Existing {
+		members[0].Name = d.Name
+	}
+	var result Result
+	var named []member.Member
+	for _, m := range members {
+		if m.Name == d.Name {
+			named = append(named, m)
+		} else {
+			result.Others = append(result.Others, m.PeerURLs...)
+		}
+	}
+	var self member.Member
+	if len(named) == 1 { // otherwise nothing was applied yet, or only the flags distinguish the members
+		self = named[0]
+		result.PeerURLs, result.FlagURLs = d.listedURLs(ctx, self, result.Others)
+	}
+	return result, d.checkForce(ctx, self.ID, result.Others)
+}
+
+// listedURLs returns this member's peer URLs and those of the flag if the two differ. The others are
+// queried then, because the member may have been updated while it was down.
+func (d discovery) listedURLs(ctx context.Context, self member.Member, others []string) (listed, flagged []string) {
+	listed, flagged = self.PeerURLs, d.PeerURLs.Strings()
+	if sameURLs(listed, flagged) {
+		return nil, nil
+	}
+	if replies := d.client.Topologies(ctx, others); len(replies) > 0 {
+		newest := slices.MaxFunc(replies, func(a, b *consensusv1.Topology) int { return cmp.Compare(a.GetMembersVersion(), b.GetMembersVersion()) })
+		for _, m := range newest.GetMembers() {
+			if m.GetId() == self.ID {
+				listed = m.GetPeerUrls()
+			}
+		}
+	}
+	if slices.Equal(flagged, []string{DefaultPeerURL}) {
+		flagged = nil
+	}
+	if flagged != nil && !config.SameURLs(ctx, listed, flagged) {
+		d.log.Warn("the member list has other peer URLs for this member than --initial-advertise-peer-urls: if it was moved, tell the cluster with member update",
+			"peer_urls", listed, "flag", flagged)
+	}
+	if err := config.NewURLs(config.Advertise).Set(strings.Join(listed, ",")); err != nil {
+		d.log.Warn("the member list has peer URLs for this member that it cannot use: update them", "peer_urls", listed, "error", err)
+		return nil, flagged
+	}
+	return listed, flagged
+}
+
+// The others are observed for forceElections election timeouts before a new cluster is forced, which
+// is enough for them to elect a leader. A leader that has lost its majority keeps claiming leadership
+// for one or two timeouts, so claims count only after claimElections.
+const (
+	forceElections = 5
+	claimElections = 3
+)
+
+// checkForce refuses --force-new-cluster if the others have or elect a leader: they would be removed
+// permanently, with all their writes. The flag may have been left set after the cluster grew again,
+// or the directory may be a copy.
+func (d discovery) checkForce(ctx context.Context, self uint64, others []string) error {
+	if !d.Force || len(others) == 0 {
+		return nil
+	}
+	for began := time.Now(); ; {
+		elapsed := time.Since(began)
+		replies := d.client.Topologies(ctx, others)
+		leader := slices.IndexFunc(replies, func(t *consensusv1.Topology) bool {
+			// A cluster that does not list this member is another one at the same addresses.
+			listed := slices.ContainsFunc(t.GetMembers(), func(m *consensusv1.Member) bool { return m.GetId() == self })
+			return listed && t.GetLeader() != 0 && t.GetLeader() == t.GetMemberId()
+		})
+		switch {
+		case leader >= 0 && elapsed > claimElections*d.Election:
+			return refuse("--force-new-cluster would remove the other members for good, and they have a leader, %x: "+
+				"take the flag away, or start a copy of the data where it does not reach them", replies[leader].GetMemberId())
+		case elapsed > forceElections*d.Election:
+			return nil
+		}
+		if err := clock.Pause(ctx, retryInterval); err != nil {
+			return err
+		}
+	}
+}

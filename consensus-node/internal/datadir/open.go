@@ -1,0 +1,165 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// Options configure Open.
+type Options struct {
+	Member Member
+	// Force is --force-new-cluster.
+	Force bool
+	Log   wal.Options
+	Store store.Options
+}
+
+// Disk is an open, locked data directory.
+type Disk struct {
+	ClusterID, MemberID uint64
+
+	Log   *wal.Log
+	Store *store.Store
+	// State and Meta are what the log and the database held when Open returned.
+	State *wal.State
+	Meta  store.Meta
+	// Bootstrap is set if this member has to write the first entries of a new cluster.
+	Bootstrap []raft.Peer
+	// Initial are the members to contact before any entry is applied.
+	Initial []member.Member
+
+	dir Dir
+}
+
+// Open locks and opens the directory, creating it if necessary. An earlier start may have been
+// killed at any point: a log with no database, or with entries but no term, is bootstrapped again.
+func Open(dir Dir, opts Options) (*Disk, error) {
+	if err := dir.Check(opts.Member.Name); err != nil {
+		return nil, err
+	}
+	if !dir.HasLog() {
+		if err := dir.Create(opts.Member); err != nil {
+			return nil, err
+		}
+	}
+	opts.Log.SegmentBytes = dir.SegmentBytes
+	log, state, err := wal.Open(dir.logFS(), dir.LogDir(), opts.Log)
+	if err != nil {
+		return nil, dir.openError("raft log", err)
+	}
+	debug.FreeOSMemory() // release the segments just read before the database's pages are loaded
+	d := &Disk{ClusterID: state.Metadata.ClusterID, MemberID: state.Metadata.NodeID, Log: log, State: state, dir: dir}
+	err = d.openStore(opts.Store)
+	if err == nil {
+		err = d.identify(opts.Member)
+	}
+	if err == nil && opts.Force {
+		err = d.forceNewCluster(opts.Store)
+	}
+	if err == nil {
+		err = dir.recordForce(opts.Force)
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func (d *Disk) openStore(options store.Options) (err error) {
+	if err := d.adoptSnapshot(); err != nil {
+		return d.dir.openError("database", err)
+	}
+	if err := d.dir.checkEtcdVisit(d.State.Snapshot.Index == 0, options.Logger); err != nil {
+		return err
+	}
+	if d.Store, err = store.Open(d.dir.DatabasePath(), options); err == nil {
+		d.Meta, err = d.Store.Meta()
+	}
+	if err != nil {
+		return d.dir.openError("database", err)
+	}
+	return nil
+}
+
+// adoptSnapshot replaces the database with a received snapshot if the process ended between
+// recording the snapshot in the log and installing it. It deletes all other received snapshots.
+func (d *Disk) adoptSnapshot() error {
+	snapDir, database := d.dir.SnapDir(), d.dir.DatabasePath()
+	if err := os.MkdirAll(snapDir, 0o700); err != nil {
+		return err
+	}
+	if recorded := d.State.Snapshot.Index; recorded > 0 {
+		meta, err := store.ReadMeta(database)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if snapshot := raftnode.IncomingImage(snapDir, recorded); exists(snapshot) && meta.Index < recorded {
+			if err := errors.Join(os.Rename(snapshot, database), vfs.OS{}.SyncDir(snapDir)); err != nil {
+				return err
+			}
+		}
+	}
+	return raftnode.RemoveIncoming(snapDir)
+}
+
+// Restore loads the replicated state from the database.
+func (d *Disk) Restore() (*apply.Machine, error) {
+	machine, err := node.RestoreMachine(node.Database(d.Store))
+	if err != nil {
+		return nil, d.dir.openError("database", err)
+	}
+	return machine, nil
+}
+
+// PrepareLog preallocates log segments, concurrently with appends, until ctx ends.
+func (d *Disk) PrepareLog(ctx context.Context) error {
+	for {
+		select {
+		case <-d.Log.Wanted():
+			if err := d.Log.Prepare(); err != nil {
+				return failure.Wrap(failure.Storage, "the node cannot go on", err)
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// CloseTimeout limits Close, so that the process exits despite a hung disk or a reader that never
+// finishes. Whatever the database loses then is still in the log.
+const CloseTimeout = 5 * time.Second
+
+// Close flushes the database and unlocks the directory.
+func (d *Disk) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout) // the process's context has ended
+	defer cancel()
+	closed := make(chan error, 1)
+	go func() {
+		var err error
+		if d.Store != nil {
+			err = d.Store.Close(ctx)
+		}
+		closed <- errors.Join(err, d.Log.Close())
+	}()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(CloseTimeout + CloseTimeout/10): // the log may still close after the store gives up
+		return errors.New("the data directory could not be closed in time")
+	}
+}

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+)
+
+// Views holds the latest View that a Node has published. It is separate from the Node so that the
+// parts that the Node depends on can read the state too. Reads cost one atomic load. A zero or nil
+// Views behaves like that of a stopped node.
+type Views struct {
+	view   atomic.Pointer[View]
+	closed atomic.Bool
+}
+
+func (v *Views) load() *View {
+	if v == nil {
+		return nil
+	}
+	return v.view.Load()
+}
+
+// set publishes next, which may be nil, and releases the previous view.
+func (v *Views) set(next *View) {
+	if last := v.view.Swap(next); last != nil {
+		last.Release()
+	}
+	if next != nil && v.closed.Load() {
+		v.set(nil)
+	}
+}
+
+// Close releases the published view. From then on Current fails, even if Apply is still running, as
+// it may be after a disk failure.
+func (v *Views) Close() {
+	v.closed.Store(true)
+	v.set(nil)
+}
+
+// Current returns the latest view, which the caller must release.
+func (v *Views) Current() (*View, error) {
+	for {
+		view := v.load()
+		if view == nil {
+			return nil, rpctypes.ErrGRPCStopped
+		}
+		if view.acquire() {
+			return view, nil
+		}
+	}
+}
+
+// State returns the latest state without access to values, or nil once the node has stopped. It is
+// immutable and needs no release.
+func (v *Views) State() *apply.View {
+	if view := v.load(); view != nil {
+		return view.View
+	}
+	return nil
+}
+
+// Alarms returns the active alarms.
+func (v *Views) Alarms() apply.Alarms {
+	if state := v.State(); state != nil {
+		return state.Alarms
+	}
+	return nil
+}
+
+// Keys returns the key index, or nil once the node has stopped.
+func (v *Views) Keys() *mvcc.View {
+	if state := v.State(); state != nil {
+		return state.KV
+	}
+	return nil
+}
+
+// Revisions returns the head and compact revisions, or zeros once the node has stopped.
+func (v *Views) Revisions() (head, compact int64) {
+	if keys := v.Keys(); keys != nil {
+		return keys.Revision(), keys.CompactRevision()
+	}
+	return 0, 0
+}
+
+// Members returns the member list, which is empty once the node has stopped.
+func (v *Views) Members() *member.List {
+	if state := v.State(); state != nil {
+		return state.Members
+	}
+	return &member.List{}
+}
+
+// Lists reports whether the member list has the member id.
+func (v *Views) Lists(id uint64) bool {
+	_, ok := v.Members().Get(id)
+	return ok
+}

@@ -1,0 +1,127 @@
+// Package peers connects a member to the other members. [Client] makes all calls other than Raft
+// traffic, [Tracker] keeps the Raft transport in step with the member list, and [Receiver] verifies
+// incoming snapshots.
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/network"
+)
+
+// QueryTimeout limits a short call to another member.
+const QueryTimeout = 2 * time.Second
+
+// Client calls the Consensus service of other members. These calls are rare, so each has its own
+// connection.
+type Client struct {
+	// Network may be nil.
+	Network *network.Network
+	// Hello identifies this member. Only Call needs it.
+	Hello *consensusv1.Hello
+}
+
+// invoke runs call on a new connection. Closing the connection ends any stream that call opened.
+func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (none T, _ error) {
+	if len(peerURLs) == 0 {
+		return none, errors.New("the member to call is not known")
+	}
+	conn, err := c.Network.Dial(grpcclient.Config{}, peerURLs...)
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = conn.Close() }()
+	return call(consensusv1.NewConsensusClient(conn))
+}
+
+// Topology returns the cluster as the member at peerURL sees it. It takes at most QueryTimeout.
+func (c Client) Topology(ctx context.Context, peerURL string) (*consensusv1.Topology, error) {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	return invoke(c, []string{peerURL}, func(client consensusv1.ConsensusClient) (*consensusv1.Topology, error) {
+		stream, err := client.Join(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := stream.Send(&consensusv1.Announcement{}); err != nil {
+			return nil, err
+		}
+		return stream.Recv()
+	})
+}
+
+// Topologies queries all URLs concurrently and returns the replies, ignoring failures.
+func (c Client) Topologies(ctx context.Context, peerURLs []string) (replies []*consensusv1.Topology) {
+	results := make(chan *consensusv1.Topology, len(peerURLs))
+	for _, url := range peerURLs {
+		go func() {
+			topology, _ := c.Topology(ctx, url) // nil on failure
+			results <- topology
+		}()
+	}
+	for range peerURLs {
+		if topology := <-results; topology != nil {
+			replies = append(replies, topology)
+		}
+	}
+	return replies
+}
+
+// SetMember asks the leader to record a member's name and client URLs.
+func (c Client) SetMember(ctx context.Context, leader member.Member, m *consensusv1.Member) error {
+	_, err := invoke(c, leader.PeerURLs, func(client consensusv1.ConsensusClient) (any, error) { return client.SetMember(ctx, m) })
+	return err
+}
+
+// Forward passes a client's call to the leader and returns the answer unchanged.
+func (c Client) Forward(ctx context.Context, leader member.Member, call *consensusv1.Call) (*consensusv1.Answer, error) {
+	return invoke(c, leader.PeerURLs, func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) { return client.Single(ctx, call) })
+}
+
+// Call makes an etcd request to a member as a proxy does, and decodes the reply into response. The
+// member first waits until it has applied minRevision.
+func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.Method, minRevision int64, request, response proto.Message) error {
+	data, err := proto.Marshal(request)
+	if err != nil {
+		return fmt.Errorf("encoding a call: %w", err)
+	}
+	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision}
+	answer, err := invoke(c, to.PeerURLs, func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+		stream, err := client.Calls(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := stream.Send(&consensusv1.CallBatch{Hello: c.Hello, Calls: []*consensusv1.Call{call}}); err != nil {
+			return nil, err
+		}
+		for {
+			batch, err := stream.Recv()
+			if err != nil {
+				return nil, err
+			}
+			if hello := batch.GetHello(); hello != nil && hello.GetMemberId() != to.ID {
+				return nil, status.Errorf(codes.FailedPrecondition, "its address is that of member %x", hello.GetMemberId())
+			}
+			if answers := batch.GetAnswers(); len(answers) > 0 {
+				return answers[0], status.Error(codes.Code(answers[0].GetCode()), answers[0].GetMessage()) // nil for OK
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
+		return status.Errorf(codes.Internal, "its answer is not readable: %v", err)
+	}
+	return nil
+}
