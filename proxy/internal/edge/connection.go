@@ -9,14 +9,14 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// connection is what the proxy remembers of one client connection.
+// connection is the proxy's state for one client connection.
 type connection struct {
 	credentials.CommonAuthInfo
 	inner   credentials.AuthInfo
 	highest atomic.Int64
 }
 
-// AuthType is that of the credentials behind it.
+// AuthType returns the auth type of the wrapped credentials.
 func (c *connection) AuthType() string {
 	if c.inner == nil {
 		return "insecure"
@@ -24,7 +24,7 @@ func (c *connection) AuthType() string {
 	return c.inner.AuthType()
 }
 
-// seen is the highest revision that this connection was told.
+// seen returns the highest revision sent on this connection.
 func (c *connection) seen() int64 { return c.highest.Load() }
 
 func (c *connection) saw(revision int64) {
@@ -36,13 +36,14 @@ func (c *connection) saw(revision int64) {
 	}
 }
 
-// raise gives the highest revision that this connection was told, which counts the given one as told.
+// raise records revision as sent and returns the highest revision sent on this connection.
 func (c *connection) raise(revision int64) int64 {
 	c.saw(revision)
 	return c.seen()
 }
 
-// raiseOf is raise of a call's connection. Of a call that came another way nothing is remembered.
+// raiseOf returns the raise method of a call's connection. For a call without a connection it
+// returns the identity function.
 func raiseOf(ctx context.Context) func(revision int64) int64 {
 	if conn := connectionOf(ctx); conn != nil {
 		return conn.raise
@@ -50,7 +51,7 @@ func raiseOf(ctx context.Context) func(revision int64) int64 {
 	return func(revision int64) int64 { return revision }
 }
 
-// connectionOf finds the connection of a call; nil if it came another way.
+// connectionOf returns the connection of a call, or nil if the call did not arrive over one.
 func connectionOf(ctx context.Context) *connection {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -60,8 +61,8 @@ func connectionOf(ctx context.Context) *connection {
 	return c
 }
 
-// Connections wraps server credentials so that every connection has a place for what is remembered of it: the
-// handshake's result is the one thing that gRPC hands from a connection to its calls, at no cost per call.
+// Connections wraps server credentials to attach state to each connection. The handshake result is
+// the only value that gRPC passes from a connection to its calls, and it has no per-call cost.
 func Connections(inner credentials.TransportCredentials) credentials.TransportCredentials {
 	return connections{inner}
 }
@@ -70,7 +71,7 @@ type connections struct {
 	credentials.TransportCredentials
 }
 
-// ServerHandshake adds the place to the handshake's result.
+// ServerHandshake adds the connection state to the handshake result.
 func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
 	if err != nil {

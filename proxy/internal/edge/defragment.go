@@ -13,24 +13,27 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 )
 
-// errNoMember is the answer while no member is known.
+// errNoMember is returned while no member is known.
 var errNoMember = status.Error(codes.Unavailable, "holdfast: no member of the cluster is known yet")
 
-// defragmentMax bounds one round over all members: one that is silent must not keep the next round from beginning.
+// defragmentMax limits one round over all members, so that an unresponsive member cannot block the
+// next round.
 const defragmentMax = time.Hour
 
-// round is one pass over all members, for all who ask while it is under way.
+// round is one pass over all members. Requests that arrive while it runs share its result.
 type round struct {
 	done   chan struct{}
 	answer *consensusv1.Answer
 	err    error
 }
 
-// defragment has every member defragment its database, one after the other, so that never more than one has less of its machine for
-// the others. One that fails, or is not there, does not keep the rest from it; the first error is the answer. etcd's client asks the
-// members itself, by their endpoints: here an endpoint is a proxy, which is none of them. One that runs beside a node asks that node alone.
+// defragment returns a handler that defragments the members one at a time, so that at most one is
+// slowed down. A member that fails or is unreachable does not stop the round; the first error is
+// returned. etcd's client calls each member's endpoint itself, but here an endpoint is a proxy, not
+// a member. A proxy with a local node defragments only that node.
 //
-// A client that leaves ends nothing, as in etcd: etcdctl waits for five seconds, and a large database takes minutes.
+// As in etcd, the work continues if the client disconnects: etcdctl waits five seconds, and a large
+// database takes minutes.
 func defragment(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 	var mu sync.Mutex
 	var now *round
@@ -44,7 +47,7 @@ func defragment(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer
 			r = &round{done: make(chan struct{})}
 			now = r
 			lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), defragmentMax)
-			own := *call // whose request lives as long as its handler
+			own := *call // the original request is valid only until its handler returns
 			own.Request = bytes.Clone(call.Request)
 			go func() {
 				defer cancel()

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Config is what an Edge stands on.
+// Config holds the dependencies of an Edge.
 type Config struct {
 	Calls    *calls.Client
 	Watches  *fanout.Server
@@ -27,9 +27,10 @@ type Config struct {
 	Topology *topology.Follower
 	Monitor  *topology.Monitor
 	Metrics  *Metrics
-	// Buffers gets the memory of long answers once they are sent; nil leaves it to the garbage collector.
+	// Buffers receives the buffers of large responses once they are sent. If nil, they are left to
+	// the garbage collector.
 	Buffers *buffers.Pool
-	// Tracer makes the server spans; nil turns tracing off.
+	// Tracer creates the server spans. If nil, tracing is disabled.
 	Tracer trace.Tracer
 	// Unary and Stream, if not nil, intercept every call before it is routed; see Chain. The request
 	// of a unary call of etcd's API is a *Request.
@@ -40,11 +41,11 @@ type Config struct {
 // Edge registers etcd's services.
 type Edge struct {
 	config Config
-	// server is how each span is started, made once.
+	// server holds the start options of every span, allocated once.
 	server []trace.SpanStartOption
 }
 
-// New makes an Edge.
+// New returns an Edge.
 func New(config Config) *Edge {
 	return &Edge{config: config, server: []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}}
 }
@@ -111,7 +112,8 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	}
 }
 
-// call makes the call, for serializable reads at or after what this connection has seen.
+// call performs the call. A serializable read is served at or after the highest revision that this
+// connection has seen.
 func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	call, conn := &x.call, connectionOf(ctx)
 	if call.Class == routing.Serializable && conn != nil {
@@ -124,7 +126,7 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	if conn != nil {
 		conn.saw(answer.GetRevision())
 	}
-	x.Frame = wire.Frame{Data: answer.GetResponse(), Buffers: e.config.Buffers} // each is made for its call alone
+	x.Frame = wire.Frame{Data: answer.GetResponse(), Buffers: e.config.Buffers} // the response buffer belongs to this call alone
 	return nil
 }
 
@@ -144,8 +146,9 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 		if table.HasLeader() {
 			return serve(stream, lost)
 		}
-		// clientv3 gives a watch up when it hears that there is none. A member of etcd that has just begun serves nobody before it knows the
-		// leader, and this proxy may have begun with the whole cluster.
+		// Wait for a leader, because clientv3 abandons a watch on "no leader". An etcd member that
+		// has just started serves no requests until it knows the leader, and this proxy may have
+		// started together with the whole cluster.
 		select {
 		case <-changed:
 		case <-lost:
@@ -156,17 +159,18 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 	}
 }
 
-// watch serves a Watch stream: what it tells, this connection has seen.
+// watch serves a Watch stream. The revisions that it sends count as seen by this connection.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
 	return e.config.Watches.Serve(stream, lost, raiseOf(stream.Context()))
 }
 
-// keepAlive serves a LeaseKeepAlive stream, whose headers are not behind what this connection had seen when it asked.
+// keepAlive serves a LeaseKeepAlive stream. A response header is never older than the revision that
+// this connection had seen at the time of the request.
 func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
 	return e.config.Leases.KeepAlive(stream, lost, raiseOf(stream.Context()), e.keepAliveTrace(stream.Context()))
 }
 
-// requireLeader tells whether the client wants to hear of a missing leader at once.
+// requireLeader reports whether the client wants to fail immediately if there is no leader.
 func requireLeader(ctx context.Context) bool {
 	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// Metrics are the proxy's own. They bear etcd's names where they mean the same.
+// Metrics holds the proxy's metrics. They use etcd's names where the meaning is the same.
 type Metrics struct {
 	started   *prometheus.CounterVec
 	finished  *prometheus.CounterVec
@@ -34,8 +34,8 @@ type Metrics struct {
 	hasLeader prometheus.Gauge
 }
 
-// NewMetrics makes the metrics and registers them; extensive adds a histogram of the time that calls take, as etcd's flag
-// --metrics does.
+// NewMetrics creates and registers the metrics. extensive adds a latency histogram, like etcd's
+// --metrics=extensive.
 func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
 	counter := func(name, help string) prometheus.Counter {
@@ -74,7 +74,7 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 		hasLeader: gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not."),
 	}
 	registerer.MustRegister(m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved)
-	// A node in the same process says whether it has a leader, and says it first.
+	// A node in the same process has already registered this gauge, and takes precedence.
 	if err := registerer.Register(m.hasLeader); err != nil && !errors.As(err, new(prometheus.AlreadyRegisteredError)) {
 		panic(err)
 	}
@@ -96,12 +96,12 @@ func (m *Metrics) SetHasLeader(known bool) {
 	m.hasLeader.Set(value)
 }
 
-// methodCounts are the counters of one method, resolved ahead of the calls.
+// methodCounts holds the counters of one method, with their labels resolved in advance.
 type methodCounts struct {
 	started, received, sent prometheus.Counter
 	seconds                 prometheus.Observer // nil unless extensive
 	codes                   [codes.Unauthenticated + 1]prometheus.Counter
-	// notReceived and notSent are for the streams of watches and keepalives.
+	// notReceived and notSent are set only for watch and keepalive streams.
 	notReceived, notSent prometheus.Counter
 }
 
@@ -122,7 +122,7 @@ func (m *Metrics) method(service, name, kind string) *methodCounts {
 	return c
 }
 
-// Bytes are the counters for the codec.
+// Bytes returns the byte counters for the codec.
 func (m *Metrics) Bytes() (sent, received wire.Counter) { return m.sentBytes, m.gotBytes }
 
 // counted is a stream whose messages are counted.
@@ -134,21 +134,22 @@ type counted struct {
 
 func (s *counted) Context() context.Context { return s.ctx }
 
-// SendMsg counts what was sent.
+// SendMsg sends a message and counts it.
 func (s *counted) SendMsg(message any) error {
 	err := s.ServerStream.SendMsg(message)
 	s.count(err, s.counts.sent, s.counts.notSent)
 	return err
 }
 
-// RecvMsg counts what was received.
+// RecvMsg receives a message and counts it.
 func (s *counted) RecvMsg(message any) error {
 	err := s.ServerStream.RecvMsg(message)
 	s.count(err, s.counts.received, s.counts.notReceived)
 	return err
 }
 
-// count passes over the end of a stream: the client has ended it, or has gone.
+// count records the result of a send or receive. It is not a failure if the client has closed the
+// stream or disconnected.
 func (s *counted) count(err error, done, failed prometheus.Counter) {
 	switch {
 	case err == nil:
@@ -158,7 +159,7 @@ func (s *counted) count(err error, done, failed prometheus.Counter) {
 	}
 }
 
-// begin counts a call that starts and gives its start for handled.
+// begin counts a started call and returns the start time to pass to handled.
 func (c *methodCounts) begin() time.Time {
 	c.started.Inc()
 	if c.seconds == nil {

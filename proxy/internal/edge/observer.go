@@ -12,26 +12,26 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// Observer counts watches and makes a span for each response that carries a sampled write. It implements
-// fanout.Observer.
+// Observer counts watches and creates a span for each response that carries a sampled write. It
+// implements fanout.Observer.
 type Observer struct {
 	metrics *Metrics
 	tracer  trace.Tracer
 	lag     atomic.Int64
 }
 
-// NewObserver makes an Observer; a nil tracer makes no spans.
+// NewObserver returns an Observer. A nil tracer disables spans.
 func NewObserver(metrics *Metrics, tracer trace.Tracer) *Observer {
 	return &Observer{metrics: metrics, tracer: tracer}
 }
 
-// StreamOpened counts a watch stream.
+// StreamOpened increments the number of watch streams.
 func (o *Observer) StreamOpened() { o.metrics.streams.Inc() }
 
-// StreamClosed counts it off.
+// StreamClosed decrements the number of watch streams.
 func (o *Observer) StreamClosed() { o.metrics.streams.Dec() }
 
-// Watches counts watches and those that wait for a slow client.
+// Watches adjusts the number of watches, and of those suspended because of a slow client.
 func (o *Observer) Watches(change, suspendedChange int) {
 	o.metrics.watches.Add(float64(change))
 	o.metrics.slow.Add(float64(suspendedChange))
@@ -52,9 +52,9 @@ func (o *Observer) Moved(cause fanout.Cause, watches int) {
 	o.metrics.moved.WithLabelValues(string(cause)).Add(float64(watches))
 }
 
-// Sent makes a span, linked to the writes, around the sending of a response. A write of another trace is a link rather
-// than a parent, since one response carries many; the first write's trace is also the parent, so that a single write
-// is one connected trace up to its delivery.
+// Sent starts a span for sending a response and returns the function that ends it, or nil. One
+// response carries many writes, so the span links to each of them. The first write is also its
+// parent, so that a single write forms one connected trace up to its delivery.
 func (o *Observer) Sent(ctx context.Context, bytes, events int, spans [][]byte) func() {
 	o.metrics.events.Add(float64(events))
 	if o.tracer == nil || len(spans) == 0 {

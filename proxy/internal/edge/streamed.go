@@ -14,18 +14,20 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 )
 
-// streamed is one method of etcd's API that answers one request with a stream. The messages pass through as they are, each
-// when the client has taken the one before: what lies here is one message, and gRPC's windows.
+// streamed describes a server-streaming method of etcd's API. Messages pass through unchanged, each
+// once the client has taken the previous one, so the proxy buffers only one message plus gRPC's
+// flow control windows.
 type streamed struct {
 	method   consensusv1.Method
 	classify func(request []byte, table *routing.Table) routing.Class
-	// prepare, if set, completes the call before it is made and gives the endpoints to ask; otherwise those of its class are.
+	// prepare, if set, completes the call before it is sent and returns a function that selects its
+	// endpoints. Otherwise the endpoints of the call's class are used.
 	prepare func(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.Table) []string, error)
-	// patience is how long the client may take nothing; 0: for ever.
+	// patience is the timeout for a client that stops reading. 0 means no timeout.
 	patience time.Duration
 }
 
-// snapshotPatience is longer than that of the node, so that its reason is the one that is told.
+// snapshotPatience is longer than the node's timeout, so that the client gets the node's error.
 const snapshotPatience = 2 * time.Minute
 
 func streams() []streamed {
@@ -40,9 +42,10 @@ func streams() []streamed {
 
 func anyMember([]byte, *routing.Table) routing.Class { return routing.Serializable }
 
-// spareLeader has a call answered by a follower that holds everything acknowledged before it, or by the leader where there is none.
-// Without a leader any member answers with what it has: then a snapshot is wanted most. A proxy's own node answers alone, for
-// whoever asks it means this member.
+// spareLeader routes a call to a follower that has every write acknowledged before the call, or to
+// the leader if there is no follower. Without a leader, any member serves its current state,
+// because that is when a snapshot is needed most. A proxy with a local node uses only that node,
+// since the client is addressing this member.
 func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.Table) []string, error) {
 	if own := e.config.Topology.Table().Own; own != "" {
 		return func(*routing.Table) []string { return []string{own} }, nil
@@ -59,7 +62,8 @@ func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.
 	return (*routing.Table).Spare, nil
 }
 
-// fence asks for the revision of everything acknowledged before, or for one member's revision without a quorum.
+// fence returns a revision that covers all writes acknowledged so far or, without a quorum, one
+// member's revision.
 func (e *Edge) fence(ctx context.Context, requireLeader bool) (int64, error) {
 	answer, err := e.orLocal(ctx, &calls.Call{
 		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, RequireLeader: requireLeader,
@@ -82,7 +86,7 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
 	}
 	call.Request, call.Class = request.Data, r.classify(request.Data, e.config.Topology.Table())
 	if call.Class == routing.Spread {
-		call.Class = routing.Linearizable // streams are few
+		call.Class = routing.Linearizable // streams are too rare to need load balancing
 	}
 	conn := connectionOf(ctx)
 	if call.Class == routing.Serializable && conn != nil {
@@ -98,7 +102,8 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
 	return e.config.Calls.Stream(ctx, call, route, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, r.patience, part) })
 }
 
-// sendPart sends one message. The connection has seen it before it is sent: its client may come again before SendMsg returns.
+// sendPart sends one message. It records the revision as seen first, because the client may send
+// its next request before SendMsg returns.
 func (e *Edge) sendPart(stream grpc.ServerStream, conn *connection, patience time.Duration, part *consensusv1.StreamPart) error {
 	if conn != nil {
 		conn.saw(part.GetRevision())
