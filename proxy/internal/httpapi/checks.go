@@ -19,13 +19,14 @@ type check struct {
 	run  func(context.Context) error
 }
 
-// livez are etcd's checks of whether the process is worth keeping.
+// livez returns etcd's liveness checks.
 func (a *API) livez() []check {
 	return []check{{"serializable_read", a.checkMember}}
 }
 
-// readyz are etcd's checks of whether clients should come, and one more while the proxy drains. Beside a node they are about that node. A
-// proxy of the split system has none: there they are about the member that answers its clients' serializable reads, which is never a learner.
+// readyz returns etcd's readiness checks, plus a failing one while the proxy drains. They apply to
+// the local node. A proxy of the split system has none, so there they apply to the member that
+// serves its serializable reads, which is never a learner.
 func (a *API) readyz() []check {
 	checks := []check{
 		{"data_corruption", a.checkCorruption},
@@ -84,7 +85,7 @@ type checkMetrics struct {
 	total *prometheus.CounterVec
 }
 
-// newCheckMetrics makes the metrics and registers them.
+// newCheckMetrics creates and registers the metrics.
 func newCheckMetrics(registerer prometheus.Registerer) *checkMetrics {
 	c := &checkMetrics{
 		last: prometheus.NewGaugeVec(prometheus.GaugeOpts{
@@ -98,8 +99,9 @@ func newCheckMetrics(registerer prometheus.Registerer) *checkMetrics {
 	return c
 }
 
-// serve answers with etcd's lines for the checks that all gives: for the one that the path names, or for those that the query does not
-// exclude. They run at the same time, since each may wait for as long as a call.
+// serve returns a handler that runs checks and reports them in etcd's format. Of the checks that
+// all returns, it runs the one named in the path, or those that the query does not exclude. They
+// run concurrently, because each may take a full request timeout.
 func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query, named := r.URL.Query(), r.PathValue("check")
@@ -126,11 +128,11 @@ func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		_, _ = w.Write([]byte(lines + "ok\n")) // a client that has gone needs no answer
+		_, _ = w.Write([]byte(lines + "ok\n")) // fails only if the client has gone
 	}
 }
 
-// run gives a line for each check, and whether all is well.
+// run returns one line per check, and whether all checks passed.
 func (c *checkMetrics) run(ctx context.Context, kind string, checks []check) (lines string, well bool) {
 	errs := make([]error, len(checks))
 	var running sync.WaitGroup
