@@ -8,41 +8,43 @@ import (
 )
 
 const (
-	// stuckAfter is when a turn is taken for stuck, with a client that does not read: from once to twice that. Until then others wait.
+	// stuckAfter is the interval between checks for turns that are blocked on a client that does
+	// not read. A turn is detected after one to two intervals; until then other workers wait.
 	stuckAfter = 5 * time.Millisecond
-	// aloneTurns is how many turns a worker has in goroutines of its own after it got stuck.
+	// aloneTurns is the number of turns that a worker runs on a dedicated goroutine after it was
+	// stuck.
 	aloneTurns = 1000
 )
 
-// crew gives workers their turns, in the order in which they were woken, in as many goroutines as there are processors. A goroutine for each
-// stream would cost more to wake and to park than its turn takes; and what one goroutine sends on many streams goes out together where they
-// share a connection.
+// crew is a worker pool that runs workers in the order in which they were woken, on GOMAXPROCS
+// goroutines. Waking and parking a goroutine per stream would cost more than the turn itself. Also,
+// when one goroutine sends on many streams that share a connection, the writes are batched.
 //
-// A goroutine that is stuck in a turn stays there and is replaced. All workers that wait then get goroutines of their own, since they may be
-// as slow.
+// A goroutine that is stuck in a turn is left to finish it and is replaced. All queued workers then
+// get dedicated goroutines, because they may be just as slow.
 type crew struct {
-	most int // goroutines at a time, beside those that are stuck or for one worker alone
+	most int // maximum goroutines, excluding stuck and dedicated ones
 
 	mu          sync.Mutex
-	hands       []*hand // as many as most where a worker waits
-	spare       []*hand // to be used again: streams that are mostly idle come one by one
-	first, last *worker // those that wait, by worker.behind
+	hands       []*hand // len(hands) == most whenever a worker is queued
+	spare       []*hand // free list; mostly idle streams wake one at a time
+	first, last *worker // queue of workers, linked by worker.behind
 	look        *time.Timer
-	looking     bool // look will run, or runs
+	looking     bool // the look timer is pending or running
 }
 
-// hand is one goroutine of a crew, whose lock guards it.
+// hand is one goroutine of the pool. The crew's lock guards it.
 type hand struct {
 	run   func()
 	at    *worker
-	turns int // begun so far
-	seen  int // turns when look last ran
+	turns int // turns started so far
+	seen  int // value of turns at the last check
 	stuck bool
 }
 
 func newCrew() *crew { return &crew{most: runtime.GOMAXPROCS(0)} }
 
-// add gives a worker its next turn, behind those that wait.
+// add schedules a worker's next turn, after those already queued.
 func (c *crew) add(w *worker) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,7 +52,7 @@ func (c *crew) add(w *worker) {
 	case w.alone > 0:
 		w.alone--
 		go w.runAlone()
-	case len(c.hands) < c.most: // nobody waits
+	case len(c.hands) < c.most: // the queue is empty
 		go c.hire(w).run()
 		c.lookLater()
 	case c.first == nil:
@@ -60,7 +62,7 @@ func (c *crew) add(w *worker) {
 	}
 }
 
-// hire gives a hand that begins with a worker.
+// hire adds a hand to the pool, with w as its first worker.
 func (c *crew) hire(w *worker) *hand {
 	var h *hand
 	if last := len(c.spare) - 1; last >= 0 {
@@ -82,12 +84,12 @@ func (c *crew) run(h *hand) {
 	}
 }
 
-// next gives the hand the worker that has waited longest; nil ends it.
+// next returns the longest-waiting worker for the hand, or nil if the hand should exit.
 func (c *crew) next(h *hand) *worker {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case h.stuck: // it was
+	case h.stuck: // the hand has been replaced
 		return nil
 	case c.first == nil:
 		c.hands = slices.DeleteFunc(c.hands, func(other *hand) bool { return other == h })
@@ -100,16 +102,16 @@ func (c *crew) next(h *hand) *worker {
 	return h.at
 }
 
-// pop takes the first of those that wait.
+// pop removes and returns the first queued worker.
 func (c *crew) pop() *worker {
 	w := c.first
 	if c.first, w.behind = w.behind, nil; c.first == nil {
-		c.last = nil // it may have ended long before the next one waits
+		c.last = nil // do not keep a worker alive after its stream ends
 	}
 	return w
 }
 
-// lookLater has replaceStuck run after stuckAfter, unless it will anyway.
+// lookLater schedules replaceStuck to run after stuckAfter, unless it is already scheduled.
 func (c *crew) lookLater() {
 	switch {
 	case c.looking:
@@ -122,7 +124,7 @@ func (c *crew) lookLater() {
 	c.looking = true
 }
 
-// replaceStuck lets go of the hands that are in the same turn as when it last ran.
+// replaceStuck removes from the pool the hands that are still in the same turn as at its last run.
 func (c *crew) replaceStuck() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

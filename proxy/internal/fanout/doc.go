@@ -1,18 +1,21 @@
-// Package fanout serves etcd's Watch streams from watch-hubs: it joins one watch.Core per client stream with the hubs.
+// Package fanout serves etcd's Watch streams from watch-hubs. It connects one watch.Core per client
+// stream to the hubs.
 //
-// Hubs holds one stream to each watch-hub in use, spreads registrations over the hubs by key, and registers them anew from
-// the covered position on when a hub leaves, breaks or leaves a hole. A delivery is encoded once and shared by all the
-// streams it belongs to. Server is the client side, behind gRPC. Fencer lets creations of many streams share one
-// linearizable read.
+// Hubs keeps one stream to each watch-hub in use and distributes registrations over the hubs by
+// key. When a hub leaves, fails or skips revisions, Hubs registers its watches again from the
+// position that they have reached. A delivery is encoded once and shared by all of its streams.
+// Server is the client-facing gRPC side. Fencer lets watch creations on many streams share one
+// linearizable read (a fence).
 //
-// It promises that client streams stay open whatever becomes of hubs, that a slow client holds up nobody, and that
-// what waits for one client is bounded by its watch.Limits.
+// Client streams stay open whatever happens to the hubs. A slow client does not delay other
+// clients, and the data buffered for one client is limited by its watch.Limits.
 //
-// Without a quorum a watch starts at the revision of any member, as in etcd. It cannot be created if no member answers. A stream on
-// which one waits for longer than a request may take ends as Unavailable, so that
-// its client tries another endpoint; clientv3 takes the other watches of the stream along and goes on from where each stands. A
-// creation that was cancelled instead would end the watch for its user.
+// Without a quorum, a watch starts at the revision of any member, as in etcd. It cannot be created
+// if no member responds. If a creation waits longer than the request timeout, its stream ends with
+// Unavailable, so that the client tries another endpoint. clientv3 then resumes the stream's other
+// watches there, each from its own position. Cancelling only the creation would end that watch for
+// the application.
 //
-// Locks are taken in this order: a client stream's, Hubs', a link's. The receiving goroutine of a link holds none when it
-// hands something to a stream.
+// The lock order is client stream, Hubs, link. A link's receiving goroutine holds no lock when it
+// calls into a client stream.
 package fanout

@@ -7,7 +7,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 )
 
-// Fencer shares fences: everyone who asks while one is under way waits for the next, which begins after they asked.
+// Fencer batches fences (linearizable read barriers). Callers that arrive while one is in progress
+// share the next, which starts after their call.
 type Fencer struct {
 	take func(context.Context) (watch.Fence, error)
 
@@ -22,10 +23,11 @@ type round struct {
 	err   error
 }
 
-// NewFencer makes a Fencer; take makes one linearizable read and must end by itself, with Unavailable once the time of a request is over.
+// NewFencer returns a Fencer. take performs one linearizable read. It must enforce the request
+// timeout itself and return Unavailable when that expires.
 func NewFencer(take func(context.Context) (watch.Fence, error)) *Fencer { return &Fencer{take: take} }
 
-// Fence gives a fence that was taken after the call.
+// Fence returns a fence that was taken after the call began.
 func (f *Fencer) Fence(ctx context.Context) (watch.Fence, error) {
 	f.mu.Lock()
 	if f.next == nil {

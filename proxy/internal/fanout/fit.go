@@ -8,29 +8,32 @@ import (
 )
 
 const (
-	// muteAfter is how long a hub may say nothing before it gets no new watches; it says something every second.
+	// muteAfter is how long a hub may be silent before it gets no new watches. A hub sends a
+	// message every second.
 	muteAfter = 2500 * time.Millisecond
-	// behindAfter is how old a revision must be that a hub without anything to tell has not reached, to count as behind: it may
-	// have lost its feed and not know it, or follow a node that lags.
+	// behindAfter is how long an idle hub may stay below a known revision before it counts as
+	// lagging. It may have lost its feed without noticing, or be following a lagging node.
 	behindAfter = 3 * time.Second
-	// unfitAfter is how long the fit hubs must have been the same before watches leave one that says it is unfit: what befalls all hubs, as the
-	// loss of the nodes, shows at one after the other, and the last would get all watches.
+	// unfitAfter is how long the set of healthy hubs must be stable before watches leave a hub that
+	// reports itself unhealthy. A fault that affects all hubs, such as losing the nodes, appears at
+	// one hub after another, and the last one would otherwise get all watches.
 	unfitAfter = 3 * time.Second
-	// remembered is how long it is remembered what was known when: the longest lag that is measured.
+	// remembered is how long revision samples are kept, and so the longest lag that can be
+	// measured.
 	remembered = time.Minute
-	// balanceAfter is how long the hubs must have been the same before watches are spread over them anew, and balanceMax how
-	// many move at a time.
+	// balanceAfter is how long the set of hubs must be stable before watches are rebalanced.
+	// balanceMax is the number of watches moved at a time.
 	balanceAfter = time.Second
 	balanceMax   = 1024
 )
 
-// sampled is what was known at a moment.
+// sampled is the highest known revision at one point in time.
 type sampled struct {
 	at       time.Time
 	revision int64
 }
 
-// know takes in that a revision exists.
+// know records that a revision exists.
 func (h *Hubs) know(revision int64) {
 	for known := h.known.Load(); revision > known; known = h.known.Load() {
 		if h.known.CompareAndSwap(known, revision) {
@@ -39,7 +42,7 @@ func (h *Hubs) know(revision int64) {
 	}
 }
 
-// sample moves due on. The caller holds h.mu.
+// sample records the highest known revision and advances h.due. The caller holds h.mu.
 func (h *Hubs) sample(now time.Time) {
 	h.samples = append(h.samples, sampled{now, h.known.Load()})
 	for len(h.samples) > 0 && now.Sub(h.samples[0].at) >= remembered {
@@ -53,7 +56,7 @@ func (h *Hubs) sample(now time.Time) {
 	}
 }
 
-// tellLag measures the link that is furthest behind. The caller holds h.mu.
+// tellLag reports the lag of the slowest link to Seen. The caller holds h.mu.
 func (h *Hubs) tellLag(now time.Time) {
 	if h.config.Seen == nil {
 		return
@@ -75,17 +78,19 @@ func (h *Hubs) tellLag(now time.Time) {
 	h.config.Seen.Lag(known-position, now.Sub(since))
 }
 
-// fit are the hubs that are known to do their work now: heard a moment ago, not leaving, behind or unfit. Where the proxy runs
-// beside a node, that node's hub is the only one if it is fit: it knows what the node has applied, whatever becomes of the
-// network. The caller holds h.mu.
+// fit returns the healthy hubs: those that responded recently and are not leaving, lagging or
+// reporting a problem. If the proxy has a local node whose hub is healthy, only that hub is
+// returned, because it sees what the node has applied regardless of the network. The caller holds
+// h.mu.
 func (h *Hubs) fit(table *routing.Table, now time.Time) []routing.Hub {
 	return h.some(table, func(l *link) bool {
 		return l != nil && l.heard.Load() > 0 && !l.mute(now) && !l.leaving.Load() && !l.behind.Load() && !l.unfit.Load()
 	})
 }
 
-// candidates are the hubs that take registrations now: fit ones; else those that were not heard yet, as at the start, or say that they are unfit; else
-// those that are behind, which is better than nothing. The caller holds h.mu.
+// candidates returns the hubs that may take registrations. It prefers healthy hubs, then those that
+// have not responded yet (as at startup) or report themselves unhealthy, and as a last resort
+// lagging or unresponsive ones. The caller holds h.mu.
 func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
 	hubs := h.fit(table, now)
 	if len(hubs) == 0 {
@@ -97,7 +102,8 @@ func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
 	return hubs
 }
 
-// some are the hubs that are not avoided and whose link, or nil, is as asked.
+// some returns the hubs that are not being avoided and whose link, which may be nil, satisfies is.
+// If the local hub qualifies, it returns only that one.
 func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
 	var hubs []routing.Hub
 	for _, hub := range table.Hubs {
@@ -112,8 +118,8 @@ func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
 	return hubs
 }
 
-// probe opens a stream to each hub that has none, so that it is known to be fit before it is needed. A proxy beside a node needs no
-// others while that node's hub is fit. The caller holds h.mu.
+// probe opens a stream to each hub that has none, so that its health is known before it is needed.
+// A proxy with a healthy local hub needs no others. The caller holds h.mu.
 func (h *Hubs) probe(table *routing.Table, fit []routing.Hub) {
 	if h.ctx == nil || h.ctx.Err() != nil || len(fit) > 0 && fit[0].Address == table.Own {
 		return
@@ -123,8 +129,9 @@ func (h *Hubs) probe(table *routing.Table, fit []routing.Hub) {
 	}
 }
 
-// balance gives some of the registrations that belong to another fit hub than the one they are at, once the fit hubs have been
-// the same for a while: a new hub takes its share. The caller holds h.mu.
+// balance returns the next batch of registrations that map to a different healthy hub than their
+// current one, so that a new hub takes its share. It waits until the set of healthy hubs has been
+// stable for balanceAfter. The caller holds h.mu.
 func (h *Hubs) balance(fit []routing.Hub, now time.Time) []held {
 	if !slices.Equal(fit, h.present) {
 		h.present, h.steady, h.balanced = fit, now, false
@@ -145,7 +152,7 @@ func (h *Hubs) balance(fit []routing.Hub, now time.Time) []held {
 	}
 	n := min(balanceMax, len(h.misplaced))
 	moves := slices.Clone(h.misplaced[:n])
-	clear(h.misplaced[:n]) // what is left keeps the array, and that would keep client streams that end
+	clear(h.misplaced[:n]) // the backing array would otherwise keep closed client streams alive
 	if h.misplaced = h.misplaced[n:]; len(h.misplaced) == 0 {
 		h.misplaced = nil
 	}

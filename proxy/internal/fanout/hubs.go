@@ -18,20 +18,21 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// How long a hub that failed is passed over, and how often registrations without a hub are tried again. Both are
-// jittered, so that many proxies do not come back at once.
+// Ranges for how long a failed hub is avoided, and for the retry interval of registrations without
+// a hub. Both are jittered, so that proxies do not all retry at once.
 const (
 	avoidShortest = 100 * time.Millisecond
 	avoidLongest  = 400 * time.Millisecond
 	placeShortest = 20 * time.Millisecond
 	placeLongest  = 60 * time.Millisecond
-	// lookEvery is how often hubs are looked at though nothing calls for it.
+	// lookEvery is the interval between periodic checks of the hubs.
 	lookEvery = 250 * time.Millisecond
-	// pieceMax is how many registrations are placed or dropped before others get Hubs.mu, which client streams need.
+	// pieceMax is the number of registrations placed or dropped before Hubs.mu is released for
+	// client streams.
 	pieceMax = 1000
 )
 
-// HubsConfig is what Hubs needs.
+// HubsConfig configures a Hubs.
 type HubsConfig struct {
 	Name     string
 	Pool     *cluster.Pool
@@ -40,29 +41,30 @@ type HubsConfig struct {
 	Log      *slog.Logger
 }
 
-// Seen is told how the hubs do, for metrics.
+// Seen receives hub statistics for metrics.
 type Seen interface {
-	// Lag is how far the hub furthest behind is from what is known to exist, of those that have watches here, and for how
-	// long it has been so.
+	// Lag reports how far the slowest hub with watches from this proxy is behind the highest known
+	// revision, and for how long it has been behind.
 	Lag(revisions int64, since time.Duration)
-	// Moved is told that watches are registered anew, and why.
+	// Moved reports that watches are being registered again, and why.
 	Moved(cause Cause, watches int)
 }
 
-// Cause is why watches are registered anew.
+// Cause is the reason why watches are registered again.
 type Cause string
 
 // The causes.
 const (
-	// HubLost: the stream to the hub ended.
+	// HubLost means that the stream to the hub ended.
 	HubLost Cause = "hub_lost"
-	// HubUnfit: the hub was behind, or silent.
+	// HubUnfit means that the hub was lagging, unhealthy or unresponsive.
 	HubUnfit Cause = "hub_unfit"
-	// Balance: the hub of the watch is another now that hubs came.
+	// Balance means that the watch maps to a different hub since hubs were added.
 	Balance Cause = "balance"
-	// Hole: what the hub told does not follow what it told before.
+	// Hole means that there was a gap in the revisions that the hub sent.
 	Hole Cause = "hole"
-	// Ended: the hub gave the registration up, as when its queue for this proxy is full.
+	// Ended means that the hub dropped the registration, for example because its queue for this
+	// proxy was full.
 	Ended Cause = "ended"
 )
 
@@ -78,39 +80,42 @@ type Hubs struct {
 	lastID atomic.Uint64
 
 	mu      sync.Mutex
-	ctx     context.Context // of Run, for the links that it outlives
+	ctx     context.Context // Run's context, the parent of the links' contexts
 	links   map[routing.Hub]*link
 	avoid   map[routing.Hub]time.Time
-	waiting map[uint64]request // for a hub; nil if none does
+	waiting map[uint64]request // registrations without a hub; nil if there are none
 	wake    chan struct{}
 	running sync.WaitGroup
 
-	// known is the highest revision heard of, from any hub or fence; the rest of this is what fit.go knows.
+	// known is the highest revision learned from any hub or fence. It and the fields below are
+	// maintained by fit.go.
 	known atomic.Int64
-	// due is a revision that was known behindAfter ago: a hub that has nothing to tell and is not there is behind.
+	// due is the revision that was known behindAfter ago. An idle hub that has not reached it is
+	// lagging.
 	due     atomic.Int64
 	samples []sampled
-	// present are the hubs that are fit, steady since when it is those, and balanced whether registrations were spread over them since; misplaced
-	// are those that should be at another.
+	// present is the set of healthy hubs, steady is when that set last changed, and balanced is
+	// whether registrations have been rebalanced since. misplaced holds those that still have to
+	// move.
 	present   []routing.Hub
 	steady    time.Time
 	balanced  bool
 	misplaced []held
 }
 
-// registration is what a hub answers for: a watch, and the client stream that it is on.
+// registration is a watch served by a hub, and the client stream that it belongs to.
 type registration struct {
 	watch *watch.Watch
 	owner *clientStream
 }
 
-// held is a registration at a hub with its id.
+// held is a registration at a hub, with its ID.
 type held struct {
 	id uint64
 	registration
 }
 
-// broken lets the watch register anew, unless it has done so already.
+// broken makes the watch register again, unless it already has.
 func (r held) broken() { r.owner.with(false, func(c *watch.Core) { c.Broken(r.watch, r.id) }) }
 
 // request is a registration to be made.
@@ -119,18 +124,18 @@ type request struct {
 	owner *clientStream
 }
 
-// NewHubs makes a Hubs; Run must be running for registrations to find hubs.
+// NewHubs returns a Hubs. Registrations are placed only while Run is running.
 func NewHubs(config HubsConfig) *Hubs {
 	return &Hubs{
 		config: config, links: map[routing.Hub]*link{}, avoid: map[routing.Hub]time.Time{}, wake: make(chan struct{}, 1),
 	}
 }
 
-// newID gives registration ids; they are never used again in this process.
+// newID returns a registration ID that is unique within this process.
 func (h *Hubs) newID() uint64 { return h.lastID.Add(1) }
 
-// Run finds hubs for the registrations that have none, and moves those whose hub leaves, until the context ends. Then it
-// ends every stream to a hub.
+// Run places registrations that have no hub and moves those whose hub leaves. When ctx is done, it
+// closes all hub streams and returns.
 func (h *Hubs) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	h.mu.Lock()
@@ -153,7 +158,8 @@ func (h *Hubs) Run(ctx context.Context) {
 		select {
 		case <-changed:
 		case <-h.wake:
-			// What came back to the waiting list waits one interval, or a hub that refuses it at once would spin.
+			// Delay the retry by one interval, or a hub that refuses immediately would cause a busy
+			// loop.
 			again = time.After(placeShortest)
 			select {
 			case <-again:
@@ -168,7 +174,8 @@ func (h *Hubs) Run(ctx context.Context) {
 	}
 }
 
-// sweep places what waits, keeps a stream to each hub, and moves what should leave. It tells whether to look again soon.
+// sweep places waiting registrations, keeps a stream open to each hub, and moves registrations as
+// needed. It reports whether it should run again soon.
 func (h *Hubs) sweep(table *routing.Table) bool {
 	moves, soon := h.look(table)
 	for _, reg := range moves {
@@ -177,7 +184,7 @@ func (h *Hubs) sweep(table *routing.Table) bool {
 	return h.placeWaiting(table) || soon
 }
 
-// placeWaiting gives hubs what waits for one, and tells whether some of it still does.
+// placeWaiting assigns waiting registrations to hubs and reports whether any are still waiting.
 func (h *Hubs) placeWaiting(table *routing.Table) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -196,12 +203,12 @@ func (h *Hubs) placeWaiting(table *routing.Table) bool {
 		}
 	}
 	if len(h.waiting) == 0 {
-		h.waiting = nil // a map keeps the size that it once had
+		h.waiting = nil // a map never shrinks
 	}
 	return h.waiting != nil
 }
 
-// look finds what should move, which must be done without the lock.
+// look returns the registrations that should move. The caller must move them without holding h.mu.
 func (h *Hubs) look(table *routing.Table) (moves []held, soon bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -215,7 +222,7 @@ func (h *Hubs) look(table *routing.Table) (moves []held, soon bool) {
 	for hub, l := range h.links {
 		switch stays := slices.Contains(table.Hubs, hub); {
 		case len(fit) == 0 || len(fit) == 1 && fit[0] == hub:
-			// Without another hub the old one is better than none.
+			// With no other hub available, keep using this one.
 			soon = soon || l.leaving.Load()
 		case !stays, l.leaving.Load(), fit[0].Address == table.Own && hub != fit[0]:
 			l.cancel()
@@ -229,7 +236,8 @@ func (h *Hubs) look(table *routing.Table) (moves []held, soon bool) {
 	return moves, soon || len(h.misplaced) > 0
 }
 
-// place gives a registration to one of the hubs, and tells whether that took it. The caller holds h.mu.
+// place assigns a registration to one of the hubs and reports whether it was accepted. The caller
+// holds h.mu.
 func (h *Hubs) place(r request, hubs []routing.Hub) bool {
 	return len(hubs) > 0 && h.ctx != nil && h.ctx.Err() == nil && h.link(hubs[choose(r.Key, hubs)]).add(r)
 }
@@ -262,7 +270,7 @@ func chooseNamed(key string, names []string) int {
 	return rendezvous.Owner(int64(hash.Sum64()), names)
 }
 
-// link gives the stream to a hub and starts it if need be. The caller holds h.mu.
+// link returns the stream to a hub, starting it if necessary. The caller holds h.mu.
 func (h *Hubs) link(hub routing.Hub) *link {
 	l := h.links[hub]
 	if l == nil {
@@ -272,13 +280,13 @@ func (h *Hubs) link(hub routing.Hub) *link {
 		h.running.Go(func() {
 			err := l.run(ctx)
 			cancel()
-			h.lost(l, err) //nolint:contextcheck // a watch that was here may open a stream to another hub
+			h.lost(l, err) //nolint:contextcheck // a moved watch may open a stream to another hub
 		})
 	}
 	return l
 }
 
-// lost moves everything off a hub whose stream ended.
+// lost moves all registrations off a hub whose stream has ended.
 func (h *Hubs) lost(l *link, err error) {
 	h.mu.Lock()
 	if h.links[l.hub] == l {
@@ -293,7 +301,7 @@ func (h *Hubs) lost(l *link, err error) {
 	}
 	level := slog.LevelInfo
 	if len(regs) == 0 {
-		level = slog.LevelDebug // one that is tried again and again, mostly
+		level = slog.LevelDebug // usually a repeated connection attempt
 	}
 	h.config.Log.Log(ctx, level, "watch-hub left", "hub", l.hub.Name, "address", l.hub.Address, "registrations", len(regs), "error", err)
 	h.moved(HubLost, len(regs))
@@ -303,8 +311,8 @@ func (h *Hubs) lost(l *link, err error) {
 	h.signal()
 }
 
-// apply carries out a Core's effects. The caller holds the stream's lock, so that effects keep their order; later says that
-// new registrations wait for the next sweep.
+// apply executes a Core's effects. The caller holds the stream's lock, so that effects stay in
+// order. If later is set, new registrations wait for the next sweep.
 func (h *Hubs) apply(o *clientStream, effects watch.Effects, later bool) {
 	if len(effects.Drop) == 0 && len(effects.Register) == 0 {
 		return
@@ -324,7 +332,7 @@ func (h *Hubs) apply(o *clientStream, effects watch.Effects, later bool) {
 	}
 }
 
-// drop ends registrations of a stream that has ended: none of them is made again.
+// drop permanently removes the registrations of a stream that has ended.
 func (h *Hubs) drop(ids []uint64) {
 	for piece := range slices.Chunk(ids, pieceMax) {
 		h.mu.Lock()

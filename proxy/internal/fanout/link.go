@@ -20,25 +20,27 @@ import (
 	"github.com/holdfastdb/holdfast/services/credit"
 )
 
-// linkLimits bound what waits to be told to one hub; past them registrations wait in Hubs. Cancellations always find room: each is of a
-// registration that took more.
+// linkLimits returns the limits of the send queue to one hub. When it is full, registrations wait
+// in Hubs. Cancellations always fit, because each follows a larger registration.
 func linkLimits() credit.Limits {
 	return credit.Limits{
 		QueueItems: math.MaxInt, QueueBytes: 256 << 20, SmallBytes: cancelBytes, BatchItems: 4 << 10, BatchBytes: 1 << 20,
 	}
 }
 
-// What a change takes in memory while it waits, about, without keys.
+// Approximate memory size of a queued change, excluding keys.
 const (
 	cancelBytes   = 16
 	registerBytes = 256
 )
 
-// silenceMax is how long a hub may say nothing before its watches move to another; it says something every second. A network
-// that drops packets ends no stream, and by the pings of the connection alone watches would stand still for 13 s.
+// silenceMax is how long a hub may be silent before its watches move to another. A hub sends a
+// message every second. Dropped packets do not end a stream, and with connection pings alone
+// watches would stall for 13 s.
 const silenceMax = 5 * time.Second
 
-// askAfter is when a hub that says nothing is asked whether it is there: in time for the answer to count before it is mute.
+// askAfter is how long a hub may be silent before it is sent a health check. It leaves time for the
+// response to arrive before muteAfter.
 const askAfter = time.Second
 
 var errSilent = errors.New("nothing was heard for too long")
@@ -46,7 +48,7 @@ var errSilent = errors.New("nothing was heard for too long")
 // change is one registration or cancellation on its way to a hub.
 type change struct {
 	id    uint64
-	watch *watch.Watch // nil: it is cancelled
+	watch *watch.Watch // nil for a cancellation
 	next  int64        // the first revision that is needed
 }
 
@@ -57,7 +59,8 @@ func (c change) size() int {
 	return registerBytes + len(c.watch.Key) + len(c.watch.End)
 }
 
-// hubRequest is a request with room for one registration, which most have: one allocation instead of three.
+// hubRequest is a request with inline storage for one registration, the common case. It takes one
+// allocation instead of three.
 type hubRequest struct {
 	watchv1.HubRequest
 	registration watchv1.Registration
@@ -70,7 +73,8 @@ func newHubRequest(taken uint64) *hubRequest {
 	return r
 }
 
-// register adds a registration. The hub may be in this process: what the key's bytes are shared with must not change, nor may they.
+// register adds a registration. The key bytes are shared with the watch, and the hub may be in this
+// process, so neither side may modify them.
 func (r *hubRequest) register(c change) {
 	registration := &r.registration
 	if len(r.Register) > 0 {
@@ -89,19 +93,22 @@ type link struct {
 	cancel context.CancelFunc
 	lane   *credit.Lane[change]
 	began  time.Time
-	// leaving: the hub asked to be left. behind: it had nothing to tell though it was not where others had long been. unfit: it
-	// says so.
+	// leaving is set if the hub is draining, behind if it was idle but below Hubs.due, and unfit if
+	// it reports itself unhealthy.
 	leaving, behind, unfit atomic.Bool
-	// heard is when the hub last spoke, in nanoseconds after began; 0: never. While what it said is handed out it is handling: a proxy
-	// that takes its time must not blame the hub.
+	// heard is the time of the hub's last message in nanoseconds since began, or 0 if there was
+	// none. It is set to handling while a message is dispatched, so that the proxy's own slowness
+	// does not count against the hub.
 	heard atomic.Int64
-	// told is up to where the hub has told the live path, wanted up to where a progress request waits for that.
+	// These hold the revision up to which the hub has sent live changes, and the revision that a
+	// progress request is waiting for.
 	told, wanted atomic.Int64
 
 	mu   sync.Mutex
 	regs map[uint64]registration
 
-	// feed is the live position, used by the receiving goroutine alone; what it points to is shared with the Cores.
+	// feed is the live position. Only the receiving goroutine uses the field; the value that it
+	// points to is shared with the Cores.
 	feed *watch.Position
 }
 
@@ -114,27 +121,27 @@ func newLink(h *Hubs, hub routing.Hub, cancel context.CancelFunc) *link {
 
 const handling = math.MaxInt64
 
-// mute tells whether the hub has said nothing for so long that it gets no new watches.
+// mute reports whether the hub has been silent for too long to get new watches.
 func (l *link) mute(now time.Time) bool {
 	return l.silence(now, l.heard.Load()) > muteAfter
 }
 
-// now is the present moment as heard has it.
+// now returns the current time in the representation that heard uses.
 func (l *link) now() int64 { return max(1, int64(time.Since(l.began))) }
 
-// silence is how long the hub has said nothing, given when it was heard.
+// silence returns how long the hub has been silent, given the time of its last message.
 func (l *link) silence(now time.Time, heard int64) time.Duration {
 	return now.Sub(l.began) - time.Duration(heard)
 }
 
-// watched tells whether there are registrations at this hub.
+// watched reports whether this hub has any registrations.
 func (l *link) watched() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.regs) > 0
 }
 
-// held are the registrations at this hub.
+// held returns the registrations at this hub.
 func (l *link) held() []held {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +152,7 @@ func (l *link) held() []held {
 	return all
 }
 
-// add registers; it returns false if the link has ended or is full.
+// add queues a registration. It returns false if the link has ended or is full.
 func (l *link) add(r request) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -167,13 +174,13 @@ func (l *link) remove(id uint64) {
 	}
 }
 
-// close ends the link and gives the registrations that it still held.
+// close ends the link and returns the registrations that it still held.
 func (l *link) close() []held {
-	l.lane.Close() // it takes no more from now on
+	l.lane.Close() // add fails from now on
 	return l.held()
 }
 
-// run holds the stream until it breaks or the context ends.
+// run serves the stream until it breaks or ctx is done.
 func (l *link) run(ctx context.Context) error {
 	ctx, cancelFor := context.WithCancelCause(ctx)
 	cancel := func() { cancelFor(nil) }
@@ -212,13 +219,14 @@ func (l *link) run(ctx context.Context) error {
 		if !response.GetMarkAlone() {
 			l.lane.Received()
 		}
-		l.take(response) //nolint:contextcheck // a watch that leaves may open a stream to another hub
+		l.take(response) //nolint:contextcheck // a moved watch may open a stream to another hub
 		l.heard.Store(l.now())
 	}
 }
 
-// attend calls silent and returns when the hub has said nothing for silenceMax. While a revision that deleted a million keys is on its way, nothing
-// else can come on the stream for seconds: so the hub is asked beside it, and its answer counts as a word.
+// attend calls silent and returns once the hub has been silent for silenceMax. A revision that
+// deleted a million keys can block the stream for seconds, so attend also sends health checks
+// outside the stream, and a response counts as a message.
 func (l *link) attend(ctx context.Context, hub healthpb.HealthClient, silent func()) {
 	ticker := time.NewTicker(askAfter / 2)
 	defer ticker.Stop()
@@ -234,7 +242,7 @@ func (l *link) attend(ctx context.Context, hub healthpb.HealthClient, silent fun
 		case silence >= silenceMax:
 			silent()
 			return
-		case heard == 0 || silence < askAfter: // its first word must come on the stream
+		case heard == 0 || silence < askAfter: // the first message must arrive on the stream
 			continue
 		}
 		asked, done := context.WithTimeout(ctx, silenceMax-silence)
@@ -261,13 +269,13 @@ func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 			}
 		}
 		if stream.Send(&request.HubRequest) != nil {
-			return // the receiving side hears why
+			return // Recv returns the cause
 		}
 	}
 }
 
-// take hands out one response: deliveries first, then what ended, so that the live interval covers nothing that the hub
-// has given up, and those who join last.
+// take dispatches one response. Deliveries go first. Ended registrations are next, so that the live
+// interval covers none that the hub has dropped. Joined registrations are last.
 func (l *link) take(r *watchv1.HubResponse) {
 	for _, d := range r.GetDeliveries() {
 		l.deliver(d)
@@ -290,14 +298,14 @@ func (l *link) take(r *watchv1.HubResponse) {
 	l.judge(r)
 }
 
-// judge sees whether the hub is behind. One with something to tell is at work, and the proxy may be what is slow:
-// there the hub's own word counts.
+// judge decides whether the hub is lagging. A hub that has data to send is making progress, and the
+// proxy may be the slow side, so in that case only the hub's own health report counts.
 func (l *link) judge(r *watchv1.HubResponse) {
 	l.hubs.know(r.GetLiveTo())
 	l.told.Store(max(l.told.Load(), r.GetLiveTo()))
 	l.unfit.Store(r.GetUnfit())
 	switch {
-	case r.GetMarkAlone(): // more may wait for credit
+	case r.GetMarkAlone(): // more data may be waiting for credit
 	case r.GetLiveTo() >= l.hubs.due.Load():
 		l.behind.Store(false)
 	case len(r.GetDeliveries())+len(r.GetEnded())+len(r.GetJoined()) == 0 && r.GetLiveTo() == r.GetLiveFrom():
@@ -320,7 +328,7 @@ func (l *link) deliver(d *watchv1.Delivery) {
 	if len(regs) == 0 {
 		return
 	}
-	// All registrations of a delivery want the same, so one encoding serves them all.
+	// All registrations of a delivery have the same options, so they share one encoding.
 	events := wire.EncodeEvents(d.GetRevisions(), regs[0].watch.PreviousKV)
 	if len(regs) > 1 {
 		events.ForMany()
@@ -354,7 +362,8 @@ func (l *link) ended(e *watchv1.Ended) {
 	})
 }
 
-// live raises the live position. If the interval starts beyond it, every joined registration has a hole there.
+// live advances the live position. If the interval starts beyond it, every joined registration has
+// a gap.
 func (l *link) live(from, to int64) {
 	switch {
 	case l.feed == nil:

@@ -9,15 +9,18 @@ import (
 )
 
 const (
-	// progressPatience is how long a progress request waits for a fence and for the watches to come to it. Without a leader, or beside a hub
-	// that stands still, the client is told then how far they are.
+	// progressPatience is how long a progress request waits for a fence and for the watches to
+	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the
+	// watches' current position.
 	progressPatience = 500 * time.Millisecond
-	// progressLook is the first wait for the watches. Each is half as long again as the one before: a look goes over all of a stream.
+	// progressLook is the initial poll interval while waiting for the watches. It grows by half
+	// each time, because each poll scans all watches of the stream.
 	progressLook = 200 * time.Microsecond
 )
 
-// progress answers progress requests as long as some wait. etcd answers with its present revision, so a client may ask once and wait to hear
-// of a write that it was acknowledged; here that write may have gone through another proxy, and still be on its way to the hubs.
+// progress answers progress requests until none is pending. etcd responds with its current
+// revision, so a client may ask once and expect the response to cover an acknowledged write. Here
+// that write may have gone through another proxy and may not have reached the hubs yet.
 func (cs *clientStream) progress(ctx context.Context) {
 	for {
 		cs.mu.Lock()
@@ -32,12 +35,13 @@ func (cs *clientStream) progress(ctx context.Context) {
 	}
 }
 
-// reach gives the present revision when the watches have come to it, or after progressPatience. Without a fence that is what the client's
-// connection has seen; one that comes too late leads to another answer.
+// reach returns the current revision once the watches have reached it, or after progressPatience.
+// If no fence arrives in time, it returns the highest revision that the client's connection has
+// seen, and a late fence triggers another response.
 func (cs *clientStream) reach(ctx context.Context) int64 {
 	patient, cancel := context.WithTimeout(ctx, progressPatience)
 	defer cancel()
-	cs.server.config.Hubs.want(cs.told(0)) // mostly the fence says the same, and the hubs have answered by then
+	cs.server.config.Hubs.want(cs.told(0)) // usually the fence's revision, so the hubs can respond in parallel
 	fenced := make(chan int64)
 	go func() {
 		fence, err := cs.server.config.Fencer.Fence(ctx)
@@ -68,7 +72,8 @@ func (cs *clientStream) reached(revision int64) bool {
 	return cs.core.Reached(revision)
 }
 
-// want asks the hubs that have watches to say at once when they have come to a revision, which exists.
+// want asks the hubs that have watches to report as soon as they reach a revision, which must
+// exist.
 func (h *Hubs) want(revision int64) {
 	h.know(revision)
 	h.mu.Lock()

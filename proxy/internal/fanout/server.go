@@ -22,30 +22,33 @@ import (
 )
 
 const (
-	// backlogMax is where reading stops until the client has taken responses.
+	// backlogMax is the backlog at which requests are no longer read until the client takes
+	// responses.
 	backlogMax = 4096
-	// fenceRetry is the wait after a fence that failed, jittered by as much again.
+	// fenceRetry is the backoff after a failed fence. Jitter adds up to the same amount again.
 	fenceRetry = 50 * time.Millisecond
-	// progressPoll is how often a remembered progress request is looked at again.
+	// progressPoll is the interval at which a deferred progress request is checked again.
 	progressPoll = 50 * time.Millisecond
-	// NotifyIntervalDefault is etcd's, for watches that want notices while idle.
+	// NotifyIntervalDefault is etcd's default interval between progress notifications to idle
+	// watches.
 	NotifyIntervalDefault = 10 * time.Minute
-	// NotifyIntervalShortest is etcd's least setting.
+	// NotifyIntervalShortest is etcd's minimum for that interval.
 	NotifyIntervalShortest = 100 * time.Millisecond
 )
 
-// Observer is told what goes on, for metrics and traces. Its methods are called often and must be cheap.
+// Observer receives events for metrics and traces. Its methods are called often and must be cheap.
 type Observer interface {
 	StreamOpened()
 	StreamClosed()
-	// Watches is told of changes in the number of watches, and of watches off their hub because of slow clients.
+	// Watches reports changes in the number of watches, and of watches suspended because of slow
+	// clients.
 	Watches(change, suspendedChange int)
-	// Sent is told of each response with events before it goes out; the result is called after that. Spans are the
-	// encoded span contexts of sampled writes, mostly none.
+	// Sent is called before each response with events is sent. Its result, if not nil, is called
+	// afterwards. spans holds the encoded span contexts of sampled writes and is usually empty.
 	Sent(ctx context.Context, bytes, events int, spans [][]byte) func()
 }
 
-// Config is what a Server needs.
+// Config configures a Server.
 type Config struct {
 	Hubs           *Hubs
 	Fencer         *Fencer
@@ -61,7 +64,8 @@ type Server struct {
 	crew   *crew
 }
 
-// NewServer makes a Server. As in etcd, a notify interval of none is the default one, and one below the least is raised to that.
+// NewServer returns a Server. As in etcd, a notify interval that is not positive selects the
+// default, and one below the minimum is raised to it.
 func NewServer(config Config) *Server {
 	switch interval := &config.NotifyInterval; {
 	case *interval <= 0:
@@ -73,32 +77,33 @@ func NewServer(config Config) *Server {
 	return &Server{config: config, crew: newCrew()}
 }
 
-// clientStream is one client stream. Its handler only waits, and another goroutine only receives; its worker does everything else, and with
-// that all that takes a deep stack.
+// clientStream is one client stream. Its handler only waits and a second goroutine only receives.
+// The worker does everything else, including all work that needs a deep stack.
 type clientStream struct {
 	server *Server
 	grpc   grpc.ServerStream
 	told   func(revision int64) int64
 	worker worker
-	inbox  chan *wire.Frame // capacity 1: what the client asked for
-	err    error            // why the worker ended the stream, once it has
+	inbox  chan *wire.Frame // client requests; capacity 1
+	err    error            // set when the worker ends the stream
 
 	mu                 sync.Mutex
 	core               *watch.Core
 	watches, suspended int
-	over               error // how the stream ends; nil while it goes on
-	fencing            bool  // a goroutine takes fences
-	progressing        bool  // one answers progress requests
+	over               error // the error that ends the stream; nil while it is open
+	fencing            bool  // the fence goroutine is running
+	progressing        bool  // the progress goroutine is running
 	closed             bool
 
-	ticker, poll *time.Timer // nil until needed; the worker's
+	ticker, poll *time.Timer // nil until needed; owned by the worker
 	interval     time.Duration
 	ticked       atomic.Bool // a progress interval has passed
 }
 
-// Serve serves one stream until the client ends it, its context ends, or lost is closed, which ends it with etcd's
-// "no leader". lost may be nil. told gets the header revision of each response before it goes out, and gives the highest that the client's
-// connection has seen; it must be cheap.
+// Serve serves one stream until the client ends it, its context is done, or lost is closed, which
+// ends it with etcd's "no leader" error. lost may be nil. The callback receives the header revision
+// of each response before it is sent, and returns the highest revision that the client's connection
+// has seen. It must be cheap.
 func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, told func(revision int64) int64) error {
 	cs := &clientStream{
 		server: s, grpc: stream, told: told, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
@@ -107,9 +112,10 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, told func
 	s.config.Observer.StreamOpened()
 	defer s.config.Observer.StreamClosed()
 	defer cs.close()
-	// RecvMsg returns at the latest when the handler has returned, so nobody waits for this goroutine.
+	// RecvMsg returns at the latest when the handler does, so there is no need to wait for this
+	// goroutine.
 	go cs.receive(stream.Context())
-	if lost == nil { // what a goroutine waits on takes memory too
+	if lost == nil { // a select would use more memory per stream
 		<-cs.worker.left
 		return cs.err
 	}
@@ -121,8 +127,8 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, told func
 	}
 }
 
-// receive takes in the client's requests as they came, until the stream's context ends: a client that has closed its side goes on
-// receiving, as from etcd.
+// receive passes the client's requests, undecoded, to the worker until the stream's context is
+// done. As in etcd, a client that has closed its sending side keeps receiving events.
 func (cs *clientStream) receive(ctx context.Context) {
 	var err error
 	for err == nil {
@@ -144,7 +150,8 @@ func (cs *clientStream) receive(ctx context.Context) {
 	cs.finish(err)
 }
 
-// finish ends the stream with an error. What waits is not sent any more: on a busy stream there is always something.
+// finish ends the stream with an error. Queued responses are discarded, because a busy stream would
+// never drain.
 func (cs *clientStream) finish(err error) {
 	cs.mu.Lock()
 	cs.over = err
@@ -152,7 +159,8 @@ func (cs *clientStream) finish(err error) {
 	cs.worker.wake()
 }
 
-// request takes in what the client asked for, if it asked and has taken enough of the responses. The caller holds cs.mu.
+// request processes the next client request, if there is one and the backlog is below backlogMax.
+// The caller holds cs.mu.
 func (cs *clientStream) request() (asked bool, err error) {
 	if cs.closed || cs.core.Backlog() >= backlogMax {
 		return false, nil
@@ -161,7 +169,7 @@ func (cs *clientStream) request() (asked bool, err error) {
 	case frame := <-cs.inbox:
 		request := &pb.WatchRequest{}
 		if err := proto.Unmarshal(frame.Data, request); err != nil {
-			return false, status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err) // gRPC's own words
+			return false, status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err) // gRPC's own text
 		}
 		cs.admit(request)
 		return true, nil
@@ -170,7 +178,7 @@ func (cs *clientStream) request() (asked bool, err error) {
 	}
 }
 
-// admit takes in a request; the caller holds cs.mu.
+// admit passes a request to the Core. The caller holds cs.mu.
 func (cs *clientStream) admit(request *pb.WatchRequest) {
 	cs.core.Request(request)
 	cs.settle(false)
@@ -188,8 +196,9 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// fence takes fences as long as creations wait for one. When the time of a request is over without one, as when no member answers, it ends the
-// stream: see the package comment. It may outlive the handler, but not by much: the context ends then.
+// fence takes fences while watch creations are waiting for one. If none succeeds within the request
+// timeout, for example because no member responds, it ends the stream; see the package comment. It
+// may outlive the handler only briefly, because the context is then cancelled.
 func (cs *clientStream) fence(ctx context.Context) {
 	for {
 		cs.mu.Lock()
@@ -221,8 +230,9 @@ func (cs *clientStream) fence(ctx context.Context) {
 	}
 }
 
-// with runs f on the Core; its effects go to the hubs before the lock is given back, so that they keep their order. later:
-// registrations that follow from it wait for the next sweep, so that a hub that keeps refusing is not asked in a tight loop.
+// with runs f on the Core and applies its effects to the hubs before releasing the lock, so that
+// they stay in order. If later is set, resulting registrations wait for the next sweep, so that a
+// hub that keeps refusing them is not retried in a tight loop.
 func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 	cs.mu.Lock()
 	if !cs.closed {
@@ -233,7 +243,7 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 	cs.worker.wake()
 }
 
-// settle carries out effects; the caller holds cs.mu.
+// settle applies the Core's effects. The caller holds cs.mu.
 func (cs *clientStream) settle(later bool) {
 	cs.server.config.Hubs.apply(cs, cs.core.Take(), later)
 	cs.count()
@@ -243,7 +253,7 @@ func (cs *clientStream) settle(later bool) {
 	}
 }
 
-// count tells how many watches there are, if that has changed; the caller holds cs.mu.
+// count reports changes in the number of watches to the Observer. The caller holds cs.mu.
 func (cs *clientStream) count() {
 	watches, suspended := cs.core.Watches(), cs.core.Suspended()
 	if watches != cs.watches || suspended != cs.suspended {
@@ -252,16 +262,16 @@ func (cs *clientStream) count() {
 	}
 }
 
-// step is what one turn of the worker finds.
+// step is the work that one turn of the worker has found.
 type step struct {
-	asked    bool // a request was taken in
+	asked    bool // a request was processed
 	found    bool
 	response watch.Response
-	last     bool // behind it there is nothing to do
-	wanted   bool // a progress request is remembered
+	last     bool // no work remains after this response
+	wanted   bool // a progress request is deferred
 }
 
-// next takes in a request and gives the next response. The error says how the stream ends.
+// next processes one request and returns the next response. An error ends the stream.
 func (cs *clientStream) next() (s step, err error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -281,7 +291,8 @@ func (cs *clientStream) next() (s step, err error) {
 	return s, nil
 }
 
-// work takes in a request and writes a response. more says that there may be more to do, ok that the stream goes on.
+// work processes one request and writes one response. more means that there may be more to do, and
+// ok that the stream is still open.
 func (cs *clientStream) work() (more, ok bool) {
 	if err := cs.grpc.Context().Err(); err != nil {
 		return false, cs.end(err)
@@ -298,7 +309,7 @@ func (cs *clientStream) work() (more, ok bool) {
 	case err != nil:
 		return false, cs.end(err)
 	case s.last:
-		clear(s.response.Parts) // an idle client must not keep them
+		clear(s.response.Parts) // do not retain the events while the client is idle
 	case s.asked || s.found:
 		return true, true
 	case s.wanted:
@@ -307,7 +318,8 @@ func (cs *clientStream) work() (more, ok bool) {
 	return false, true
 }
 
-// end ends the stream with the status for err: etcd says "watch canceled" where the client went away.
+// end ends the stream with the status for err. Like etcd, it uses "watch canceled" if the client
+// has gone.
 func (cs *clientStream) end(err error) (ok bool) {
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -329,7 +341,8 @@ func (cs *clientStream) lookAgain() {
 	cs.poll.Reset(progressPoll)
 }
 
-// copiedMax is the most bytes of events that are copied behind their header: up to there one buffer costs less than two.
+// copiedMax is the largest event payload, in bytes, that is copied into the header's buffer. Up to
+// this size one buffer is cheaper than two.
 const copiedMax = 1 << 10
 
 func (cs *clientStream) write(response *watch.Response) error {
@@ -346,17 +359,17 @@ func (cs *clientStream) write(response *watch.Response) error {
 	return err
 }
 
-// stamp brings a header up to date as it goes out: a watch outlives elections, and the answer to a cancellation is no older than other answers on
-// its connection.
+// stamp updates a header just before it is sent. A watch outlives elections, so the term may have
+// changed, and a cancel response must not be older than other responses on its connection.
 func (cs *clientStream) stamp(head *wire.WatchHead) {
 	head.Header.Term = max(head.Header.Term, cs.server.config.Hubs.config.Topology.Table().Term)
-	seen := cs.told(head.Header.Revision) // the client may read a key as soon as it has this
+	seen := cs.told(head.Header.Revision) // the client may read a key as soon as it receives this
 	if head.Canceled && head.CompactRevision == 0 {
 		head.Header.Revision = seen
 	}
 }
 
-// frameOf puts a response together, and says how long it is.
+// frameOf assembles a response and returns it with its size in bytes.
 func frameOf(response *watch.Response) (frame *wire.Frame, bytes int) {
 	for _, part := range response.Parts {
 		bytes += len(part)
@@ -376,7 +389,8 @@ func frameOf(response *watch.Response) (frame *wire.Frame, bytes int) {
 	return &wire.Frame{Data: data}, len(data)
 }
 
-// close takes all watches off their hubs, which may take a while: hubs that have something for the stream do not wait for it.
+// close removes all watches from their hubs. That may take a while, so it is done without cs.mu and
+// does not block deliveries.
 func (cs *clientStream) close() {
 	cs.worker.stop()
 	for _, timer := range []*time.Timer{cs.ticker, cs.poll} {

@@ -2,7 +2,8 @@ package fanout
 
 import "sync/atomic"
 
-// worker does what there is to do for one stream, in turns that its crew gives it when it is woken, never two at the same time.
+// worker is the task that does one stream's work. When woken, it is run by its worker pool (crew).
+// One run is called a turn, and turns never overlap.
 type worker struct {
 	crew *crew
 	work func() (more, ok bool)
@@ -11,26 +12,27 @@ type worker struct {
 	state    atomic.Int32 // one of the states below
 	stopping atomic.Bool
 
-	// The crew's lock guards these.
-	behind *worker // who waits behind it
-	alone  int     // turns that it shall have in goroutines of its own
+	// The crew's lock guards these fields.
+	behind *worker // next worker in the queue
+	alone  int     // remaining turns to run on a dedicated goroutine
 }
 
 // The states of a worker.
 const (
 	idle    = iota
-	due     // it will have a turn
-	working // it has one
-	woken   // it has one, and was woken since that began
-	gone    // for ever
+	due     // queued for a turn
+	working // running
+	woken   // running, and woken since the turn began
+	gone    // stopped permanently
 )
 
-// init sets who gives it turns and what is done in one. work returns whether there is more to do already, and whether it may run again.
+// init sets the worker's pool and the function to run in each turn. work returns whether more work
+// is pending, and whether it may run again.
 func (w *worker) init(c *crew, work func() (more, ok bool)) {
 	w.crew, w.work, w.left = c, work, make(chan struct{})
 }
 
-// wake gives the worker a turn that begins after the call.
+// wake schedules a turn that begins after the call.
 func (w *worker) wake() {
 	for {
 		switch w.state.Load() {
@@ -49,21 +51,21 @@ func (w *worker) wake() {
 	}
 }
 
-// stop returns when work does not run and will not run again.
+// stop blocks until work is not running and will not run again.
 func (w *worker) stop() {
 	w.stopping.Store(true)
 	w.leave()
 	<-w.left
 }
 
-// leave ends a worker that is idle.
+// leave stops the worker if it is idle.
 func (w *worker) leave() {
 	if w.state.CompareAndSwap(idle, gone) {
 		close(w.left)
 	}
 }
 
-// turn works, and returns whether the worker is due again.
+// turn runs work once and reports whether the worker needs another turn.
 func (w *worker) turn() (again bool) {
 	w.state.Store(working)
 	more, ok := false, !w.stopping.Load()
@@ -76,7 +78,7 @@ func (w *worker) turn() (again bool) {
 		close(w.left)
 		return false
 	case !more && w.state.CompareAndSwap(working, idle):
-		if w.stopping.Load() { // who stops it may have found it working
+		if w.stopping.Load() { // stop may have found the worker running
 			w.leave()
 		}
 		return false
@@ -85,7 +87,7 @@ func (w *worker) turn() (again bool) {
 	return true
 }
 
-// runAlone gives the worker turns until it is idle.
+// runAlone runs the worker on the calling goroutine until it is idle.
 func (w *worker) runAlone() {
 	for w.turn() {
 	}
