@@ -1,6 +1,7 @@
-// Package app makes a proxy out of its parts: the stateless edge that speaks etcd's API to clients, and calls consensus
-// nodes, watch-hubs and lease-services for them.
+// Package app assembles the proxy: the stateless front end that serves etcd's API to clients by
+// calling consensus nodes, watch-hubs and lease-services.
 //
-// A process calls Main. Standalone calls New with Dependencies that reach its own parts by direct bindings, and runs
-// the Parts in its own group. A proxy keeps nothing on disk.
+// A separate proxy process calls Main. Standalone calls New with Dependencies that reach its own
+// services through direct bindings, and runs the Parts in its own group. A proxy stores nothing on
+// disk.
 package app

@@ -46,31 +46,34 @@ import (
 // Conn is a connection to another service, over the network or direct.
 type Conn = upstream.Conn
 
-// Dependencies are what a proxy is given by its process.
+// Dependencies holds the resources that the enclosing process supplies to a proxy.
 type Dependencies struct {
 	Logger *slog.Logger
-	// Tracers makes the tracer; nil or the API's no-op provider turns tracing off, and then it costs nothing.
+	// Tracers provides the tracer. If it is nil or the API's no-op provider, tracing is disabled
+	// and has no overhead.
 	Tracers trace.TracerProvider
-	// Metrics takes the proxy's metrics; MetricsHandler, if not nil, is served at /metrics of the client port.
+	// Metrics registers the proxy's metrics. MetricsHandler, if not nil, is served at /metrics on
+	// the client port.
 	Metrics        prometheus.Registerer
 	MetricsHandler http.Handler
-	// ClientListeners are served to clients; nil binds Config.ListenClientURLs.
+	// ClientListeners accept client connections. If nil, the proxy binds Config.ListenClientURLs.
 	ClientListeners []net.Listener
 	// Network listens, serves and dials; nil uses the defaults, and then Files or ClientListeners must be set.
 	Network *network.Network
 	// Files binds Config.ListenClientURLs if Network and ClientListeners are nil.
 	Files *grpcserver.Files
-	// Dial connects to a consensus node, watch-hub or lease-service at host:port, without waiting for it; nil dials over
-	// the network. Standalone answers for its own addresses with direct bindings, whose Close may do nothing.
+	// Dial connects to a consensus node, watch-hub or lease-service at host:port without blocking.
+	// If nil, the proxy dials over the network. For its own addresses, standalone returns direct
+	// bindings, whose Close may be a no-op.
 	Dial func(address string) (Conn, error)
-	// Buffers gets the memory of long answers once they are sent. It is the pool that the connections of Dial take it from; nil leaves it
-	// to the garbage collector.
+	// Buffers receives the buffers of large responses once they are sent. It must be the pool that
+	// Dial's connections allocate from. If nil, they are left to the garbage collector.
 	Buffers *buffers.Pool
-	// Run changes at each start of the process; 0 takes the time.
+	// Run identifies this start of the process. If 0, the current time is used.
 	Run uint64
 }
 
-// Proxy is one proxy. Make one with New.
+// Proxy is one proxy. Create it with New.
 type Proxy struct {
 	config   *Config
 	log      *slog.Logger
@@ -90,11 +93,13 @@ type Proxy struct {
 	ready    chan struct{}
 }
 
-// clientWorkers is how many calls at a time find a goroutine that has run before. More are worse: gRPC takes them in turn, so their stacks
-// have left the processor's caches by then, and each collection shrinks the stacks of those that are idle, which their next calls grow again.
+// clientWorkers is the number of reusable goroutines that serve calls. More would be slower: gRPC
+// uses them in rotation, so their stacks drop out of the CPU caches, and each garbage collection
+// shrinks the idle stacks, which the next calls must grow again.
 const clientWorkers = 192
 
-// New makes a proxy and binds its client listeners; nothing runs yet. The error is of kind failure.Config.
+// New returns a proxy and binds its client listeners, but starts nothing. Errors are of kind
+// failure.Config.
 func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
@@ -122,7 +127,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		},
 	}, listeners...)
 	chain := p.edge.Chain(p.server, p.local)
-	p.edge.Register(chain) //nolint:contextcheck // each call has its own
+	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls})
 	return p, nil
 }
@@ -137,7 +142,7 @@ func (d Dependencies) clientListeners(ctx context.Context, config *Config) ([]ne
 	return d.Files.Listen(ctx, config.ListenClientURLs.HostPorts()...)
 }
 
-// wire joins the parts.
+// wire creates the components and connects them.
 func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	var tracer trace.Tracer
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
@@ -232,18 +237,21 @@ func (p *Proxy) fence(ctx context.Context) (watch.Fence, error) {
 // interceptors and limits as those from the network. It works while the Parts run.
 func (p *Proxy) Client() grpc.ClientConnInterface { return p.local }
 
-// Addresses are the client addresses that are bound.
+// Addresses returns the bound client addresses.
 func (p *Proxy) Addresses() []net.Addr { return p.server.Addresses() }
 
-// HTTP serves /health, /livez, /readyz, /version and metrics, for a port of their own.
+// HTTP returns a handler for /health, /livez, /readyz, /version and /metrics, for use on a separate
+// port.
 func (p *Proxy) HTTP(metrics http.Handler) http.Handler {
 	return telemetry.WithProfiles(p.config.Profiles, p.http.Handler(metrics))
 }
 
-// Ready is closed when a leader was first reached: from then on client requests are served.
+// Ready returns a channel that is closed when the proxy first reaches a leader and can serve client
+// requests.
 func (p *Proxy) Ready() <-chan struct{} { return p.ready }
 
-// Parts are the proxy's parts in the order of their start; they stop in the reverse order, the client side first.
+// Parts returns the proxy's components in start order. They stop in reverse order, the client
+// server first.
 func (p *Proxy) Parts() []lifecycle.Part {
 	endless := func(run func(context.Context)) func(context.Context) error {
 		return func(ctx context.Context) error { run(ctx); return nil }
@@ -269,8 +277,9 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	}...)
 }
 
-// clients is the client side, which stops by draining: health says so first and for Config.DrainDelay nothing else changes, then the
-// connections are asked to go elsewhere, and what is under way has Config.DrainTimeout to end.
+// clients returns the client server, which drains when it stops. First the health checks fail, and
+// nothing else changes for Config.DrainDelay. Then clients are asked to reconnect elsewhere, and
+// calls in progress have Config.DrainTimeout to finish.
 func (p *Proxy) clients() lifecycle.Part {
 	part := p.server.Part("proxy clients")
 	stop := part.Stop
@@ -286,9 +295,11 @@ func (p *Proxy) clients() lifecycle.Part {
 	return part
 }
 
-// readiness tells the health service, and says once that the proxy is ready. Beside a node the service says so for good, as etcd's does: who
-// asks it would otherwise end a member that has lost the majority, or give up its serializable reads and watches. A proxy without a node
-// serves only while it reaches the leader: others may still do, and a balancer then goes to them.
+// readiness updates the gRPC health service and signals once that the proxy is ready. With a local
+// node the status then stays SERVING until shutdown, as in etcd. Otherwise a probe would kill a
+// member that has lost its quorum, or clients would abandon its serializable reads and watches. A
+// proxy without a node is SERVING only while it reaches the leader, so that a load balancer moves
+// to proxies that still do.
 func (p *Proxy) readiness(ctx context.Context) {
 	for said := false; ; {
 		table, changed := p.topology.Changed()
@@ -310,7 +321,7 @@ func (p *Proxy) readiness(ctx context.Context) {
 	}
 }
 
-// Run runs the proxy until the context ends.
+// Run runs the proxy until ctx is done.
 func (p *Proxy) Run(ctx context.Context) error {
 	return lifecycle.NewGroup(p.log, 0, p.Parts()...).Run(ctx)
 }
