@@ -1,6 +1,8 @@
-// Package app is the watch-hub as a process or as a part of one: its configuration and its parts in the order of their start.
+// Package app assembles the watch-hub, as a separate process or as part of one. It defines the
+// configuration and the start order of the components.
 //
-// New builds a hub and listens nowhere; Register puts its service on whatever server, or direct binding, the caller has; Parts
-// run it. Main does all of that for a process of its own. A process that joins several services gives connections to its
-// own consensus node, and the bus, by Dependencies.
+// New builds a hub without opening listeners. Register adds its service to the caller's server or
+// direct binding, and Parts returns the components that run it. Main does all of this for a
+// separate process. A process that combines several services supplies the bus and the connections
+// to its local consensus node through Dependencies.
 package app

@@ -33,27 +33,29 @@ type Conn interface {
 	Close() error
 }
 
-// Dependencies are what a hub gets from the process that it is part of.
+// Dependencies holds the resources that the enclosing process supplies to a hub.
 type Dependencies struct {
 	Logger *slog.Logger
-	// Tracers makes the tracer; nil turns tracing off, and then it costs nothing.
+	// Tracers provides the tracer. If nil, tracing is disabled and has no overhead.
 	Tracers trace.TracerProvider
-	// Metrics takes the hub's metrics; nil keeps them to the hub.
+	// Metrics registers the hub's metrics. If nil, they are not exported.
 	Metrics prometheus.Registerer
-	// Bus carries the change feed; nil: the hub follows a node's stream.
+	// Bus carries the change feed. If nil, the hub reads the feed from a node's stream.
 	Bus bus.Bus
-	// Dial connects to a consensus node at host:port, without waiting for it; nil dials over the network. Standalone
-	// answers for its own address with a direct binding, whose Close may do nothing.
+	// Dial connects to a consensus node at host:port without blocking. If nil, the hub dials over
+	// the network. For its own address, standalone returns a direct binding, whose Close may be a
+	// no-op.
 	Dial func(address string) (Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
-	// Prefer is the address of the node that is asked first for what was missed; empty: any.
+	// Prefer is the address of the node to ask first for missed changes. If empty, any node is
+	// used.
 	Prefer string
-	// Run changes at each start of the process; 0 takes the time.
+	// Run identifies this start of the process. If 0, the current time is used.
 	Run uint64
 }
 
-// Hub is one watch-hub. Make one with New.
+// Hub is one watch-hub. Create it with New.
 type Hub struct {
 	config  *Config
 	deps    Dependencies
@@ -61,7 +63,7 @@ type Hub struct {
 	engine  *engine.Engine
 }
 
-// New makes a hub; it listens nowhere and nothing runs yet. The error is of kind failure.Config.
+// New returns a hub. It opens no listeners and starts nothing. Errors are of kind failure.Config.
 func New(config *Config, deps Dependencies) (*Hub, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
@@ -100,15 +102,16 @@ func (h *Hub) connect(address string) (grpc.ClientConnInterface, error) {
 	return h.cluster.Pool().Get(address)
 }
 
-// Register puts the hub's service on a server or a direct binding. Call it before that serves; it may be called for several.
+// Register adds the hub's service to a server or direct binding before that starts serving. It may
+// be called for several registrars.
 func (h *Hub) Register(registrar grpc.ServiceRegistrar) {
 	watchv1.RegisterHubServer(registrar, h.engine)
 }
 
-// Following tells whether the hub has heard the changes of a cluster.
+// Following reports whether the hub has started to follow a cluster's change feed.
 func (h *Hub) Following() bool { return h.engine.Following() }
 
-// Parts are the hub's parts in the order of their start; they stop in the reverse order.
+// Parts returns the hub's components in start order. They stop in reverse order.
 func (h *Hub) Parts() []lifecycle.Part {
 	parts := []lifecycle.Part{
 		{Name: "watch-hub connections", Stop: func(context.Context) error { h.cluster.Pool().Close(); return nil }},
@@ -117,10 +120,11 @@ func (h *Hub) Parts() []lifecycle.Part {
 	return append(parts, lifecycle.Part{Name: "watch-hub", Run: h.engine.Run, Stop: h.leave})
 }
 
-// leaveMax bounds how long a hub that stops waits for its proxies to move to another: where there is none they stay.
+// leaveMax limits how long a stopping hub waits for its proxies to move to another hub. If there is
+// no other hub, they never move.
 const leaveMax = time.Second
 
-// leave tells everybody that the hub goes, and gives proxies a moment to move.
+// leave announces that the hub is draining and waits briefly for proxies to move.
 func (h *Hub) leave(ctx context.Context) error {
 	h.cluster.Drain()
 	ctx, cancel := context.WithTimeout(ctx, leaveMax)
@@ -129,7 +133,7 @@ func (h *Hub) leave(ctx context.Context) error {
 	return nil
 }
 
-// Run runs the hub until the context ends.
+// Run runs the hub until ctx is done.
 func (h *Hub) Run(ctx context.Context) error {
 	return lifecycle.NewGroup(h.deps.Logger, 0, h.Parts()...).Run(ctx)
 }
