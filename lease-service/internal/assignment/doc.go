@@ -1,18 +1,19 @@
-// Package assignment knows which leases belong to an instance, from when on nobody else can have acknowledged a keepalive of
-// them, and whether the instance itself may acknowledge now.
+// Package assignment tracks which leases an instance owns, when their former owners can no longer
+// acknowledge keepalives, and whether the instance itself may acknowledge now.
 //
-// It is a pure core: time comes in as an argument, a reading of the instance's own clock (CLOCK_BOOTTIME), and no two
-// instances' readings are ever compared.
+// It does no I/O. Times are arguments, read from the instance's own clock (CLOCK_BOOTTIME), and are
+// never compared between instances.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Settled never lies before the last moment at which another instance could still acknowledge a keepalive of the
-//     lease, whatever happened to views and instances before. See DESIGN.md of the service for why.
-//   - A Right holds only under the epoch that the last confirmed heartbeat carried, and only until the removal time less
-//     a margin has passed since that heartbeat was sent.
+//   - Settled is never earlier than the last moment at which another instance could acknowledge a
+//     keepalive of the lease. The service's DESIGN.md has the proof.
+//   - A Right, the instance's ownership lease, is valid only in the epoch of the last confirmed
+//     heartbeat, and only until the removal timeout minus a margin has passed since that heartbeat
+//     was sent.
 //
-// # What it asks of its caller
+// # Requirements
 //
-// Views are adopted in the order of the lease sequence, with a reading of the clock taken after the view arrived. The time
-// given with a heartbeat was read before it was sent. One goroutine at a time calls the methods.
+// The caller adopts views in lease sequence order, with a time read after the view arrived. The
+// time of a heartbeat must be read before it is sent. Methods are not safe for concurrent use.
 package assignment

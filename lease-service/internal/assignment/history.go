@@ -7,11 +7,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// stepsMax bounds the views that are remembered. More than that within one removal time is a storm, in which it costs
-// little to treat the oldest as unknown.
+// stepsMax limits the number of remembered views. With more changes than this within one removal
+// timeout, treating the oldest as unknown costs little.
 const stepsMax = 32
 
-// Identity is one start of one instance.
+// Identity identifies one run of an instance.
 type Identity struct {
 	Name        string
 	Incarnation uint64
@@ -26,7 +26,7 @@ type step struct {
 	learned time.Duration
 }
 
-// owner is the instance that owns a lease under the view; ok is false if the view names nobody.
+// owner returns the owner of a lease in this view; ok is false if the view is empty.
 func (s *step) owner(id int64) (owner Identity, ok bool) {
 	if i := s.owners.Owner(id); i >= 0 {
 		return identityOf(s.view.GetInstances()[i]), true
@@ -34,7 +34,7 @@ func (s *step) owner(id int64) (owner Identity, ok bool) {
 	return Identity{}, false
 }
 
-// released tells whether the view says that an instance left it without any right to acknowledge.
+// released reports whether the view marks an instance as departed without an ownership lease.
 func (s *step) released(who Identity) bool {
 	for _, d := range s.view.GetDeparted() {
 		if d.GetReleased() && d.GetName() == who.Name && d.GetIncarnation() == who.Incarnation {
@@ -44,23 +44,23 @@ func (s *step) released(who Identity) bool {
 	return false
 }
 
-// History is the newest view and those before it that still matter: an owner under one of them may hold a right to
-// acknowledge until the removal time after the next view was learned.
+// History holds the newest view and the earlier ones that still matter: an owner in one of them may
+// acknowledge keepalives until the removal timeout after the next view was learned.
 type History struct {
 	self    Identity
 	removal time.Duration
 	// steps are views of consecutive epochs, the newest last.
 	steps []step
-	// unknown is until when instances may hold rights under views that are not in steps.
+	// unknown is the time until which ownership leases from views outside steps may be valid.
 	unknown time.Duration
 }
 
-// NewHistory makes a history that knows no view. removal is the removal time of the consensus tier.
+// NewHistory returns an empty History. removal is the consensus tier's removal timeout.
 func NewHistory(self Identity, removal time.Duration) *History {
 	return &History{self: self, removal: removal}
 }
 
-// View is the newest view, or nil. It is shared and must not be changed.
+// View returns the newest view, or nil. The caller must not modify it.
 func (h *History) View() *feedv1.View {
 	if len(h.steps) == 0 {
 		return nil
@@ -68,15 +68,15 @@ func (h *History) View() *feedv1.View {
 	return h.newest().view
 }
 
-// Epoch is that of the newest view; ok is false while none is known.
+// Epoch returns the epoch of the newest view; ok is false if no view is known.
 func (h *History) Epoch() (epoch uint64, ok bool) {
 	return h.View().GetEpoch(), len(h.steps) > 0
 }
 
 func (h *History) newest() *step { return &h.steps[len(h.steps)-1] }
 
-// Adopt takes in a view at now. It tells whether the view is news, and whether it follows the one known before without a
-// gap. After a gap nothing of what was owned before counts: between the two views others may have owned it.
+// Adopt records a view learned at now. It reports whether the view is new and whether it follows
+// the known one without a gap. After a gap any lease may have had another owner in between.
 func (h *History) Adopt(now time.Duration, view *feedv1.View) (news, contiguous bool) {
 	names := make([]string, len(view.GetInstances()))
 	for i, instance := range view.GetInstances() {
@@ -99,7 +99,7 @@ func (h *History) Adopt(now time.Duration, view *feedv1.View) (news, contiguous 
 	return true, true
 }
 
-// Blank says that there was no lease before the newest view, so that nobody holds a right that matters.
+// Blank records that no lease existed before the newest view, so no earlier owner matters.
 func (h *History) Blank() {
 	h.steps = append(h.steps[:0], *h.newest())
 	h.unknown = h.newest().learned
@@ -108,7 +108,8 @@ func (h *History) Blank() {
 // SettledBy applies the consensus tier's bound on when owners under unknown views stop acknowledging keepalives.
 func (h *History) SettledBy(at time.Duration) { h.unknown = min(h.unknown, at) }
 
-// begin forgets what came before: any instance may have owned any lease until now. Before the first view of all, of epoch 1, none did.
+// begin discards earlier views and assumes that any instance may have owned any lease until now,
+// unless the view is that of epoch 1.
 func (h *History) begin(first step) {
 	h.steps = append(h.steps[:0], first)
 	h.unknown = first.learned
@@ -117,7 +118,7 @@ func (h *History) begin(first step) {
 	}
 }
 
-// prune drops the views under which nobody can hold a right any more, and the oldest past the bound.
+// prune drops views whose ownership leases have all run out, and the oldest beyond stepsMax.
 func (h *History) prune(now time.Duration) {
 	drop := 0
 	for drop < len(h.steps)-1 && (h.steps[drop+1].learned+h.removal <= now || len(h.steps)-drop > stepsMax) {
@@ -130,11 +131,11 @@ func (h *History) prune(now time.Duration) {
 	h.steps = append(h.steps[:0], h.steps[drop:]...)
 }
 
-// Removal is the removal time that counts.
+// Removal returns the removal timeout in effect.
 func (h *History) Removal() time.Duration { return h.removal }
 
-// Lengthen takes a removal time that is longer than the one known: every deadline was computed with too short a wait. It
-// tells whether that is so; then the history begins anew, as after a gap.
+// Lengthen raises the removal timeout. It reports whether existing deadlines were computed with too
+// short a timeout, in which case the history restarts as after a gap.
 func (h *History) Lengthen(now, removal time.Duration) bool {
 	if removal <= h.removal {
 		return false
@@ -149,7 +150,7 @@ func (h *History) Lengthen(now, removal time.Duration) bool {
 	return true
 }
 
-// Owner is the owner of a lease under the newest view; ok is false if there is none.
+// Owner returns the owner of a lease in the newest view; ok is false if there is none.
 func (h *History) Owner(id int64) (owner Identity, ok bool) {
 	if len(h.steps) == 0 {
 		return Identity{}, false
@@ -157,13 +158,13 @@ func (h *History) Owner(id int64) (owner Identity, ok bool) {
 	return h.newest().owner(id)
 }
 
-// Mine tells whether this instance owns a lease under the newest view.
+// Mine reports whether this instance owns a lease in the newest view.
 func (h *History) Mine(id int64) bool {
 	owner, ok := h.Owner(id)
 	return ok && owner == h.self
 }
 
-// Present tells whether this very start of the instance is in the newest view.
+// Present reports whether this incarnation is in the newest view.
 func (h *History) Present() bool { return contains(h.View(), h.self) }
 
 func contains(view *feedv1.View, who Identity) bool {
@@ -175,8 +176,9 @@ func contains(view *feedv1.View, who Identity) bool {
 	return false
 }
 
-// Settled is from when on no other instance can acknowledge a keepalive of the lease. It may lie in the future. What this
-// instance itself acknowledged under an earlier view lies before it learned the newest one, so that counts too.
+// Settled returns the time, possibly in the future, from which no other instance can acknowledge a
+// keepalive of the lease. It is no earlier than when the newest view was learned, so it also covers
+// this instance's own acknowledgements in earlier views.
 func (h *History) Settled(id int64) time.Duration {
 	if len(h.steps) == 0 {
 		return h.unknown
@@ -192,7 +194,7 @@ func (h *History) Settled(id int64) time.Duration {
 		if !ok || owner == h.self {
 			continue
 		}
-		// One that goes on to own the lease is judged by the view in which it no longer does.
+		// An owner that keeps the lease is handled at the view in which it loses it.
 		if heir, ok := after.owner(id); ok && heir == owner {
 			continue
 		}
