@@ -6,10 +6,10 @@ import (
 	"unsafe"
 )
 
-// State is what is being done about a lease.
+// State is the expiry state of a lease.
 type State uint8
 
-// The states; see the package comment for the arrows.
+// The states. The package comment shows the transitions.
 const (
 	Foreign State = iota
 	Live
@@ -18,28 +18,29 @@ const (
 	Gone
 )
 
-// String is the state's name in lower case.
+// String returns the state's name in lower case.
 func (s State) String() string {
 	return [...]string{"foreign", "live", "stopped", "deciding", "gone"}[s]
 }
 
-// runs tells whether the deadline of a lease counts down to a decision.
+// runs reports whether the timer of a lease in this state is running.
 func (s State) runs() bool { return s == Live || s == Stopped }
 
-// Lease is what is known of one lease.
+// Lease is the local state of one lease.
 type Lease struct {
 	ID int64
-	// Granted is the lease sequence of its grant, which no other lease has; 0 if the consensus tier did not record it.
+	// Granted is the unique lease sequence of the grant, or 0 if the consensus tier did not record
+	// it.
 	Granted uint64
 	TTLS    int64
-	// RemainingS is the checkpointed rest in seconds, 0 if there is none.
+	// RemainingS is the checkpointed remaining TTL in seconds, or 0 if there is no checkpoint.
 	RemainingS int64
 	State      State
-	// Recording tells that a rest may be on its way to the table.
+	// Recording is set while a checkpoint may be in flight.
 	Recording bool
-	// Deadline counts in Live, Stopped and Deciding.
+	// Deadline is valid in Live, Stopped and Deciding.
 	Deadline time.Duration
-	// Limit is when the checkpoint runs out. It counts in every state, while RemainingS is not 0.
+	// Limit is when the checkpoint runs out. It is valid in every state while RemainingS is not 0.
 	Limit time.Duration
 }
 
@@ -51,7 +52,8 @@ func (l Lease) end() time.Duration {
 	return l.Deadline
 }
 
-// RestS is how long the lease has when its last renewal is not known, in seconds: the checkpointed rest, else the TTL.
+// RestS returns the seconds to allow if the last renewal is unknown: the checkpointed remaining TTL
+// if there is one, otherwise the TTL.
 func (l Lease) RestS() int64 {
 	if l.RemainingS > 0 {
 		return min(l.RemainingS, l.TTLS)
@@ -59,13 +61,13 @@ func (l Lease) RestS() int64 {
 	return l.TTLS
 }
 
-// secondsMax is the longest time in whole seconds.
+// secondsMax is the largest time.Duration in whole seconds.
 const secondsMax = math.MaxInt64 / int64(time.Second)
 
 // seconds converts to a duration without overflow.
 func seconds(n int64) time.Duration { return time.Duration(min(n, secondsMax)) * time.Second }
 
-// Deadline is base and so many seconds, at most the end of time.
+// Deadline returns base plus n seconds, saturating at the largest time.Duration.
 func Deadline(base time.Duration, n int64) time.Duration {
 	if n >= secondsMax || base > never-seconds(n) {
 		return never
@@ -78,7 +80,7 @@ type slot struct {
 	Lease
 	// key orders the heap; it is at most Deadline.
 	key time.Duration
-	// pos is the place in the heap, -1 if not there.
+	// pos is the index in the heap, or -1.
 	pos int32
 	// loaded is the value of Clocks.round at the last Put.
 	loaded  bool
@@ -87,12 +89,12 @@ type slot struct {
 	queued bool
 }
 
-// Clocks holds all leases. Make one with New.
+// Clocks holds the timers of all leases. Create one with New.
 type Clocks struct {
 	slots   pages[slot]
 	free    pages[int32]
 	index   map[int64]int32
-	last    int32 // the slot that find gave, or Each, which is often asked for again
+	last    int32 // slot last visited by find or Each, which is often needed again
 	heap    pages[int32]
 	round   bool // flips with each load
 	running int
@@ -104,16 +106,17 @@ type Clocks struct {
 	leaving int
 	// lastMove is when a lease was last raised to Moved or Leaving.
 	lastMove time.Duration
-	// listed are leases that were overdue, for Due to decide upon, in the order of the consensus tier's table.
+	// listed holds overdue leases for Due, in the order of the consensus tier's table.
 	listed []uint64
 }
 
-// New makes an empty Clocks, with the longest interval between two checkpoints of a lease; 0 disables checkpoints.
+// New returns an empty Clocks. every is the longest interval between two checkpoints of a lease; 0
+// disables checkpoints.
 func New(every time.Duration) *Clocks { return &Clocks{index: map[int64]int32{}, every: every} }
 
 func (c *Clocks) slot(i int32) *slot { return c.slots.at(int(i)) }
 
-// find gives the slot of a lease.
+// find returns the slot index of a lease.
 func (c *Clocks) find(id int64) (i int32, ok bool) {
 	if int(c.last) < c.slots.len && c.slot(c.last).ID == id {
 		return c.last, id != 0
@@ -124,24 +127,25 @@ func (c *Clocks) find(id int64) (i int32, ok bool) {
 	return i, ok
 }
 
-// Len is how many leases there are.
+// Len returns the number of leases.
 func (c *Clocks) Len() int { return len(c.index) }
 
-// LeaseBytes bounds what each of many leases takes: a slot, places in the heap and among the free, and an entry of a map that may be nearly
-// half full. Few leases take more each, for all of it grows in steps.
+// LeaseBytes is an upper bound on the memory per lease in a large table: a slot, heap and free list
+// entries, and an entry in a map that may be less than half full. Small tables use more per lease,
+// because these structures grow in steps.
 const LeaseBytes = slotBytes + 8 + entryBytes*16/7 + 1
 
 const (
 	slotBytes  = int(unsafe.Sizeof(slot{}))
-	entryBytes = 17 // eight places of 16 bytes share eight bytes
+	entryBytes = 17 // eight 16-byte map slots share an 8-byte control word
 )
 
-// Bytes is how much memory the leases take, by estimate. What the most leases at a time took is kept.
+// Bytes estimates the memory in use. It does not shrink below the peak.
 func (c *Clocks) Bytes() int {
 	return c.slots.cap()*slotBytes + (c.heap.cap()+c.free.cap())*4 + cap(c.listed)*8 + places(c.slots.len)*entryBytes
 }
 
-// places is how many places a map has that has held so many entries.
+// places returns the capacity of a map that has held the given number of entries.
 func places(entries int) int {
 	n := 8
 	for n*7/8 < entries {
@@ -150,10 +154,10 @@ func places(entries int) int {
 	return n
 }
 
-// Running is how many of them are not Foreign.
+// Running returns the number of leases that are not Foreign.
 func (c *Clocks) Running() int { return c.running }
 
-// Get gives a lease.
+// Get returns a lease and whether it exists.
 func (c *Clocks) Get(id int64) (Lease, bool) {
 	i, ok := c.find(id)
 	if !ok {
@@ -162,8 +166,8 @@ func (c *Clocks) Get(id int64) (Lease, bool) {
 	return c.slot(i).Lease, true
 }
 
-// Put adds a lease, Foreign at first, or changes TTL and checkpoint of one that is there; its clock goes on. One that was granted at
-// another sequence than the one known is another lease, and takes its place.
+// Put adds a lease as Foreign, or updates the TTL and checkpoint of a known one without affecting
+// its timer. A different grant sequence means a different lease, which replaces the known one.
 func (c *Clocks) Put(id int64, granted uint64, ttlS, remainingS int64) {
 	i, ok := c.find(id)
 	if ok && c.slot(i).Granted != granted {
@@ -179,7 +183,7 @@ func (c *Clocks) Put(id int64, granted uint64, ttlS, remainingS int64) {
 	s.TTLS, s.RemainingS, s.loaded = ttlS, remainingS, c.round
 }
 
-// take gives a free slot.
+// take returns a free slot.
 func (c *Clocks) take() int32 {
 	if c.free.len > 0 {
 		return c.free.pop()
@@ -188,7 +192,7 @@ func (c *Clocks) take() int32 {
 	return int32(c.slots.len - 1)
 }
 
-// Remove forgets a lease and tells what it was.
+// Remove deletes a lease and returns its last state.
 func (c *Clocks) Remove(id int64) (Lease, bool) {
 	i, ok := c.find(id)
 	if !ok {
@@ -202,7 +206,8 @@ func (c *Clocks) Remove(id int64) (Lease, bool) {
 	return lease, true
 }
 
-// Each calls fn for every lease, in no order. fn may start and drop clocks, but neither put nor remove leases.
+// Each calls fn for every lease, in no particular order. fn may start and drop timers, but must not
+// call Put or Remove.
 func (c *Clocks) Each(fn func(Lease)) {
 	for i := range int32(c.slots.len) {
 		if s := c.slot(i); s.ID != 0 {
@@ -212,10 +217,10 @@ func (c *Clocks) Each(fn func(Lease)) {
 	}
 }
 
-// BeginLoad begins a round of Put that names every lease; Sweep ends it.
+// BeginLoad starts a reload. The caller then calls Put for every lease, and finally Sweep.
 func (c *Clocks) BeginLoad() { c.round = !c.round }
 
-// Sweep forgets the leases that were not put since BeginLoad.
+// Sweep removes the leases that were not passed to Put since BeginLoad.
 func (c *Clocks) Sweep() {
 	for i := range int32(c.slots.len) {
 		if s := c.slot(i); s.ID != 0 && s.loaded != c.round {

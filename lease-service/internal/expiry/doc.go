@@ -1,8 +1,7 @@
-// Package expiry holds the clocks of leases: which lease runs out when, and what is being done about it.
+// Package expiry holds the timers of leases: when each one runs out, and its expiry state.
 //
-// It is a pure core: time comes in as an argument and nothing goes out but data. It knows every lease of the table, those
-// that others own too, so that a lease whose owner goes away is taken over without asking anybody. A lease takes about 110
-// bytes.
+// It does no I/O, and times are arguments. It tracks every lease in the table, including those of
+// other owners, so that a takeover needs no read. A lease uses about 110 bytes.
 //
 // # States
 //
@@ -12,19 +11,21 @@
 //	   |                v  |             |
 //	   +----Drop-----  Stopped --Due--> Deciding
 //
-// A clock runs in Live and in Stopped. Stopped is a lease that a client revokes: it is not renewed, and ends with its time if the revoke does
-// not come. Deciding lasts from the decision to expire until its outcome is known: its deadline can no longer move. Gone is revoked, as its outcome said, and waits to be told so in sequence.
+// The timer runs in Live and Stopped. A Stopped lease is being revoked by a client: it is not
+// renewed, and expires normally if the revoke never arrives. Deciding lasts from the decision to
+// expire until its outcome is known; the deadline is frozen. A Gone lease is known to be revoked
+// and waits for the revoke to arrive in the lease sequence.
 //
-// # What it promises
+// # Guarantees
 //
-//   - A deadline never moves to an earlier time while a clock runs or decides. A lease that is granted anew under the id of
-//     another inherits nothing of it.
-//   - Due never gives a lease whose deadline has not passed. Many that are overdue it gives in the order of the consensus tier's table.
-//   - Renewing costs O(1): the heap is put in order when an old deadline comes up, not when it moves.
-//   - TakeCheckpoints returns a lease soon after its checkpoint is due (see Urgency), and never one that is renewed every third of
-//     its TTL.
+//   - A deadline never moves earlier in Live, Stopped or Deciding. A new lease with a reused ID
+//     inherits nothing from the old one.
+//   - Due returns only leases whose deadline has passed, in the order of the consensus tier's table.
+//   - Renewing is O(1): the heap is fixed when the old deadline is reached, not when it moves.
+//   - TakeCheckpoints returns a lease soon after its checkpoint is due (see Urgency), and never one
+//     that is renewed every third of its TTL.
 //
-// # What it asks of its caller
+// # Requirements
 //
-// One goroutine at a time calls the methods. Deadlines saturate: Deadline adds a TTL to a time without overflow.
+// Methods are not safe for concurrent use. Use Deadline to add a TTL to a time without overflow.
 package expiry

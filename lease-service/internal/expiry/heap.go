@@ -5,7 +5,7 @@ import "time"
 // The heap has four children per node: half as deep as a binary one, and the children share a cache line.
 const children = 4
 
-// in gives the element at a place of the heap.
+// in returns the element at a heap index.
 func (c *Clocks) in(at int) *slot { return c.slot(*c.heap.at(at)) }
 
 func (c *Clocks) less(a, b int) bool { return c.in(a).key < c.in(b).key }
@@ -23,7 +23,7 @@ func (c *Clocks) push(i int32) {
 	c.up(at)
 }
 
-// cut takes the element at a place out of the heap.
+// cut removes the element at a heap index.
 func (c *Clocks) cut(pos int32) {
 	at, last := int(pos), c.heap.len-1
 	if at != last {
@@ -65,7 +65,7 @@ func (c *Clocks) down(at int) {
 	}
 }
 
-// first gives elements whose key is at most now, in about the order of their keys, and about limit of them if there are more.
+// first returns up to about limit elements whose key is at most now, roughly in key order.
 func (c *Clocks) first(now time.Duration, limit int) []int32 {
 	if c.heap.len == 0 || c.in(0).key > now {
 		return nil
@@ -81,7 +81,7 @@ func (c *Clocks) first(now time.Duration, limit int) []int32 {
 	return found
 }
 
-// before counts the elements from a place downwards whose key is at most now, up to most.
+// before counts the elements in the subtree at index at whose key is at most now, up to most.
 func (c *Clocks) before(now time.Duration, at, most int) int {
 	if most <= 0 || at >= c.heap.len || c.in(at).key > now {
 		return 0

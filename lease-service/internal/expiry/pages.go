@@ -1,10 +1,10 @@
 package expiry
 
-// pageLen is how many elements a page has. With 1024, a page of slots fills whole pages of the Go heap.
+// pageLen is the number of elements per page. With 1024, a page of slots fills whole Go heap pages.
 const pageLen = 1024
 
-// pages is a slice in pages. A slice that grows copies all that it has, which for a million leases keeps everyone waiting for half a
-// second; here no element ever moves. It never gives memory back.
+// pages is a paged slice whose elements never move. Growing a plain slice copies it, which blocks
+// for half a second with a million leases. Memory is never released.
 type pages[T any] struct {
 	all []*[pageLen]T
 	len int
@@ -25,5 +25,5 @@ func (p *pages[T]) pop() T {
 	return *p.at(p.len)
 }
 
-// cap is how many elements there is room for.
+// cap returns the capacity in elements.
 func (p *pages[T]) cap() int { return len(p.all) * pageLen }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// become moves a slot to a state and keeps the heap and the count true.
+// become changes the state of a slot and updates the heap and the counters.
 func (c *Clocks) become(i int32, state State) {
 	s := c.slot(i)
 	switch {
@@ -17,7 +17,7 @@ func (c *Clocks) become(i int32, state State) {
 	s.State = state
 	switch {
 	case state.runs() && s.pos < 0:
-		s.key = min(s.Deadline, c.checkpointAt(c.lastMove, s)) // a time in the past at worst has it examined early
+		s.key = min(s.Deadline, c.checkpointAt(c.lastMove, s)) // a time in the past only causes an early check
 		c.push(i)
 	case !state.runs() && s.pos >= 0:
 		c.cut(s.pos)
@@ -27,8 +27,8 @@ func (c *Clocks) become(i int32, state State) {
 	}
 }
 
-// Start runs the clock of a lease up to a deadline; one that runs already is never shortened, and one that is decided
-// upon is left alone.
+// Start starts the timer of a lease with the given deadline. It never shortens a running timer, and
+// ignores leases that are Deciding or Gone.
 func (c *Clocks) Start(id int64, deadline time.Duration) {
 	i, ok := c.find(id)
 	if !ok {
@@ -46,7 +46,8 @@ func (c *Clocks) Start(id int64, deadline time.Duration) {
 	}
 }
 
-// Renew moves the deadline of a live lease, never to an earlier time, and tells whether the lease is live.
+// Renew extends the deadline of a Live lease and reports whether the lease is Live. It never
+// shortens a deadline.
 func (c *Clocks) Renew(id int64, deadline time.Duration) bool {
 	i, ok := c.find(id)
 	if !ok || c.slot(i).State != Live {
@@ -58,14 +59,14 @@ func (c *Clocks) Renew(id int64, deadline time.Duration) bool {
 	return true
 }
 
-// Drop ends the clock of a lease that another owns now.
+// Drop stops the timer of a lease that now has another owner.
 func (c *Clocks) Drop(id int64) {
 	if i, ok := c.find(id); ok {
 		c.become(i, Foreign)
 	}
 }
 
-// move goes from one state to another and tells whether the lease was in the first.
+// move changes the state of a lease and reports whether it was in state from.
 func (c *Clocks) move(id int64, from, to State) bool {
 	i, ok := c.find(id)
 	if !ok || c.slot(i).State != from {
@@ -75,25 +76,27 @@ func (c *Clocks) move(id int64, from, to State) bool {
 	return true
 }
 
-// Stop holds a live lease: it is not renewed, but decided upon like any other.
+// Stop blocks renewals of a Live lease. The lease can still expire.
 func (c *Clocks) Stop(id int64) bool { return c.move(id, Live, Stopped) }
 
-// Resume ends Stop.
+// Resume undoes Stop.
 func (c *Clocks) Resume(id int64) bool { return c.move(id, Stopped, Live) }
 
-// Undecide makes a lease live again whose expiry certainly did not and will not happen.
+// Undecide makes a lease Live again once its expiry proposal has certainly failed.
 func (c *Clocks) Undecide(id int64) bool { return c.move(id, Deciding, Live) }
 
-// Settle says that the lease a decision was about does not exist any more.
+// Settle records that a Deciding lease no longer exists.
 func (c *Clocks) Settle(id int64) bool { return c.move(id, Deciding, Gone) }
 
-// listMax bounds how many leases are put in order at a time: a few milliseconds' worth.
+// listMax limits the leases sorted at a time, to a few milliseconds of work.
 const listMax = 1 << 16
 
-// Due decides to expire leases whose clocks run and whose deadline has passed at now, up to limit of them. Of many it looks through the longest overdue, up
-// to listMax, and gives them in the order of the table's rows, call after call, before it looks through the next: leases that are
-// neighbours there go together, which costs the consensus tier's databases one page for all of them. A call looks through no more than
-// that: where as many were renewed it gives few or none, and the next call goes on. One TTL after a takeover that is all of them.
+// Due moves up to limit running leases whose deadline has passed to Deciding and returns them.
+//
+// It lists up to listMax of the longest overdue leases and returns them in table order, over
+// several calls if needed, before listing more. Neighbouring rows are thus deleted together and
+// share a database page. One call builds at most one list. If the listed leases were renewed, as
+// all are one TTL after a takeover, it returns few or none and the next call continues.
 func (c *Clocks) Due(now time.Duration, limit int) []int64 {
 	var due []int64
 	for looked := false; len(due) < limit; {
@@ -102,7 +105,7 @@ func (c *Clocks) Due(now time.Duration, limit int) []int64 {
 				break
 			}
 			looked = true
-			continue // perhaps all of those were renewed
+			continue // all of them may have been renewed
 		}
 		id := c.listed[0]
 		c.listed = c.listed[1:]
@@ -114,12 +117,13 @@ func (c *Clocks) Due(now time.Duration, limit int) []int64 {
 	return due
 }
 
-// list looks at leases whose turn has come at now, and lists those of them that are overdue. It tells whether there were any to look at.
+// list examines the leases whose heap key has been reached and lists the overdue ones. It reports
+// whether it examined any.
 func (c *Clocks) list(now time.Duration) bool {
 	c.listed = nil
 	var early []int32
 	for _, i := range c.first(now, listMax) {
-		if s := c.slot(i); s.Deadline > now { // renewed since it was put there, or to be recorded
+		if s := c.slot(i); s.Deadline > now { // renewed since it was scheduled, or due for a checkpoint
 			early = append(early, i)
 		} else {
 			c.listed = append(c.listed, uint64(s.ID))
@@ -133,10 +137,11 @@ func (c *Clocks) list(now time.Duration) bool {
 	return len(early) > 0 || len(c.listed) > 0
 }
 
-// countMax is how far Overdue counts: a few milliseconds' worth.
+// countMax limits Overdue to a few milliseconds of work.
 const countMax = 1 << 17
 
-// Overdue is about how many leases Due could look at at now. Where they are more than countMax all that run count.
+// Overdue estimates the number of leases that Due could examine at now. From countMax on, it
+// returns the number of running timers.
 func (c *Clocks) Overdue(now time.Duration) int {
 	if n := c.before(now, 0, countMax); n < countMax {
 		return n
@@ -144,7 +149,7 @@ func (c *Clocks) Overdue(now time.Duration) int {
 	return c.heap.len
 }
 
-// Next is the earliest time at which Due may give a lease; ok is false if no clock runs.
+// Next returns the earliest time at which Due may return a lease; ok is false if no timer runs.
 func (c *Clocks) Next() (at time.Duration, ok bool) {
 	if c.heap.len == 0 {
 		return 0, false
