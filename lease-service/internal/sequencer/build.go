@@ -22,18 +22,18 @@ type Build struct {
 	// view and settledInMs come from the first page.
 	view        *feedv1.View
 	settledInMs *uint32
-	// leases is empty for a table of one page.
+	// leases accumulates the entries of all pages.
 	leases []*consensusv1.LeaseEntry
 	more   bool
 }
 
-// page covers the ids up to last, in the order of their bits, as of a sequence.
+// page covers the IDs up to last, in unsigned order, as of a sequence.
 type page struct {
 	last     uint64
 	sequence uint64
 }
 
-// Begin starts a read of the table. A read that was under way is forgotten.
+// Begin starts a table read and discards any read in progress.
 func (f *Follower) Begin() *Build {
 	f.build = &Build{more: true}
 	return f.build
@@ -45,7 +45,7 @@ func (f *Follower) Abandon() {
 	f.forget()
 }
 
-// After is the id after which the next page begins.
+// After returns the ID after which the next page begins.
 func (b *Build) After() int64 {
 	if len(b.pages) == 0 {
 		return 0
@@ -53,7 +53,7 @@ func (b *Build) After() int64 {
 	return int64(b.pages[len(b.pages)-1].last)
 }
 
-// Add takes in the next page.
+// Add appends the next page.
 func (b *Build) Add(response *consensusv1.LeaseTableResponse) {
 	if len(b.pages) == 0 {
 		b.view, b.settledInMs = response.GetView(), response.SettledInMs
@@ -67,7 +67,8 @@ func (b *Build) Add(response *consensusv1.LeaseTableResponse) {
 	b.more = response.GetMore() && len(response.GetLeases()) > 0
 }
 
-// Span is the steps of the lease sequence between which the pages were read: the changes of (from, to] make one table of them.
+// Span returns the lowest and highest lease sequence at which a page was read. The changes in
+// (from, to] are needed to merge the pages.
 func (b *Build) Span() (from, to uint64) {
 	for i, p := range b.pages {
 		if i == 0 {
@@ -78,12 +79,12 @@ func (b *Build) Span() (from, to uint64) {
 	return from, to
 }
 
-// Done tells whether all pages are there.
+// Done reports whether all pages have been added.
 func (b *Build) Done() bool { return !b.more }
 
-// Finish makes the table of a read that is done, moves the position to it and appends to out the changes that follow it. ok is
-// false if the changes between the pages are not all at hand: then the table must be read again. A table that is not beyond
-// the position is nil: nothing is missing any more.
+// Finish merges the pages of a completed read into a table, advances the position to it and appends
+// the changes that follow it to out. ok is false if changes between the pages are missing, and the
+// table must be read again. The table is nil if the position has already reached it.
 func (f *Follower) Finish(out []*feedv1.LeaseChange) (table *Table, changes []*feedv1.LeaseChange, ok bool) {
 	build := f.build
 	f.build = nil
@@ -153,7 +154,7 @@ func (b *Build) replay(change *feedv1.LeaseChange, leases map[int64]*consensusv1
 	}
 }
 
-// before tells whether the page that covers an id was read before a sequence.
+// before reports whether the page that covers id was read before sequence.
 func (b *Build) before(id int64, sequence uint64) bool {
 	i, _ := slices.BinarySearchFunc(b.pages, uint64(id), func(p page, id uint64) int {
 		if p.last < id {

@@ -8,11 +8,11 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// revisionsField is the number of the field with the changes of keys, by far the largest part of a message and of no
-// interest here.
+// revisionsField is the field number of the key changes, which are most of a message and are not
+// needed here.
 const revisionsField = 17
 
-// Decode decodes a feed message without its changes of keys.
+// Decode decodes a feed message without its key changes.
 func Decode(payload []byte) (*feedv1.Message, error) {
 	kept := payload
 	copied := false
@@ -27,7 +27,7 @@ func Decode(payload []byte) (*feedv1.Message, error) {
 		}
 		switch {
 		case number == revisionsField && !copied:
-			// The payload is shared: what comes before is copied, not changed.
+			// The payload is shared, so copy the prefix instead of modifying it.
 			kept, copied = append([]byte(nil), payload[:len(payload)-len(rest)]...), true
 		case number != revisionsField && copied:
 			kept = append(kept, rest[:n+m]...)

@@ -1,17 +1,15 @@
-// Package sequencer puts the lease changes that arrive over a lossy feed into the order of their sequence, and makes one table of
-// pages that were read at different sequences.
+// Package sequencer orders the lease changes that arrive over a lossy feed, and merges table pages
+// that were read at different sequences. It does no I/O.
 //
-// It is a pure core: messages and pages come in as arguments, changes and tables go out as data.
+// # Guarantees
 //
-// # What it promises
-//
-//   - Accept gives each change of the lease sequence exactly once, in order and without a gap, whatever was lost, doubled,
-//     delayed or reordered; what it cannot give in order waits, up to a bound.
-//   - Behind tells whether anybody said that there is more than was given.
+//   - Accept returns each change exactly once, in order and without gaps, despite loss,
+//     duplication, delay and reordering. It buffers a limited number of early changes.
+//   - Behind reports whether changes are known to exist beyond those returned.
 //   - A finished Build is the lease table as of exactly one sequence.
 //
-// # What it asks of its caller
+// # Requirements
 //
-// One goroutine at a time calls the methods. When Behind stays true for longer than messages usually take, the caller
-// reads the table. While it reads, it goes on to Accept what arrives.
+// Methods are not safe for concurrent use. If Behind stays true for longer than the usual message
+// latency, the caller reads the table, and keeps calling Accept while it does.
 package sequencer

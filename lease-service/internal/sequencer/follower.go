@@ -4,34 +4,37 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// keptMax bounds the changes that wait for one before them or for the end of a table read. Past it those that waited are dropped: they are read
-// with the next table, which needs what comes while it is read.
+// keptMax limits the changes that wait for a predecessor or for a table read. On overflow the older
+// ones are dropped: the next table covers them, but needs those that arrive during its read.
 const keptMax = 1 << 16
 
-// Follower is a position in the lease sequence and what is known beyond it. The zero value knows nothing and asks for a
-// table.
+// Follower tracks a position in the lease sequence and the changes known beyond it. The zero value
+// is Behind until it has a table.
 type Follower struct {
 	position uint64
 	loaded   bool
 	head     uint64
-	// kept are changes beyond the position, and while a build is under way all changes beyond its first page.
+	// kept holds the changes beyond the position and, during a table read, all beyond its first
+	// page.
 	kept  map[uint64]*feedv1.LeaseChange
 	build *Build
 }
 
-// Position is the sequence up to which everything was given; ok is false before the first table.
+// Position returns the sequence up to which all changes were returned; ok is false before the first
+// table.
 func (f *Follower) Position() (position uint64, ok bool) { return f.position, f.loaded }
 
-// Head is the highest sequence that anybody told.
+// Head returns the highest sequence known to exist.
 func (f *Follower) Head() uint64 { return f.head }
 
-// Told takes in that there are changes up to a sequence.
+// Told records that changes exist up to sequence.
 func (f *Follower) Told(sequence uint64) { f.head = max(f.head, sequence) }
 
-// Behind tells whether something is missing: no table yet, or changes that were not given.
+// Behind reports whether the first table or any known change is missing.
 func (f *Follower) Behind() bool { return !f.loaded || f.head > f.position }
 
-// Accept takes in changes and appends to out those that are next in sequence, with the ones that waited for them.
+// Accept appends to out the changes that are next in sequence, including buffered ones, and buffers
+// those that are early.
 func (f *Follower) Accept(changes []*feedv1.LeaseChange, out []*feedv1.LeaseChange) []*feedv1.LeaseChange {
 	for _, change := range changes {
 		sequence := change.GetSequence()
@@ -53,7 +56,7 @@ func (f *Follower) Accept(changes []*feedv1.LeaseChange, out []*feedv1.LeaseChan
 	return f.drain(out)
 }
 
-// keep holds a change for later.
+// keep buffers a change.
 func (f *Follower) keep(change *feedv1.LeaseChange) {
 	if f.kept == nil {
 		f.kept = map[uint64]*feedv1.LeaseChange{}
@@ -64,7 +67,7 @@ func (f *Follower) keep(change *feedv1.LeaseChange) {
 	f.kept[change.GetSequence()] = change
 }
 
-// drain gives what waited and is next now.
+// drain appends the buffered changes that are now next in sequence.
 func (f *Follower) drain(out []*feedv1.LeaseChange) []*feedv1.LeaseChange {
 	for f.loaded {
 		change, ok := f.kept[f.position+1]
@@ -80,7 +83,7 @@ func (f *Follower) drain(out []*feedv1.LeaseChange) []*feedv1.LeaseChange {
 	return out
 }
 
-// forget drops what lies at or below the position once no build needs it.
+// forget drops buffered changes at or below the position. No table read may be in progress.
 func (f *Follower) forget() {
 	for sequence := range f.kept {
 		if f.loaded && sequence <= f.position {
