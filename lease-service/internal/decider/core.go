@@ -12,10 +12,10 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
-// RemovalDefault is the removal time of the consensus tier as long as no heartbeat told it.
+// RemovalDefault is the removal timeout assumed until a heartbeat response supplies it.
 const RemovalDefault = 2 * time.Second
 
-// Core is the state of one instance. Make one with New.
+// Core is the state of one instance. Create one with New.
 type Core struct {
 	self    assignment.Identity
 	history *assignment.History
@@ -26,13 +26,13 @@ type Core struct {
 	sequence uint64
 	// ticked is when Tick was last called, 0 before the first.
 	ticked time.Duration
-	// recent are events of leases that others own: their owner may have died before it told of them.
+	// recent holds events of other owners' leases, in case the owner dies before publishing them.
 	recent recent
-	// out: nothing could be acknowledged since outSince.
+	// out is set during an outage: no keepalive could be acknowledged since outSince.
 	out      bool
 	outSince time.Duration
-	// stops holds the revokes of clients that may be under way, the oldest first, all of the lease that has the id now; stopping is how many
-	// there are.
+	// stops holds the renewal blocks of client revokes that may be in flight, oldest first. All
+	// blocks of an ID belong to its current lease. stopping is their total number.
 	stops    map[int64][]stop
 	stopping int
 	// clears holds the leases whose checkpoint must be cleared before a keepalive is acknowledged.
@@ -40,8 +40,9 @@ type Core struct {
 	handover handover
 }
 
-// New makes the core of one start of an instance. checkpoint is the longest interval between two checkpoints of a lease;
-// 0 disables them. drift is what is given up of the right for clocks whose rates differ.
+// New returns the Core for one run of an instance. checkpoint is the longest interval between two
+// checkpoints of a lease; 0 disables them. drift shortens the ownership lease to allow for clock
+// drift.
 func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift) *Core {
 	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	return &Core{
@@ -50,39 +51,40 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 	}
 }
 
-// Sequence is that of the last change taken in; ok is false before the first table.
+// Sequence returns the sequence of the last applied change; ok is false before the first table.
 func (c *Core) Sequence() (sequence uint64, ok bool) { return c.sequence, c.loaded }
 
-// View is the newest view, or nil. It is shared and must not be changed.
+// View returns the newest view, or nil. The caller must not modify it.
 func (c *Core) View() *feedv1.View { return c.history.View() }
 
-// Epoch is that of the newest view.
+// Epoch returns the epoch of the newest view.
 func (c *Core) Epoch() uint64 { return c.history.View().GetEpoch() }
 
-// Owned is how many leases the instance owns.
+// Owned returns the number of leases that the instance owns.
 func (c *Core) Owned() int { return c.clocks.Running() }
 
-// Bytes is how much memory the leases take here, whoever owns them, by estimate.
+// Bytes estimates the memory used for all leases, including those of other owners.
 func (c *Core) Bytes() int { return c.clocks.Bytes() }
 
-// Known is how many leases there are.
+// Known returns the total number of leases.
 func (c *Core) Known() int { return c.clocks.Len() }
 
-// Holds tells whether the instance may acknowledge keepalives at now.
+// Holds reports whether the instance's ownership lease is valid at now.
 func (c *Core) Holds(now time.Duration) bool {
 	epoch, ok := c.history.Epoch()
 	return ok && c.right.Holds(now, epoch)
 }
 
-// Serving tells whether the instance is in the view, knows the table and may acknowledge.
+// Serving reports whether the instance is in the view and has a table and a valid ownership lease.
 func (c *Core) Serving(now time.Duration) bool {
 	return c.loaded && c.history.Present() && c.Holds(now)
 }
 
-// HeartbeatAge is the time since the sending of the last confirmed heartbeat; ok is false if none counts.
+// HeartbeatAge returns the time since the last confirmed heartbeat was sent, and false if there is
+// none or it was invalidated.
 func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.right.Age(now) }
 
-// Confirmed takes in the answer to a heartbeat at now.
+// Confirmed applies a heartbeat response at now.
 func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation) {
 	if c.history.Lengthen(now, confirmation.Removal) {
 		c.clocks.Each(func(lease expiry.Lease) {
@@ -90,12 +92,13 @@ func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation
 		})
 		c.retake(now)
 	}
-	c.outages(now) // the right may have ended meanwhile
+	c.outages(now) // the ownership lease may have lapsed
 	c.right.Confirm(c.self, confirmation)
 	c.outages(now)
 }
 
-// outages notes when nothing can be acknowledged any more, for want of the right or because the table is behind, and when it can again.
+// outages tracks the start and end of periods in which no keepalive can be acknowledged, because
+// the ownership lease has lapsed or the table is behind.
 func (c *Core) outages(now time.Duration) {
 	ended, had := c.right.Until()
 	switch able := c.Current(now); {
@@ -109,12 +112,13 @@ func (c *Core) outages(now time.Duration) {
 	}
 }
 
-// Leave gives up the right to acknowledge for good.
+// Leave gives up the ownership lease permanently.
 func (c *Core) Leave() { c.right.End() }
 
-// Load takes in a table read at one lease sequence. One that is not newer than what is known is ignored. After a gap it appends to
-// events what is to be announced of the changes that were missed: which leases this instance owned and are gone, and which it owns
-// now and were granted. The sequence of those that are gone is the table's, for theirs is not known.
+// Load applies a table read at one lease sequence, and ignores one that is not newer than the
+// current state. After a gap it appends events for the missed changes: the ends of leases that this
+// instance owned, and the grants of those it owns now. The ends carry the table's sequence, because
+// their own is unknown.
 func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) []Event {
 	sequence, view, leases := table.Sequence, table.View, table.Leases
 	if c.loaded && sequence <= c.sequence {
@@ -135,7 +139,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 	}
 	c.clocks.BeginLoad()
 	for _, entry := range leases {
-		// One that was granted anew since is newly taken below, whatever was known of the id.
+		// A lease whose ID was granted again replaces the old one and is taken over below.
 		c.clocks.Put(entry.GetId(), entry.GetGrantedSequence(), entry.GetTtlS(), entry.GetRemainingTtlS())
 		c.loadLimit(now, entry)
 	}
@@ -145,7 +149,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 	if contiguous {
 		c.handOver(now)
 	} else {
-		// Between the two views others may have owned any of them.
+		// Any lease may have had another owner between the two views.
 		c.retake(now)
 	}
 	c.planCheckpoints(now)
@@ -155,7 +159,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 	return events
 }
 
-// missing appends the ends of the leases that this instance owned and that a table does not have.
+// missing appends end events for the leases that this instance owned and that the table lacks.
 func (c *Core) missing(now time.Duration, sequence uint64, leases []*consensusv1.LeaseEntry, events []Event) []Event {
 	there := make(map[int64]uint64, len(leases))
 	for _, entry := range leases {
@@ -176,7 +180,7 @@ func (c *Core) missing(now time.Duration, sequence uint64, leases []*consensusv1
 	return events
 }
 
-// found appends the grants of the leases that this instance owns and that were granted after a sequence.
+// found appends grant events for this instance's leases that were granted after a sequence.
 func (c *Core) found(after uint64, leases []*consensusv1.LeaseEntry, events []Event) []Event {
 	for _, entry := range leases {
 		if lease, ok := c.clocks.Get(entry.GetId()); ok && lease.State != expiry.Foreign && lease.Granted > after {
@@ -188,8 +192,8 @@ func (c *Core) found(after uint64, leases []*consensusv1.LeaseEntry, events []Ev
 	return events
 }
 
-// Apply takes in the next change of the lease sequence at now and appends what is to be announced to events. The error says
-// that a change is missing before it; then nothing was taken in.
+// Apply applies the next change of the lease sequence at now and appends the events to publish. If
+// an earlier change is missing, it applies nothing and returns an error.
 func (c *Core) Apply(now time.Duration, change *feedv1.LeaseChange, events []Event) ([]Event, error) {
 	switch {
 	case !c.loaded || change.GetSequence() > c.sequence+1:
@@ -220,7 +224,8 @@ func (c *Core) granted(now time.Duration, id, ttlS int64, span []byte, events []
 		c.remember(now, event)
 		return events
 	}
-	// Another may have acknowledged a keepalive meant for this lease, taking it for an earlier one of the same id.
+	// Another instance may have acknowledged a keepalive for this lease, mistaking it for an
+	// earlier one with the same ID.
 	c.clocks.Start(id, expiry.Deadline(c.base(now, id), ttlS))
 	return append(events, event)
 }
@@ -250,8 +255,9 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 	return events
 }
 
-// adopt is that of the history; leases is how many there are. If there are none, and the sequence has numbered nothing but views, there never
-// was one: the instances of a new cluster, which come one after the other, need not wait for each other.
+// adopt wraps History.Adopt; leases is the number of leases. If there are none and the sequence has
+// contained only views, no lease ever existed, so the instances of a new cluster need not wait for
+// each other as they join.
 func (c *Core) adopt(now time.Duration, view *feedv1.View, leases int) (news, contiguous bool) {
 	news, contiguous = c.history.Adopt(now, view)
 	if news && leases == 0 && c.sequence == view.GetEpoch() {
@@ -260,7 +266,7 @@ func (c *Core) adopt(now time.Duration, view *feedv1.View, leases int) (news, co
 	return news, contiguous
 }
 
-// viewed takes in a view.
+// viewed applies a view change.
 func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Event {
 	news, contiguous := c.adopt(now, view, c.clocks.Len())
 	if !news {
@@ -277,8 +283,9 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	return c.inherited(now, view, events)
 }
 
-// handOver follows the newest view, which is the one that was known or the next. Leases that were this instance's before it keep
-// their deadlines, for nobody owned them in between; the others that are its now are taken over.
+// handOver updates ownership for a view that is the known one or its successor. Leases that stay
+// here keep their deadlines, because they had no other owner in between. Newly assigned leases are
+// taken over.
 func (c *Core) handOver(now time.Duration) {
 	c.clocks.Each(func(lease expiry.Lease) {
 		mine := c.history.Mine(lease.ID)
@@ -291,8 +298,8 @@ func (c *Core) handOver(now time.Duration) {
 	})
 }
 
-// fence makes the leases live again that a decision under an earlier epoch was about: in the order of the lease sequence a
-// revoke by it would have come before the view, and after the view it is rejected. So is a rest that was to be recorded.
+// fence cancels the expiry decisions and checkpoints of earlier epochs. Had they succeeded, they
+// would precede the new view in the lease sequence; after it, apply rejects them.
 func (c *Core) fence() {
 	c.clocks.Recorded()
 	c.clocks.Each(func(lease expiry.Lease) {
@@ -302,8 +309,9 @@ func (c *Core) fence() {
 	})
 }
 
-// restore gives leases back at now what they had left when an outage began. One as long as a lease's TTL leaves no client that has kept it, so
-// the lease begins anew. What ran out before the outage stays so.
+// restore gives leases back the time they had left when an outage began. If the outage lasted a
+// whole TTL, no client could have kept the lease alive, so it restarts in full. After a shorter
+// outage, a lease that was already overdue stays overdue.
 func (c *Core) restore(now, since time.Duration) {
 	c.clocks.Each(func(lease expiry.Lease) {
 		full := expiry.Deadline(c.base(now, lease.ID), lease.RestS())
@@ -324,7 +332,8 @@ func (c *Core) restore(now, since time.Duration) {
 	})
 }
 
-// retake counts every lease that is this instance's as newly taken: others may have owned it.
+// retake treats all of this instance's leases as newly taken over, because they may have had other
+// owners.
 func (c *Core) retake(now time.Duration) {
 	c.clocks.Each(func(lease expiry.Lease) {
 		if c.history.Mine(lease.ID) {
@@ -341,12 +350,13 @@ func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
 	c.stopAgain(lease.ID)
 }
 
-// base is from when on a lease's TTL counts whose last keepalive is not known here: when nobody else can acknowledge any more.
+// base returns the time from which to count the TTL of a lease whose last keepalive is unknown:
+// when no other instance can acknowledge one any more.
 func (c *Core) base(now time.Duration, id int64) time.Duration {
 	return max(now, c.history.Settled(id))
 }
 
-// restS is a rest in whole seconds, as etcd tells it: cut off, not rounded. An overdue lease has none.
+// restS returns the remaining TTL in whole seconds, rounded down as in etcd, or 0 if overdue.
 func restS(now, deadline time.Duration) int64 {
 	return int64(max(0, deadline-now) / time.Second)
 }

@@ -10,21 +10,22 @@ import (
 const (
 	// TickEvery is the longest time between two calls of Tick.
 	TickEvery = 100 * time.Millisecond
-	// outage is a time in which nothing could be acknowledged that does not count for leases: their clients could not renew them, and may not even try
-	// again before they are told that they are still there.
+	// outage is the shortest period without acknowledgements that is not charged to leases. Clients
+	// could not renew during it, and may not retry until they learn that their lease still exists.
 	outage = time.Second
 )
 
-// Decision is leases to expire, signed with the epoch under which that was decided and the lease sequence of the table by which
-// it was: it says nothing of leases that are granted later under the same ids.
+// Decision is a set of leases to expire, with the epoch and the lease sequence at which that was
+// decided. It does not apply to leases granted later with the same IDs.
 type Decision struct {
 	Epoch    uint64
 	Sequence uint64
 	IDs      []int64
 }
 
-// Tick tells that time passes. A tick that comes late by more than the margin for drift takes the right away until another
-// heartbeat is confirmed: who was not running cannot vouch for its clock. late says so.
+// Tick advances time and reports whether the tick was late by more than the drift margin. A late
+// tick invalidates the ownership lease until another heartbeat is confirmed, because a process that
+// was paused cannot trust its clock.
 func (c *Core) Tick(now time.Duration) (late bool) {
 	late = c.ticked > 0 && now-c.ticked > TickEvery+c.right.Margin(c.history.Removal())
 	c.ticked = now
@@ -34,9 +35,9 @@ func (c *Core) Tick(now time.Duration) (late bool) {
 	return late
 }
 
-// Decide decides to expire up to limit leases that ran out. It decides nothing without the right to acknowledge, nor from a
-// table that is behind what the last confirmed heartbeat told: a lease that ran out in it may have been granted anew, and the
-// decision would only be rejected.
+// Decide selects up to limit overdue leases to expire. It selects none without the ownership lease,
+// or while the table is behind the last confirmed heartbeat: an overdue ID may have been granted
+// again, and the decision would be rejected.
 func (c *Core) Decide(now time.Duration, limit int) Decision {
 	if !c.loaded || !c.Holds(now) || c.behind() {
 		return Decision{}
@@ -44,10 +45,11 @@ func (c *Core) Decide(now time.Duration, limit int) Decision {
 	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: c.clocks.Due(now, limit)}
 }
 
-// Standing tells whether a decision still needs an outcome. Under another epoch it was rejected or will be.
+// Standing reports whether a decision still needs an outcome. One from another epoch was or will be
+// rejected.
 func (c *Core) Standing(d Decision) bool { return d.Epoch == c.Epoch() }
 
-// Outcome takes in what became of a decision, in the order of its leases.
+// Outcome applies the outcomes of a decision, which are in the order of its IDs.
 func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.ExpireOutcome) {
 	if !c.Standing(d) {
 		return
@@ -56,7 +58,8 @@ func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.Exp
 		if i >= len(outcomes) {
 			return
 		}
-		// A lease that was granted since is another one, about which another decision may be under way.
+		// A lease granted since the decision is a different one, and may have its own decision in
+		// flight.
 		lease, ok := c.clocks.Get(id)
 		same := ok && lease.Granted <= d.Sequence
 		switch outcomes[i] {
@@ -65,7 +68,7 @@ func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.Exp
 				c.clocks.Settle(id)
 			}
 		case consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER:
-			// The epoch may have moved on, and then nothing more may be said under this one.
+			// The epoch may have changed, so nothing more may be acknowledged in this one.
 			c.right.Void(now)
 			if same && c.clocks.Undecide(id) {
 				c.stopAgain(id)
@@ -75,11 +78,12 @@ func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.Exp
 	}
 }
 
-// Next is when Decide may have something to decide; ok is false if no clock runs.
+// Next returns the earliest time at which Decide may select a lease; ok is false if no timer runs.
 func (c *Core) Next() (at time.Duration, ok bool) { return c.clocks.Next() }
 
-// Overdue is how many leases Decide could decide upon at now, about: some of them were renewed.
+// Overdue estimates the number of leases that Decide could select at now. It includes some that
+// were renewed.
 func (c *Core) Overdue(now time.Duration) int { return c.clocks.Overdue(now) }
 
-// Lease gives what is known of a lease.
+// Lease returns the local state of a lease and whether it is known.
 func (c *Core) Lease(id int64) (expiry.Lease, bool) { return c.clocks.Get(id) }

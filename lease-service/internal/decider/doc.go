@@ -1,23 +1,26 @@
-// Package decider is all that one instance decides: whether a keepalive is acknowledged, when a lease has run out, and what its
-// deadline is after it changed hands. It joins package assignment (whose is it) and package expiry (how long has it).
+// Package decider makes an instance's decisions: whether to acknowledge a keepalive, when a lease
+// has expired, and what its deadline is after a change of owner. It combines package assignment
+// (ownership) and package expiry (timers).
 //
-// It is a pure core: time comes in as an argument, a reading of the instance's own clock, and effects go out as data.
+// It does no I/O. Times are arguments, read from the instance's own clock, and effects are returned
+// as data.
 //
-// # What it promises
+// # Guarantees
 //
-// Whenever it decides to expire a lease under an epoch, the TTL has passed since every keepalive that any instance
-// acknowledged under that epoch or an earlier one had been sent by its client; and from the decision until its outcome is
-// known no keepalive of the lease is acknowledged here. The consensus tier rejects the decision if the epoch has moved on.
-// DESIGN.md of the service has the proof.
+// When it decides to expire a lease in an epoch, the TTL has passed since the client sent every
+// keepalive that any instance acknowledged in that epoch or an earlier one. From the decision until
+// its outcome is known, it acknowledges no keepalive of the lease. The consensus tier rejects the
+// decision if the epoch has changed. The service's DESIGN.md has the proof.
 //
-// # What it asks of its caller
+// # Requirements
 //
-//   - One goroutine at a time calls the methods. The time given was read after whatever the call is about arrived: a
-//     stale reading would count a pause as time that the lease still has. With a change, a table or a confirmation it is no
-//     earlier than with any keepalive before: whoever waits for others to be done reads the clock after that.
-//   - Changes come in the order of the lease sequence; a table comes from one sequence.
-//   - A keepalive answered Renewed may go out late: it counts from its arrival. But its caller asks Holds again with a
-//     fresh reading before it sends.
-//   - Tick is called at least every TickEvery. What it decides is sent to the consensus tier again and again until
-//     Outcome is called or the epoch has moved on.
+//   - Methods are not safe for concurrent use.
+//   - The time passed to a method must be read after the relevant message arrived; a stale reading
+//     would shorten the lease by the length of a pause. The time of a change, table or confirmation
+//     must not precede that of any earlier keepalive, so read it after taking the lock.
+//   - Changes must arrive in lease sequence order, and a table must be from a single sequence.
+//   - An acknowledgement may be sent late, because it counts from the keepalive's arrival, but the
+//     caller must first check Holds again with a fresh time.
+//   - Call Tick at least every TickEvery. Propose each Decision repeatedly until Outcome is called
+//     or the epoch changes.
 package decider

@@ -11,36 +11,37 @@ import (
 )
 
 const (
-	// recentMax bounds the events of others that are remembered. recentFor is for how long: an owner that died is known to be dead within
-	// the removal time and a little.
+	// recentMax limits the remembered events of other owners, and recentFor their age. A dead owner
+	// is detected shortly after the removal timeout.
 	recentMax = 4096
 	recentFor = 2 * RemovalDefault
 )
 
-// Event is something to announce about a lease that this instance owns.
+// Event is a lease event for this instance to publish.
 type Event struct {
 	Kind     leasev1.Kind
 	Lease    int64
 	Sequence uint64
 	TTLS     int64
-	// RemainingS is the rest in whole seconds.
+	// RemainingS is the remaining TTL in whole seconds.
 	RemainingS int64
 	Revision   int64
-	// Span is the span context of the write that it tells of, empty if that is not traced.
+	// Span is the span context of the write that caused the event, or empty if it is not traced.
 	Span []byte
 }
 
-// recentEvent is one for another to announce.
+// recentEvent is an event that another instance should publish.
 type recentEvent struct {
 	Event
 	at    time.Duration
 	owner assignment.Identity
 }
 
-// recent holds the last recentMax events of others. What is too old to matter stays until another takes its place.
+// recent is a ring of the last recentMax events of other owners. Stale events stay until they are
+// overwritten.
 type recent struct {
 	events []recentEvent
-	oldest int // once there are recentMax
+	oldest int // index of the oldest event once the ring is full
 }
 
 func (r *recent) add(event recentEvent) {
@@ -52,7 +53,7 @@ func (r *recent) add(event recentEvent) {
 	r.oldest = (r.oldest + 1) % recentMax
 }
 
-// all gives them, the oldest first.
+// all iterates over the events, oldest first.
 func (r *recent) all() iter.Seq[*recentEvent] {
 	return func(yield func(*recentEvent) bool) {
 		for i := range r.events {
@@ -63,14 +64,15 @@ func (r *recent) all() iter.Seq[*recentEvent] {
 	}
 }
 
-// remember keeps an event that another is to announce.
+// remember stores an event that another instance should publish.
 func (c *Core) remember(now time.Duration, event Event) {
 	if who, ok := c.history.Owner(event.Lease); ok {
 		c.recent.add(recentEvent{event, now, who})
 	}
 }
 
-// inherited appends the events of late of those who departed, for leases that are this instance's now: they may not have been announced.
+// inherited appends the recent events of departed owners for leases that this instance now owns.
+// They may not have been published.
 func (c *Core) inherited(now time.Duration, view *feedv1.View, events []Event) []Event {
 	for recent := range c.recent.all() {
 		departed := slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool {

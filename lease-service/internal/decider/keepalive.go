@@ -6,22 +6,23 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 )
 
-// Verdict is what to answer about a lease now.
+// Verdict determines the response to a request about a lease.
 type Verdict uint8
 
 // The verdicts.
 const (
-	// Known: a keepalive renewed the lease; a question for its rest has an answer.
+	// Known means that the request succeeded: the lease was renewed or its TTL is available.
 	Known Verdict = iota
-	// NotOwner: another instance owns it under the newest view known here.
+	// NotOwner means that another instance owns the lease in the newest known view.
 	NotOwner
-	// Unknown: there is no such lease in the table. That must be proved by a read that begins after the question arrived.
+	// Unknown means that the lease is not in the table. The caller must confirm that with a
+	// linearizable read that begins after the request arrived.
 	Unknown
-	// Wait: nothing may be said now; ask again when something changed.
+	// Wait means that there is no answer yet. The caller retries after a state change.
 	Wait
 )
 
-// KeepAlive renews a lease at now and gives its TTL in seconds if the verdict is Known.
+// KeepAlive renews a lease at now and returns its TTL in seconds if the verdict is Known.
 func (c *Core) KeepAlive(now time.Duration, id int64) (Verdict, int64) {
 	lease, verdict := c.judge(now, id)
 	if verdict != Known {
@@ -43,18 +44,18 @@ func (c *Core) KeepAlive(now time.Duration, id int64) (Verdict, int64) {
 	return Known, lease.TTLS
 }
 
-// Remaining gives the rest of a lease in whole seconds if the verdict is Known.
+// Remaining returns the remaining TTL of a lease in whole seconds if the verdict is Known.
 func (c *Core) Remaining(now time.Duration, id int64) (Verdict, int64) {
 	lease, verdict := c.judge(now, id)
 	if verdict != Known {
 		return verdict, 0
 	}
-	// The deadline may lie later than the TTL says, for what a former owner may have acknowledged; a client is told no more
-	// than a fresh renewal would give it.
+	// After a takeover the deadline may be more than a TTL away. Report no more than a fresh
+	// renewal would give.
 	return Known, min(restS(now, lease.Deadline), max(0, lease.TTLS-1))
 }
 
-// judge says whether anything may be said about a lease at now.
+// judge returns a lease and whether a request about it can be answered at now.
 func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 	lease, ok := c.clocks.Get(id)
 	if !ok || lease.State == expiry.Foreign {
@@ -78,9 +79,10 @@ func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 	return lease, Known
 }
 
-// behind says whether the table lacks what had happened when the last heartbeat was confirmed. So a lease that was revoked behind the
-// owner's back is acknowledged for no longer than the right that a heartbeat from before the revoke gave.
+// behind reports whether the table is older than the last confirmed heartbeat. Because of this
+// check, a lease revoked without the owner's knowledge is acknowledged only until the ownership
+// lease from a heartbeat before the revoke ends.
 func (c *Core) behind() bool { return c.sequence < c.right.Sequence() }
 
-// Current tells whether the instance has the right to acknowledge and a table that is not behind it.
+// Current reports whether the ownership lease is valid and the table has caught up with it.
 func (c *Core) Current(now time.Duration) bool { return c.Holds(now) && !c.behind() }

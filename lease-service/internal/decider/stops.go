@@ -7,40 +7,44 @@ import (
 )
 
 const (
-	// stopsMax bounds the stops at a time.
+	// stopsMax limits the number of concurrent renewal blocks.
 	stopsMax = 1 << 16
-	// StoppedFor is how long a stop holds at least of whose revoke nothing more is heard.
+	// StoppedFor is the minimum duration of a renewal block whose revoke has no known outcome.
 	StoppedFor = 10 * time.Second
 )
 
-// ErrStops says that too many leases are being revoked.
+// ErrStops is returned when too many leases are being revoked at once.
 var ErrStops = errors.New("decider: too many leases are being revoked")
 
-// stop is a client's revoke that may be under way.
+// stop is the renewal block for a client's revoke that may be in flight.
 type stop struct {
 	ticket uint64
-	// granted tells the lease that was meant from a later one of its id.
+	// granted distinguishes the blocked lease from a later one with the same ID.
 	granted uint64
-	// until is how long it holds if nothing more is heard; over is when its proxy said that it came to nothing, 0 if it did not.
+	// until is when the block times out. over is when the proxy reported that the revoke is no
+	// longer in flight, or 0.
 	until, over time.Duration
 }
 
-// due tells whether a read that began at a time may end the stop.
+// due reports whether a read that started at began may end the block.
 func (s stop) due(began time.Duration) bool {
 	return s.over > 0 && s.over <= began || s.until <= began
 }
 
-// Stop makes a lease refuse keepalives until the revoke of the ticket is known to have happened or to have come to nothing, if
-// the verdict is Known. Wait also says that another may still acknowledge its keepalives. Each revoke has a stop of its own, which counts until
-// its own end, or that of the lease: a revoke is of one lease, and spares a later one of the id. If nothing more is heard of it, it counts for
-// as long as the revoke may succeed, and for StoppedFor at least. The error is ErrStops.
+// Stop blocks renewals of a lease, if the verdict is Known, until the outcome of the revoke with
+// this ticket is known. The verdict is also Wait while a former owner may still acknowledge
+// keepalives.
+//
+// Each revoke has its own block, which ends with the revoke or with the lease and does not affect a
+// later lease with the same ID. Without an outcome it lasts for the longer of revoke and
+// StoppedFor. The only error is ErrStops.
 func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Duration) (Verdict, error) {
 	lease, verdict := c.judge(now, id)
 	switch {
 	case verdict != Known:
 		return verdict, nil
 	case c.Epoch() > 1 && now < c.history.Settled(id):
-		return Wait, nil // a former owner may go on to acknowledge; under the first view there is none
+		return Wait, nil // a former owner may still acknowledge; epoch 1 has none
 	}
 	stops, until := c.stops[id], now+max(revoke, StoppedFor)
 	if i := slices.IndexFunc(stops, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
@@ -56,7 +60,7 @@ func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Dura
 	return Known, nil
 }
 
-// Over says that the revoke of a ticket has come to nothing, and that nothing of it is under way.
+// Over records that the revoke with this ticket had no effect and is no longer in flight.
 func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
 	stops := c.stops[id]
 	if i := slices.IndexFunc(stops, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
@@ -64,7 +68,7 @@ func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
 	}
 }
 
-// Stopped lists up to limit leases with stops that a read which begins now may end.
+// Stopped returns up to limit leases with renewal blocks that a read starting now may end.
 func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	var ids []int64
 	for id, stops := range c.stops {
@@ -76,8 +80,9 @@ func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	return ids
 }
 
-// Resume ends the stops of a lease that a read may end which began at a time, and showed the tier as of a sequence. One that is
-// ahead of the table changes nothing yet: the table is to tell whether the lease is there.
+// Resume ends the renewal blocks of a lease that are due for a read which started at began and
+// returned sequence. It does nothing if the read is ahead of the table, because the table
+// determines whether the lease still exists.
 func (c *Core) Resume(began time.Duration, id int64, sequence uint64) {
 	if sequence > c.sequence {
 		return
@@ -85,7 +90,7 @@ func (c *Core) Resume(began time.Duration, id int64, sequence uint64) {
 	c.keep(id, slices.DeleteFunc(slices.Clone(c.stops[id]), func(s stop) bool { return s.due(began) }))
 }
 
-// keep makes stops those of a lease; they are some of those that it has.
+// keep replaces the renewal blocks of a lease with a subset of them.
 func (c *Core) keep(id int64, stops []stop) {
 	c.stopping -= len(c.stops[id]) - len(stops)
 	if len(stops) > 0 {
@@ -96,7 +101,7 @@ func (c *Core) keep(id int64, stops []stop) {
 	c.clocks.Resume(id)
 }
 
-// loadedStops ends the stops of leases that a table shows to be gone, whether others took their places or not.
+// loadedStops ends the renewal blocks of leases that a new table shows as gone or replaced.
 func (c *Core) loadedStops() {
 	for id, stops := range c.stops {
 		if lease, ok := c.clocks.Get(id); !ok || lease.Granted != stops[0].granted {
@@ -105,7 +110,7 @@ func (c *Core) loadedStops() {
 	}
 }
 
-// stopAgain holds a lease whose clock starts or goes on while stops of it hold.
+// stopAgain reapplies the renewal blocks of a lease whose timer has started or resumed.
 func (c *Core) stopAgain(id int64) {
 	if len(c.stops[id]) > 0 {
 		c.clocks.Stop(id)
