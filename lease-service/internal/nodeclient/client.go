@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// ErrNoNode says that no consensus node is known or that none can be dialled.
+// ErrNoNode is returned when no consensus node is known or none can be dialled.
 var ErrNoNode = errors.New("nodeclient: no consensus node can be reached")
 
 // Client is a cluster.Client with a preferred node. It is safe for concurrent use.
@@ -32,7 +32,7 @@ type leader struct {
 	address  string
 }
 
-// call is one of Ask.
+// call is a call registered by Ask.
 type call struct {
 	address string
 	cancel  context.CancelFunc
@@ -72,7 +72,7 @@ type Node struct {
 	Address string
 }
 
-// Node is the node to ask: the leader where one is known. The only error is ErrNoNode.
+// Node returns the node to call, which is the leader if one is known. The only error is ErrNoNode.
 func (t *Client) Node() (Node, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,8 +85,9 @@ func (t *Client) Node() (Node, error) {
 	return Node{}, ErrNoNode
 }
 
-// Ask gives the context of a call of a node. It ends after the timeout, and when another node is heard to be the leader: one that
-// stands still would keep the call for as long as its timeout. The caller calls cancel when the call is over.
+// Ask returns the context for a call to node. It is cancelled after the timeout or when another
+// node is reported as leader, so that a hung node does not hold the call. The caller must call
+// cancel when the call ends.
 func (t *Client) Ask(ctx context.Context, node Node, timeout time.Duration) (_ context.Context, cancel context.CancelFunc) {
 	ctx, end := context.WithTimeout(ctx, timeout)
 	asking := &call{node.Address, end}
@@ -101,7 +102,7 @@ func (t *Client) Ask(ctx context.Context, node Node, timeout time.Duration) (_ c
 	}
 }
 
-// Blame tells that a node did not answer as a leader does: the next one is asked from now on.
+// Blame reports that a call to node failed, so that Node returns the next one.
 func (t *Client) Blame(node Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
