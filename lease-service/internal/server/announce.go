@@ -12,8 +12,8 @@ import (
 // eventVersion is the format version of the events.
 const eventVersion = 1
 
-// announceLocked publishes events. The bus never waits, so the order of the events is that of the core. The caller holds the
-// lock.
+// announceLocked publishes events in the core's order; publishing never blocks. The caller holds
+// the lock.
 func (s *Service) announceLocked(events []decider.Event) {
 	if len(events) == 0 {
 		return
@@ -39,12 +39,12 @@ func (s *Service) announceLocked(events []decider.Event) {
 			s.cfg.Logger.Error("a lease event cannot be encoded", "lease", event.Lease, "error", err)
 			continue
 		}
-		// The bus counts what it drops; nobody may rely on these events.
+		// Delivery is best effort, and the bus counts dropped messages.
 		_ = s.cfg.Bus.Publish(subject, traceHeader(event.Span), data)
 	}
 }
 
-// traceHeader is the header with a span context, nil without one.
+// traceHeader returns a header that carries the span context, or nil if span is empty.
 func traceHeader(span []byte) bus.Header {
 	if len(span) == 0 {
 		return nil

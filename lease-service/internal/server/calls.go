@@ -7,7 +7,8 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
-// Remaining tells the rest of leases. One that is not known is proved not to exist by a read.
+// Remaining returns the remaining TTL of leases. It reports a lease as not found only after a
+// linearizable read.
 func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
 	now := s.cfg.Clock.Now()
 	response := &leasev1.RemainingResponse{Remaining: make([]*leasev1.Remaining, len(request.GetLeases()))}
@@ -27,7 +28,7 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 	}
 	read, err := s.read(ctx, unknown)
 	if err != nil {
-		return response, nil //nolint:nilerr // the answer says per lease that it is not known now
+		return response, nil //nolint:nilerr // the response marks these leases as unavailable
 	}
 	for i, place := range places {
 		if read.GetTtlS()[i] == 0 {
@@ -37,7 +38,7 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 	return response, nil
 }
 
-// outcomeOf is what a verdict means to a proxy; what is not known yet is asked again.
+// outcomeOf maps a verdict to an outcome. The proxy retries OUTCOME_UNAVAILABLE.
 func outcomeOf(verdict decider.Verdict) leasev1.Outcome {
 	switch verdict {
 	case decider.Known:

@@ -11,11 +11,11 @@ import (
 // checkpointEvery is the longest interval between two checkpoints of a lease that is not renewed. It is etcd's.
 const checkpointEvery = 5 * time.Minute
 
-// checkpointsMax bounds the leases of one call, which go into one entry.
+// checkpointsMax limits the leases per call, which share one log entry.
 const checkpointsMax = 1024
 
-// checkpointsLocked begins the recording of rests and the clearing of those that keepalives wait for, one call of each at a time.
-// The caller holds the lock.
+// checkpointsLocked proposes due checkpoints and clears those that keepalives wait for, with at
+// most one call of each kind in flight. The caller holds the lock.
 func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 	if !s.clearing {
 		if epoch, ids := s.core.Clears(checkpointsMax); len(ids) > 0 {
@@ -43,8 +43,8 @@ func (s *Service) checkpoints(epoch uint64) *consensusv1.CheckpointLeasesRequest
 	}
 }
 
-// checkpoint makes one call. What came of it is told by the lease sequence: keepalives wait for that, and a rest that did not get into
-// the table, or may still, is recorded again when it is due again.
+// checkpoint makes one call. Its result arrives through the lease sequence, which keepalives wait
+// for. A checkpoint that does not reach the table is proposed again when it is next due.
 func (s *Service) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest, what string, underWay *bool) {
 	sequence, err := s.checkpointOnce(ctx, request)
 	if err != nil {

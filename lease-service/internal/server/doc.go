@@ -1,9 +1,11 @@
-// Package server joins the pure core of an instance to the world: it follows the lease table, confirms the instance by
-// heartbeats, answers proxies, has the consensus tier revoke what ran out, and announces what happens to leases.
+// Package server does the I/O for an instance's decider: it follows the lease table, sends
+// heartbeats, serves proxies, proposes expiries and publishes lease events.
 //
-// It promises what package decider promises, and of its own: whatever waits is bounded, and past the bound the answer is
-// "ask again"; "no such lease" is said only after a read that began after the question arrived; the core's clock is read
-// after whatever it is told of arrived.
+// It adds three guarantees to those of package decider. Every queue is limited, and requests beyond
+// the limit get a retryable response. A lease is reported as not found only after a linearizable
+// read that began after the request arrived. The clock is read after the message that is passed to
+// the core arrived.
 //
-// One mutex guards the core. Nothing waits while it is held. It asks its caller to run all of Parts in their order.
+// One mutex guards the core, and nothing blocks while it is held. The caller must run all Parts in
+// order.
 package server

@@ -15,24 +15,26 @@ import (
 )
 
 const (
-	// decisionMax bounds the leases of one call, of which there is one after the other where many run out at once, each after a rest: so that
-	// all that wait are gone after about expirySpread, evenly, and the writes of clients come in between. A call that takes too long for
-	// that pace is followed by one of more leases than decisionLeast. The consensus tier cuts it into entries of about a thousand keys.
+	// Mass expiry is paced: calls are sequential, with pauses for client writes, so that the
+	// backlog drains evenly in about expirySpread. A call holds decisionLeast leases, or up to
+	// decisionMax if calls are too slow for that rate. The consensus tier splits it into entries of
+	// about a thousand keys.
 	decisionMax   = 4096
 	decisionLeast = 128
 	expirySpread  = 3200 * time.Millisecond
-	// restMost bounds a rest: where few wait there is no need for so long a time.
+	// restMost limits the pause between calls, so that a small backlog drains sooner.
 	restMost = 25 * time.Millisecond
-	// countEvery is how often those that wait are counted.
+	// countEvery is the interval between counts of the backlog.
 	countEvery = 250 * time.Millisecond
-	// changesLook is how often is looked whether changes have come that a read was ahead of.
+	// changesLook is the poll interval while waiting for the feed to catch up with a read.
 	changesLook = 5 * time.Millisecond
-	// proposeTimeout bounds one call that proposes something. Past it the outcome is unknown and the call is made again.
+	// proposeTimeout limits one proposing call. After it the outcome is unknown and the call is
+	// retried.
 	proposeTimeout = 5 * time.Second
 	proposeRetry   = 100 * time.Millisecond
 )
 
-// runTicks moves the clocks until the context ends, and waits for the calls that it began.
+// runTicks drives the timers until the context ends, then waits for the calls that it started.
 func (s *Service) runTicks(ctx context.Context) error {
 	defer s.work.Wait()
 	ticker := s.cfg.Clock.NewTicker(decider.TickEvery)
@@ -78,7 +80,7 @@ func (s *Service) tick(ctx context.Context) {
 	s.mu.Unlock()
 }
 
-// decideLocked decides what to expire, unless a call is under way. The caller holds the lock.
+// decideLocked selects leases to expire, unless a call is in flight. The caller holds the lock.
 func (s *Service) decideLocked(now time.Duration) decider.Decision {
 	if s.deciding {
 		return decider.Decision{}
@@ -86,29 +88,29 @@ func (s *Service) decideLocked(now time.Duration) decider.Decision {
 	return s.core.Decide(now, s.pacing.leases)
 }
 
-// pace is how fast expiries go out.
+// pace limits the rate of expiries.
 type pace struct {
-	leases  int           // of the next call at most
-	rate    float64       // of leases a second, 0 while none wait
-	counted time.Duration // when it was reckoned
-	due     time.Duration // when the next call is to begin
+	leases  int           // maximum for the next call
+	rate    float64       // leases per second; 0 without a backlog
+	counted time.Duration // when rate was computed
+	due     time.Duration // when the next call should start
 }
 
-// next takes in that a call of so many leases took so long at now, and gives the rest that follows it. waiting counts those that still
-// wait.
+// next records a call that ended at now, with its number of leases and its duration, and returns
+// the pause before the next one. waiting returns the size of the backlog.
 func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting func() int) (rest time.Duration) {
 	if leases < p.leases {
-		*p = pace{leases: decisionLeast} // nothing waits
+		*p = pace{leases: decisionLeast} // no backlog
 		return 0
 	}
 	if p.rate == 0 || now-p.counted >= countEvery {
-		// Never slower, as there are fewer: the last of them would take forever.
+		// Never lower the rate as the backlog shrinks, or it would never drain.
 		if p.rate == 0 {
 			p.due = now - took
 		}
 		p.rate, p.counted = max(p.rate, float64(waiting())/expirySpread.Seconds()), now
 	}
-	// Reckoned from when it was to begin, so that a rest which lasts a little longer than it should delays that call alone.
+	// Count from the scheduled start, so that an overlong pause delays only one call.
 	p.due += time.Duration(float64(leases) / max(p.rate, 1) * float64(time.Second))
 	p.due = min(max(p.due, now-restMost), now+restMost)
 	late := max(now-p.due, 0)
@@ -116,7 +118,8 @@ func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting f
 	return max(p.due-now, 0)
 }
 
-// tidyLocked begins the reads that settle stopped leases, and what is due of checkpoints. The caller holds the lock.
+// tidyLocked starts the reads that end renewal blocks, and any due checkpoints. The caller holds
+// the lock.
 func (s *Service) tidyLocked(ctx context.Context, now time.Duration) {
 	if !s.settling {
 		if stopped := s.core.Stopped(now, readsMax); len(stopped) > 0 {
@@ -127,8 +130,8 @@ func (s *Service) tidyLocked(ctx context.Context, now time.Duration) {
 	s.checkpointsLocked(ctx, now)
 }
 
-// begin begins the trace of an expiry: what the consensus tier does with it, the events that tell of it and what watchers see of it
-// belong to it. The caller ends the span.
+// begin starts the trace of an expiry, which covers the proposal, the lease events and the watch
+// events. The caller ends the span.
 func (s *Service) begin(ctx context.Context, decision decider.Decision) (context.Context, trace.Span) {
 	ctx, span := s.cfg.Tracer.Start(ctx, "expire leases", trace.WithSpanKind(trace.SpanKindClient))
 	if span.IsRecording() {
@@ -137,9 +140,9 @@ func (s *Service) begin(ctx context.Context, decision decider.Decision) (context
 	return ctx, span
 }
 
-// expire proposes a decision until its outcome is known. Proposing again is harmless: nothing was acknowledged since the
-// decision, and once one proposal is rejected for its epoch, or for a lease that was granted later, so is every other. It settles
-// an unknown outcome at least as well as a read, which could miss a proposal that is still on its way.
+// expire proposes a decision until its outcome is known. Retrying is safe: no keepalive was
+// acknowledged since the decision, and once one proposal is rejected for its epoch or for a later
+// grant, all are. A read could not replace the retry, because it may miss a proposal in flight.
 func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.Decision) {
 	defer span.End()
 	began := s.cfg.Clock.Now()
@@ -200,7 +203,7 @@ func (s *Service) expireOnce(ctx context.Context, decision decider.Decision) (*c
 	return response, nil
 }
 
-// settle finds out what became of revokes that clients began, by a read that begins after the time at which they were listed.
+// settle resolves client revokes with a linearizable read that starts after began.
 func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64) {
 	response, err := s.read(ctx, ids)
 	if err == nil {
@@ -220,8 +223,8 @@ func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64) 
 	s.changedLocked()
 }
 
-// awaitChanges waits until the changes up to a step of the lease sequence are known, for a moment: while leases change all the time each read is a
-// little ahead of them, and the next one would be too.
+// awaitChanges waits briefly for the changes up to sequence. Under constant lease traffic every
+// read is slightly ahead of the feed, so reading again would not help.
 func (s *Service) awaitChanges(ctx context.Context, sequence uint64) {
 	s.mu.Lock()
 	s.follower.Told(sequence)

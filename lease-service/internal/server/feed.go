@@ -14,27 +14,28 @@ import (
 )
 
 const (
-	// feedVersion is the format version of the feed that is spoken here.
+	// feedVersion is the supported format version of the feed.
 	feedVersion = 1
-	// silence is how long a source may say nothing before another is used; it speaks ten times as often.
+	// silence is how long a source may be silent before another is used: ten heartbeat intervals.
 	silence    = time.Second
 	sourceLook = 250 * time.Millisecond
 	feedRetry  = 100 * time.Millisecond
-	// fetchTimeout bounds the wait for changes that are missing.
+	// fetchTimeout limits the wait for missing changes.
 	fetchTimeout = time.Second
 )
 
-// source is where changes come from.
+// source tracks the health of the bus and of the direct stream.
 type source struct {
 	mu sync.Mutex
-	// bus and direct are when each last spoke. A bus that tells less than known, the head at the last look, is late, which is no better than silent.
+	// bus and direct are the times of each source's last message. A bus message below known, the
+	// head at the last check, is late and does not count.
 	bus, direct time.Duration
 	known       uint64
-	// stop ends the direct stream of the moment, nil if there is none.
+	// stop cancels the current direct stream; nil if there is none.
 	stop context.CancelFunc
 }
 
-// drop ends the direct stream of the moment, so that the next one is to another node.
+// drop cancels the current direct stream, so that a new one is opened to the preferred node.
 func (f *source) drop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +92,7 @@ func (s *Service) runFeed(ctx context.Context) error {
 	}
 }
 
-// awaitCluster waits until a node has told which cluster this is.
+// awaitCluster waits until a node has reported the cluster ID.
 func (s *Service) awaitCluster(ctx context.Context) (uint64, bool) {
 	for {
 		cluster, changed := s.cfg.Nodes.Cluster()
@@ -106,7 +107,7 @@ func (s *Service) awaitCluster(ctx context.Context) (uint64, bool) {
 	}
 }
 
-// decode gives what is of interest here: not the changes of keys.
+// decode decodes a bus message, skipping the key changes of an encoded one.
 func decode(message bus.Message) (*feedv1.Message, error) {
 	if message.Value != nil {
 		return bus.Decode[feedv1.Message](message)
@@ -129,7 +130,7 @@ func (s *Service) fromBus(message bus.Message) {
 	}
 }
 
-// streamDirectly follows one node after the other until the context ends.
+// streamDirectly follows a node's feed, reconnecting until the context ends.
 func (s *Service) streamDirectly(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.streamOnce(ctx)
@@ -159,7 +160,7 @@ func (s *Service) streamOnce(ctx context.Context) {
 	s.cfg.Logger.DebugContext(ctx, "feed stream ended", "node", node.Address, "error", err)
 }
 
-// position is up to where the lease sequence is known, nil before the first table.
+// position returns the sequence up to which all changes are known, or nil before the first table.
 func (s *Service) position() *uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +170,7 @@ func (s *Service) position() *uint64 {
 	return nil
 }
 
-// head is the highest step of the lease sequence that anybody told.
+// head returns the highest lease sequence known to exist.
 func (s *Service) head() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,7 +181,7 @@ func (s *Service) feedFrom(position *uint64) *consensusv1.FeedRequest {
 	return &consensusv1.FeedRequest{Name: s.cfg.Instance.GetName(), AfterLeaseSequence: position}
 }
 
-// fetch takes in the lease changes of (after, upTo] from what a node holds in memory.
+// fetch applies the lease changes in (after, upTo] from a node's memory.
 func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 	node, err := s.cfg.Nodes.Node()
 	if err != nil {
@@ -206,7 +207,7 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 	return nil
 }
 
-// follow takes in a feed message that has just arrived and tells whether it is one of this cluster and version.
+// follow applies a feed message and reports whether its cluster ID and version match.
 func (s *Service) follow(message *feedv1.Message) bool {
 	cluster, _ := s.cfg.Nodes.Cluster()
 	if message.GetVersion() != feedVersion || message.GetClusterId() != cluster {
@@ -214,7 +215,7 @@ func (s *Service) follow(message *feedv1.Message) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.cfg.Clock.Now() // not before the lock: a keepalive that took it first would count for less than it was acknowledged for
+	now := s.cfg.Clock.Now() // under the lock, so that it is not earlier than an acknowledged keepalive
 	s.revision = max(s.revision, message.GetHeadRevision())
 	s.follower.Told(message.GetLeaseSequence())
 	if len(message.GetLeaseChanges()) > 0 {
@@ -224,7 +225,8 @@ func (s *Service) follow(message *feedv1.Message) bool {
 	return true
 }
 
-// applyLocked hands changes to the core and announces what follows from them. The caller holds the lock.
+// applyLocked passes changes to the core and publishes the resulting events. The caller holds the
+// lock.
 func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) {
 	if len(changes) == 0 {
 		return
@@ -234,7 +236,8 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 	for _, change := range changes {
 		var err error
 		if events, err = s.core.Apply(now, change, events); err != nil {
-			// The follower and the core went apart, which is a mistake of this program: begin anew with a table.
+			// The follower and the core have diverged, which is a bug. Recover by reading the
+			// table.
 			s.cfg.Logger.Error("lease changes out of sequence", "error", err)
 			s.follower = sequencer.Follower{}
 			signal(s.fixNow)
@@ -249,8 +252,9 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 	s.changedLocked()
 }
 
-// followedLocked notes since when the same changes are missing. Progress alone is not enough: a feed that is late makes some all the time and
-// never comes as far as the last heartbeat told. The caller holds the lock.
+// followedLocked tracks how long the same changes have been missing. Progress alone is not enough:
+// a delayed feed advances constantly but never reaches the sequence of the last heartbeat. The
+// caller holds the lock.
 func (s *Service) followedLocked(now time.Duration) {
 	behind := s.follower.Behind()
 	position, _ := s.follower.Position()

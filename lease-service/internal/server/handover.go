@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// joinHandoverTimeout limits a joiner's wait for its peers. It leaves time to change the view within owner.JoinHold.
+	// joinHandoverTimeout limits a joiner's wait for its peers. It leaves time to change the view
+	// within decider.JoinHold.
 	joinHandoverTimeout = 650 * time.Millisecond
 	// leaveHandoverTimeout limits how long a shutdown waits for its checkpoints.
 	leaveHandoverTimeout = 900 * time.Millisecond

@@ -14,12 +14,13 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// The times of heartbeats: with the removal time of 2 s three may be lost in a row.
+// Heartbeat timing. With a removal timeout of 2 s, three in a row may be lost.
 const (
 	beatEvery   = 500 * time.Millisecond
 	beatRetry   = 100 * time.Millisecond
 	beatTimeout = time.Second
-	// leaveMax bounds the attempts to say farewell: after that the others have waited out the removal time.
+	// leaveMax limits the attempts to leave the view. By then the removal timeout has passed
+	// anyway.
 	leaveMax = 2 * time.Second
 )
 
@@ -75,7 +76,7 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 
 // beat sends one heartbeat.
 func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
-	// The right counts from before the sending: how long the answer was on its way is unknown.
+	// The ownership lease counts from before the send, because the response's delay is unknown.
 	sent := s.cfg.Clock.Now()
 	response, err := s.heartbeat(ctx, false)
 	if err != nil {
@@ -90,11 +91,11 @@ func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
 	}, nil
 }
 
-// confirm takes in the answer to a heartbeat.
+// confirm applies a heartbeat response.
 func (s *Service) confirm(answer assignment.Confirmation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.cfg.Clock.Now() // as in follow
+	now := s.cfg.Clock.Now() // under the lock; see follow
 	s.follower.Told(answer.Sequence)
 	s.core.Confirmed(now, answer)
 	s.followedLocked(now)
@@ -118,15 +119,15 @@ func (s *Service) heartbeat(ctx context.Context, leave bool) (*consensusv1.Lease
 	return response, nil
 }
 
-// blame has another node asked next, unless it was the caller who gave up.
+// blame switches to another node, unless the caller cancelled the call.
 func (s *Service) blame(ctx context.Context, node nodeclient.Node) {
 	if ctx.Err() == nil {
 		s.cfg.Nodes.Blame(node)
 	}
 }
 
-// leave checkpoints the leases, stops acknowledging and then tells the consensus tier so, which gives the leases to others at once. If it cannot be
-// reached in time, the others wait out the removal time.
+// leave checkpoints the leases, stops acknowledging and notifies the consensus tier, which
+// reassigns the leases at once. If that fails, other instances take over after the removal timeout.
 func (s *Service) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveMax)
 	defer cancel()

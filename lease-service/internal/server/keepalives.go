@@ -18,12 +18,13 @@ import (
 )
 
 const (
-	// parkedMax bounds the keepalives that wait for a change, and proofsMax those that wait for a read.
+	// parkedMax limits the keepalives that wait for a state change, and proofsMax those that wait
+	// for a linearizable read.
 	parkedMax = 1 << 14
 	proofsMax = 1 << 14
-	// parkedFor is how long a keepalive waits before its proxy is told to ask again.
+	// parkedFor is how long a keepalive waits before the proxy is asked to retry.
 	parkedFor = 500 * time.Millisecond
-	// answerBytes is what an answer counts in a batch.
+	// answerBytes is the size charged for one response in a batch.
 	answerBytes = 32
 )
 
@@ -31,13 +32,13 @@ func laneLimits() credit.Limits {
 	return credit.Limits{QueueItems: 1 << 16, QueueBytes: 4 << 20, BatchItems: 4096, BatchBytes: 256 << 10}
 }
 
-// errSlow ends a stream whose proxy does not take its answers.
+// errSlow ends a stream whose proxy does not read its responses.
 var errSlow = status.Error(codes.ResourceExhausted, "lease-service: too many answers wait for this stream")
 
 // stream is one proxy's KeepAlives stream.
 type stream struct {
 	lane *credit.Lane[*leasev1.KeepAliveAnswer]
-	// fail ends the stream; it may be called often.
+	// fail ends the stream. It may be called more than once.
 	fail context.CancelCauseFunc
 }
 
@@ -47,21 +48,22 @@ func (st *stream) put(answer *leasev1.KeepAliveAnswer) {
 	}
 }
 
-// question is a keepalive, or what is told of a client's revoke.
+// question is a keepalive, or a request to start or end a renewal block.
 type question struct {
 	to     *stream
 	answer *leasev1.KeepAliveAnswer
 	lease  int64
 	ask    leasev1.Ask
 	ticket uint64
-	revoke time.Duration // how long a revoke may still succeed, with a stop
+	revoke time.Duration // with ASK_STOP, how long the revoke may still succeed
 	span   trace.Span    // nil if the keepalive is not traced
-	// until is when the proxy is told to ask again; after is the sequence that must be known before it is looked at.
+	// until is when the proxy is asked to retry. after is the sequence that must be applied before
+	// the request is reconsidered.
 	until time.Duration
 	after uint64
 }
 
-// KeepAlives serves one proxy: batches both ways by credit.
+// KeepAlives serves one proxy's stream, with batching and credit-based flow control both ways.
 func (s *Service) KeepAlives(grpc leasev1.Keeper_KeepAlivesServer) error {
 	ctx, cancel := context.WithCancelCause(grpc.Context())
 	defer cancel(nil)
@@ -70,7 +72,7 @@ func (s *Service) KeepAlives(grpc leasev1.Keeper_KeepAlivesServer) error {
 		fail: cancel,
 	}
 	defer st.lane.Close()
-	// Recv returns at the latest when the handler has returned, so nobody waits for this goroutine.
+	// Recv returns once the handler has returned, so there is no need to wait for this goroutine.
 	go s.receive(grpc, st)
 	for {
 		batch, err := st.lane.Next(ctx)
@@ -130,7 +132,7 @@ func (s *Service) keepAlives(st *stream, batch []*leasev1.KeepAlive) {
 		}
 	}
 	if over || s.core.Clearing() {
-		signal(s.tickNow) // a stop is to be settled, or a checkpoint to be cleared
+		signal(s.tickNow) // a renewal block or a checkpoint needs clearing
 	}
 	s.mu.Unlock()
 	for i := range questions {
@@ -140,7 +142,7 @@ func (s *Service) keepAlives(st *stream, batch []*leasev1.KeepAlive) {
 	}
 }
 
-// considerLocked fills in the answer, or has the question wait. The caller holds the lock.
+// considerLocked fills in the response or queues the request. The caller holds the lock.
 func (s *Service) considerLocked(now time.Duration, q *question) {
 	verdict, outcome := s.askLocked(now, q)
 	answer := q.answer
@@ -166,13 +168,13 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 	}
 }
 
-// askLocked has the core judge a question. The caller holds the lock.
+// askLocked passes a request to the core. The caller holds the lock.
 func (s *Service) askLocked(now time.Duration, q *question) (decider.Verdict, leasev1.Outcome) {
 	switch q.ask {
 	case leasev1.Ask_ASK_STOP:
 		verdict, err := s.core.Stop(now, q.lease, q.ticket, q.revoke)
 		if err != nil {
-			// Not worth more than a line: the proxy asks again, and goes on without at last.
+			// Logging is enough: the proxy retries, and eventually revokes without a block.
 			s.cfg.Logger.Warn("a revoke has to wait", "lease", q.lease, "error", err)
 		}
 		lease, _ := s.core.Lease(q.lease)
@@ -188,24 +190,26 @@ func (s *Service) askLocked(now time.Duration, q *question) (decider.Verdict, le
 	return verdict, leasev1.Outcome_OUTCOME_RENEWED
 }
 
-// copy gives a waiting question a place of its own, with an answer of its own: what it came with is about to be given back.
+// copy returns a copy of a request to be queued, with its own response, so that it does not refer
+// to the batch's memory.
 func (q *question) copy() *question {
 	own := *q
 	own.answer = &leasev1.KeepAliveAnswer{Id: q.answer.GetId()}
 	return &own
 }
 
-// doubt takes an acknowledgement back. That is for when the right ran out while it was made: the process may have been paused anywhere.
+// doubt withdraws an acknowledgement if the ownership lease ended while it was being computed. The
+// process may be paused at any point.
 func (q *question) doubt() {
 	switch outcome := q.answer.GetOutcome(); {
-	case outcome == leasev1.Outcome_OUTCOME_RENEWED, // and a stop that others do not know of:
+	case outcome == leasev1.Outcome_OUTCOME_RENEWED, // likewise a block, which a new owner would not know:
 		outcome == leasev1.Outcome_OUTCOME_DONE && q.ask == leasev1.Ask_ASK_STOP:
 		q.answer.Outcome, q.answer.TtlS = leasev1.Outcome_OUTCOME_UNAVAILABLE, 0
 	}
 }
 
-// revisitLocked looks at the parked keepalives again. The caller holds the lock: the clock is read here since the caller may have waited for that,
-// and a keepalive that came meanwhile would count from before it was sent.
+// revisitLocked reconsiders the parked keepalives. The caller holds the lock. The clock is read
+// here because a reading from before the lock could precede a keepalive parked in the meantime.
 func (s *Service) revisitLocked() {
 	if len(s.parked) == 0 {
 		return
@@ -239,7 +243,7 @@ func (s *Service) revisitLocked() {
 	}
 }
 
-// reply sends an answer; it never waits.
+// reply sends a response without blocking.
 func (s *Service) reply(q *question) {
 	s.cfg.Metrics.keepAlive(q.answer.GetOutcome())
 	if q.span != nil {
@@ -249,7 +253,7 @@ func (s *Service) reply(q *question) {
 	q.to.put(q.answer)
 }
 
-// keepAliveSpan begins the span of a traced keepalive; nil for the others, which cost nothing.
+// keepAliveSpan starts the span of a traced keepalive. It returns nil for an untraced one.
 func (s *Service) keepAliveSpan(keepAlive *leasev1.KeepAlive) trace.Span {
 	if len(keepAlive.GetSpanContext()) == 0 {
 		return nil

@@ -7,7 +7,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
-// Metrics counts what a Service does. Make one with NewMetrics.
+// Metrics holds the metrics of a Service. Create one with NewMetrics.
 type Metrics struct {
 	registerer prometheus.Registerer
 	keepAlives [len(outcomeLabels)]prometheus.Counter
@@ -18,14 +18,14 @@ type Metrics struct {
 	// checkpoints counts leases.
 	checkpoints *prometheus.CounterVec
 	expired     prometheus.Counter
-	// renewed and lapsed are the same as two of the others, under etcd's names.
+	// renewed and lapsed duplicate two of the other counters under etcd's names.
 	renewed, lapsed prometheus.Counter
 }
 
-// outcomeLabels are the outcomes of keepalives, by their number.
+// outcomeLabels are the label values for keepalive outcomes, indexed by enum value.
 var outcomeLabels = [...]string{"unspecified", "renewed", "not_found", "not_owner", "unavailable", "done"}
 
-// NewMetrics makes the metrics and registers them; a nil registerer keeps them to themselves.
+// NewMetrics creates and registers the metrics. A nil registerer leaves them unexported.
 func NewMetrics(registerer prometheus.Registerer) *Metrics {
 	if registerer == nil {
 		registerer = prometheus.NewRegistry()
@@ -59,7 +59,7 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 	return m
 }
 
-// observe registers the figures that are read off a service.
+// observe registers the gauges that read a service's state.
 func (m *Metrics) observe(s *Service) {
 	gauge := func(name, help string, value func() float64) {
 		m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// passages are the connections over which calls are passed on to other instances, by address. Each is closed with the last call on it.
+// passages holds the relay connections to other instances, by address. Each is closed when its last
+// call ends.
 type passages struct {
 	mu   sync.Mutex
 	open map[string]*passage
@@ -26,8 +27,8 @@ type passage struct {
 	calls int
 }
 
-// PassKeepAlives hands a proxy's stream on to the instance that it does not reach, message by message: the credit is what those two give each
-// other, so no more waits here than the streams themselves hold.
+// PassKeepAlives forwards a proxy's stream, message by message, to an instance that the proxy
+// cannot reach. Flow control is end to end, so nothing is buffered here beyond the streams.
 func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error {
 	first, err := from.Recv()
 	if err != nil {
@@ -44,9 +45,9 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 	if err != nil {
 		return err
 	}
-	// Recv returns at the latest when the handler has returned, so nobody waits for this goroutine.
+	// Recv returns once the handler has returned, so there is no need to wait for this goroutine.
 	go func() {
-		for batch := first; to.Send(batch) == nil; { // what a failure was is told below
+		for batch := first; to.Send(batch) == nil; { // to.Recv below reports a send error
 			var err error
 			if batch, err = from.Recv(); err != nil {
 				cancel()
@@ -68,7 +69,7 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 	}
 }
 
-// PassRemaining asks the named instance.
+// PassRemaining forwards the request to the named instance.
 func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
 	keeper, done, err := s.passage(request.GetInstance())
 	if err != nil {
@@ -78,7 +79,7 @@ func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingR
 	return keeper.Remaining(ctx, &leasev1.RemainingRequest{Leases: request.GetLeases()})
 }
 
-// passage gives a client of another instance of the view; done ends its use.
+// passage returns a client for another instance in the view. The caller must call done afterwards.
 func (s *Service) passage(name string) (_ leasev1.KeeperClient, done func(), err error) {
 	instances := s.View().GetInstances()
 	at := slices.IndexFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name })
@@ -103,7 +104,7 @@ func (s *Service) passage(name string) (_ leasev1.KeeperClient, done func(), err
 		defer p.mu.Unlock()
 		if way.calls--; way.calls == 0 {
 			delete(p.open, address)
-			_ = way.conn.Close() // nothing is left to lose on it
+			_ = way.conn.Close() // no calls remain
 		}
 	}, nil
 }

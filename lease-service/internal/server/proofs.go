@@ -11,11 +11,12 @@ import (
 
 const (
 	readTimeout = time.Second
-	// readsMax bounds the ids of one read.
+	// readsMax limits the IDs per read.
 	readsMax = 4096
 )
 
-// runProofs reads the leases that nobody here knows, all that wait in one call, until the context ends.
+// runProofs checks with batched linearizable reads whether unknown leases exist, until the context
+// ends.
 func (s *Service) runProofs(ctx context.Context) error {
 	for {
 		select {
@@ -28,7 +29,8 @@ func (s *Service) runProofs(ctx context.Context) error {
 	}
 }
 
-// prove settles the questions that wait for a read and tells whether there may be more.
+// prove resolves one batch of requests that wait for a read, and reports whether more may be
+// waiting.
 func (s *Service) prove(ctx context.Context) bool {
 	s.mu.Lock()
 	n := min(len(s.proofs), readsMax)
@@ -42,7 +44,8 @@ func (s *Service) prove(ctx context.Context) bool {
 	for i, q := range questions {
 		ids[i] = q.lease
 	}
-	// All of these questions arrived before the read begins, so what it does not find did not exist.
+	// These requests all arrived before the read starts, so a lease that it does not find did not
+	// exist.
 	response, err := s.read(ctx, ids)
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
@@ -57,7 +60,7 @@ func (s *Service) prove(ctx context.Context) bool {
 		case len(s.parked) >= parkedMax:
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 		default:
-			// It exists: the table is behind.
+			// The lease exists, so the table is behind.
 			q.after, q.until = response.GetSequence(), now+parkedFor
 			s.parked = append(s.parked, q)
 			continue
@@ -72,7 +75,7 @@ func (s *Service) prove(ctx context.Context) bool {
 	return true
 }
 
-// read says which leases exist, at a read index taken after this call.
+// read returns which leases exist, at a read index taken after this call started.
 func (s *Service) read(ctx context.Context, ids []int64) (*consensusv1.ReadLeasesResponse, error) {
 	node, err := s.cfg.Nodes.Node()
 	if err != nil {

@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// patience is how long a missing change may still be on its way before the table is read.
+	// patience is how long to wait for a missing change before repairing the gap.
 	patience   = 150 * time.Millisecond
 	repairLook = 100 * time.Millisecond
-	// pageMax is how many leases a page of the table has.
+	// pageMax is the number of leases per table page.
 	pageMax     = 10_000
 	pageTimeout = 2 * time.Second
 )
 
-// runRepairs reads the lease table at the start, and gets the changes that are missing later, until the context ends. They come from what a node
-// holds in memory: only when they are gone there the table is read again.
+// runRepairs reads the lease table at startup and then fills gaps in the feed until the context
+// ends. It fetches missing changes from a node's memory, and reads the table again only if that
+// fails.
 func (s *Service) runRepairs(ctx context.Context) error {
 	ticker := s.cfg.Clock.NewTicker(repairLook)
 	defer ticker.Stop()
@@ -37,7 +38,7 @@ func (s *Service) runRepairs(ctx context.Context) error {
 }
 
 func (s *Service) repair(ctx context.Context) {
-	// A source that left something out has earned no trust.
+	// Reopen the direct stream, which has skipped changes.
 	defer s.source.drop()
 	if position := s.position(); position != nil {
 		head := s.head()
@@ -65,10 +66,11 @@ func (s *Service) needsRepair() bool {
 	return !loaded || s.behind && now-s.behindSince >= patience
 }
 
-// readTable reads the whole table and takes it in.
+// readTable reads and applies the whole table.
 func (s *Service) readTable(ctx context.Context) error {
 	if s.position() == nil {
-		// Nobody has told yet how far the table must be, and a member that has just been started again may have an old one.
+		// Learn the current sequence first, because a member that has just restarted may have a
+		// stale table.
 		now, err := s.read(ctx, nil)
 		if err != nil {
 			return err
@@ -97,7 +99,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.cfg.Clock.Now() // as in follow
+	now := s.cfg.Clock.Now() // under the lock; see follow
 	table, changes, ok := s.follower.Finish(nil)
 	if table != nil {
 		s.take(now, table)
@@ -110,7 +112,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	return nil
 }
 
-// take hands a table to the core. The caller holds the lock.
+// take passes a table to the core. The caller holds the lock.
 func (s *Service) take(now time.Duration, table *sequencer.Table) {
 	select {
 	case <-s.loaded:

@@ -21,26 +21,27 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
-// Config is what a Service needs.
+// Config holds the dependencies of a Service.
 type Config struct {
-	// Instance is this start of the instance.
+	// Instance identifies this run of the instance.
 	Instance *feedv1.Instance
-	// Address tells where proxies reach it now; an empty one counts for nothing.
+	// Address returns the current address for proxies. An empty result is ignored.
 	Address func() string
 	Nodes   *nodeclient.Client
-	// Dial connects to another instance at host:port, without waiting for it.
+	// Dial connects to another instance at host:port without blocking.
 	Dial func(address string) (cluster.Conn, error)
-	// Bus carries the feed and takes the lease events; nil: direct streams alone, and no events.
+	// Bus carries the feed and the lease events. If it is nil, the service uses direct streams and
+	// publishes no events.
 	Bus   bus.Bus
 	Clock clock.Clock
-	// Drift bounds how far the rates of two clocks differ.
+	// Drift limits the difference between clock rates.
 	Drift   assignment.Drift
 	Logger  *slog.Logger
 	Tracer  trace.Tracer
 	Metrics *Metrics
 }
 
-// Service serves Keeper and Handover. Make one with New.
+// Service implements the Keeper and Handover gRPC services. Create one with New.
 type Service struct {
 	leasev1.UnimplementedKeeperServer
 	leasev1.UnimplementedHandoverServer
@@ -49,17 +50,19 @@ type Service struct {
 	mu       sync.Mutex
 	core     *decider.Core
 	follower sequencer.Follower
-	// behindSince is since when the follower has not come as far as owed, the head of that time; both count while behind.
+	// While behind is set, owed is the head that the follower has been trying to reach since
+	// behindSince.
 	behind      bool
 	behindSince time.Duration
 	owed        uint64
-	// revision is the highest head revision that the feed told.
+	// revision is the highest head revision seen on the feed.
 	revision int64
-	// parked are keepalives that wait for a change, proofs those that wait for a read.
+	// parked holds requests that wait for a state change, and proofs those that wait for a read.
 	parked, proofs []*question
-	// revisited is the epoch under which the parked ones were looked at last.
+	// revisited is the epoch in which the parked requests were last reconsidered.
 	revisited uint64
-	// deciding tells that a call of ExpireLeases is under way; the others tell of reads and of calls of CheckpointLeases.
+	// These mark calls in flight: ExpireLeases, the read that ends renewal blocks, and the
+	// CheckpointLeases calls that clear and record checkpoints.
 	deciding, settling, clearing, recording bool
 	pacing                                  pace
 
@@ -77,7 +80,7 @@ type Service struct {
 	fixNow  chan struct{}
 }
 
-// New makes a Service; nothing runs yet.
+// New returns a Service that is not running yet.
 func New(cfg Config) *Service {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	s := &Service{
@@ -89,7 +92,7 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Parts are the service's work in the order of its start.
+// Parts returns the service's components in start order.
 func (s *Service) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "lease feed", Run: s.runFeed},
@@ -100,7 +103,7 @@ func (s *Service) Parts() []lifecycle.Part {
 	}
 }
 
-// Serving tells whether the instance is in the view and may acknowledge keepalives.
+// Serving reports whether the instance is in the view and may acknowledge keepalives.
 func (s *Service) Serving() bool {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
@@ -116,15 +119,16 @@ func (s *Service) Lag() uint64 {
 	return max(s.follower.Head(), position) - position
 }
 
-// View is the newest view known, or nil. It is shared and must not be changed.
+// View returns the newest known view, or nil. The caller must not modify it.
 func (s *Service) View() *feedv1.View {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.View()
 }
 
-// changedLocked looks at the parked keepalives again. Without the right to acknowledge only a new view could answer any, and thousands may
-// wait: the ticks look often enough. The caller holds the lock.
+// changedLocked reconsiders the parked keepalives. Without the ownership lease only a new view can
+// answer them, and thousands may be waiting, so that case is left to the ticks. The caller holds
+// the lock.
 func (s *Service) changedLocked() {
 	now := s.cfg.Clock.Now()
 	if s.core.Current(now) || s.core.Epoch() != s.revisited {
@@ -136,7 +140,7 @@ func (s *Service) changedLocked() {
 	}
 }
 
-// signal wakes a loop; one that is awake already looks once more.
+// signal wakes a loop, or makes a running one iterate once more.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -144,7 +148,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// pause waits, or until the context ends.
+// pause waits for d or until the context ends.
 func (s *Service) pause(ctx context.Context, d time.Duration) {
 	timer := s.cfg.Clock.NewTimer(d)
 	defer timer.Stop()
