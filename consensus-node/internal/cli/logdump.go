@@ -29,13 +29,13 @@ type DumpLine struct {
 	Requests []json.RawMessage `json:"requests,omitempty"`
 }
 
-// DumpLog prints the entries of a stopped node's log as JSON lines, in the order in which they were written: an entry that was replaced
-// by another leader's comes before its successor.
+// DumpLog prints the entries of a stopped node's log as JSON lines, in the order of writing. An entry
+// that a later leader overwrote appears before its replacement.
 func DumpLog(src config.Source, stdout io.Writer) error {
 	set := config.NewSet("log dump")
 	var dir string
 	set.Group("Log", func(f *pflag.FlagSet) { f.StringVar(&dir, "data-dir", "", "data directory of a stopped node") })
-	src.Env = nil // it is that of the member, whose settings are none of this command
+	src.Env = nil // the environment configures the member, not this command
 	outcome, err := set.Parse(src)
 	switch {
 	case err != nil:
@@ -101,7 +101,7 @@ func dumpEntry(entry *raftpb.Entry) (DumpLine, error) {
 	return line, nil
 }
 
-// dumpConfChange shows a membership change of either version, with what it says of the member.
+// dumpConfChange encodes a membership change of either version, with its member attributes.
 func dumpConfChange(entry *raftpb.Entry) (json.RawMessage, error) {
 	type change struct {
 		Type   string `json:"type"`
@@ -139,7 +139,7 @@ func dumpConfChange(entry *raftpb.Entry) (json.RawMessage, error) {
 	return json.Marshal(map[string]any{"confChange": shown})
 }
 
-// dumpCommand shows a command with its etcd request decoded.
+// dumpCommand encodes a command with its etcd request decoded.
 func dumpCommand(command *journalv1.Command) (json.RawMessage, error) {
 	kind, request, data := "", proto.Message(nil), []byte(nil)
 	switch c := command.GetCommand().(type) {

@@ -22,8 +22,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
-// Snapshot is the offline commands on snapshot files, "restore" and "status", with etcdutl's arguments and flags. The environment
-// does not count, as with etcdutl: what is set there for a server is not meant for its snapshot. Errors are one line each.
+// Snapshot runs "restore" or "status" with etcdutl's arguments and flags. Like etcdutl, it ignores the
+// environment, which configures the server. Errors are one line each.
 func Snapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
 	command := ""
 	if len(args) > 0 {
@@ -38,8 +38,8 @@ func Snapshot(ctx context.Context, program string, args []string, stdout, stderr
 	return failure.New(failure.Config, fmt.Sprintf("%q is no command on snapshots: \"restore\" and \"status\" are", command))
 }
 
-// parseFile parses the flags of a command that takes one file. It writes the help, where that was asked for, and tells that by an
-// empty name.
+// parseFile parses the flags of a command that takes one file. For --help it prints the usage and
+// returns an empty name.
 func parseFile(flags *pflag.FlagSet, usage string, args []string, stdout io.Writer) (file string, err error) {
 	flags.SetOutput(io.Discard)
 	flags.Usage = func() {}
@@ -79,7 +79,7 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "address space in bytes to map for the new database (default: as needed)")
 }
 
-// plan checks the flags as etcdutl does, which checks them as a server that begins.
+// plan validates the flags as etcdutl does, by the rules for a server's first start.
 func (r *restoreFlags) plan(file string) (restore.Plan, error) {
 	switch {
 	case r.walDir != "":
@@ -168,7 +168,7 @@ func writeFields(w io.Writer, s restore.Status) error {
 	return err
 }
 
-// writeTable draws a table as etcdutl does: a line of titles in the middle of their columns, and the values at the right.
+// writeTable draws etcdutl's table, with centered titles and right-aligned values.
 func writeTable(w io.Writer, s restore.Status) error {
 	titles := []string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}
 	values := []string{fmt.Sprintf("%x", s.Hash), strconv.FormatInt(s.Revision, 10), strconv.Itoa(s.TotalKey), roundedBytes(s.TotalSize), s.Version}
@@ -185,7 +185,7 @@ func writeTable(w io.Writer, s restore.Status) error {
 	return err
 }
 
-// roundedBytes is a size as etcdutl prints it: powers of 1000, one decimal below ten.
+// roundedBytes formats a size as etcdutl does: powers of 1000, with one decimal below ten.
 func roundedBytes(size int64) string {
 	const thousand, ten = 1000, 10
 	value, unit := float64(size), 0

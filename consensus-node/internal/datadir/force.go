@@ -25,19 +25,21 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// forceNewCluster makes a cluster of this member alone of its data directory, for when the majority is lost for good. What is not known to
-// be committed is dropped from the log, unless this member was the only voter. What is, is followed by entries of a new term that count as committed: they promote this
-// member if it is a learner, remove all others for ever, and raise the epoch of the lease view with no instance in it, so that nothing
-// counts that a lease-service decided before, and its lineage, so that services which know more than this member end.
-// Keys, leases, ids of cluster and member stay.
+// forceNewCluster turns the directory into a cluster of this member alone, for use after the majority
+// is permanently lost. Keys, leases and the cluster and member IDs are kept.
 //
-// A crash at any point leaves either the directory as it was or the whole change: log before database, as always.
+// Entries not known to be committed are dropped, unless this member was the only voter. Then committed
+// entries of a new term are appended. They promote this member if it is a learner, remove all others,
+// and install an empty lease-service membership with a higher epoch, which voids earlier lease
+// decisions, and a new cluster generation, which makes services with newer state exit.
+//
+// The log is written before the database, so a crash leaves either the old state or the whole change.
 func (d *Disk) forceNewCluster(options store.Options) error {
 	if len(d.Bootstrap) > 0 || !d.bootstrapped() {
-		return nil // there is nothing to force: it begins as the flags say
+		return nil // nothing to force: the member starts as the flags say
 	}
 	if d.Meta.Index < d.State.Snapshot.Index {
-		return nil // an image was lost: the start refuses that, and nothing may be written to such a log
+		return nil // a snapshot was lost: the start will fail, and the log must stay unchanged
 	}
 	offline, err := d.offline()
 	if err != nil {
@@ -93,9 +95,9 @@ func (d Dir) recordForce(force bool) error {
 	return nil
 }
 
-// applyCommitted applies what is committed, and drops the rest of the entries. Beside what the log knows to be committed that is whatever
-// follows while this member is the only voter: its own log alone decides then, and the commit index is written later than the entries that
-// were acknowledged. It gives the last index.
+// applyCommitted applies the committed entries, drops the others and returns the last applied index.
+// Entries after commit also count as committed while this member is the only voter: its own log is
+// the quorum then, and the commit index is written later than the acknowledged entries.
 func (d *Disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error) {
 	base := d.State.Snapshot.Index
 	if err := offline.Apply(d.State.Entries[:commit-base]); err != nil {
@@ -115,7 +117,7 @@ func (d *Disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error)
 	return commit, nil
 }
 
-// reopenStore writes what was applied, so that the start finds it like that of any earlier run.
+// reopenStore flushes and reopens the database, so that the start continues like any restart.
 func (d *Disk) reopenStore(options store.Options, offline *node.Node) error {
 	offline.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*CloseTimeout)
@@ -126,7 +128,7 @@ func (d *Disk) reopenStore(options store.Options, offline *node.Node) error {
 	return d.openStore(options)
 }
 
-// forcedEntries are the entries that make this member the only one.
+// forcedEntries returns the entries that make this member the only one.
 func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry, error) {
 	id, list, before := d.MemberID, offline.Members(), offline.State().Leases.Cluster()
 	self, ok := list.Get(id)
@@ -149,9 +151,9 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 		}
 	}
 	lineage := before.GetLineage()
-	if !d.dir.forcedBefore() { // else the flag was left in place, and nothing is lost
-		// By the clock, so that it is another one if the data of a second member is forced instead. Where clocks disagree services refuse that member
-		// and say so, instead of ending.
+	if !d.dir.forcedBefore() { // otherwise the flag was left set, and no data is lost
+		// Use the clock, so that forcing a second member's data gives another generation. If the clocks
+		// disagree, services refuse that member and log it instead of exiting.
 		lineage = max(lineage+1, uint64(time.Now().UnixNano()))
 	}
 	entry := &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{
@@ -162,7 +164,7 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 	return f.entries, f.err
 }
 
-// forcing makes entries that follow each other.
+// forcing builds consecutive entries.
 type forcing struct {
 	index, term uint64
 	entries     []*raftpb.Entry
@@ -199,7 +201,7 @@ func (d *Disk) offline() (*node.Node, error) {
 	return node.New(node.Config{Machine: machine, Store: node.Database(d.Store), Raft: members, Ring: ring, Waiting: noWaiters{}})
 }
 
-// nobody waits for outcomes.
+// noWaiters is a node.Waiting without callers.
 type noWaiters struct{}
 
 func (noWaiters) Waits(uint64) bool     { return false }
@@ -207,7 +209,7 @@ func (noWaiters) Resolve(apply.Outcome) {}
 func (noWaiters) Applied(uint64)        {}
 func (noWaiters) Jumped(uint64)         {}
 
-// membership is raft as far as the membership goes; nobody talks to it.
+// membership is an offline Raft node that only tracks the configuration.
 type membership struct{ raw *raft.RawNode }
 
 func newMembership(meta store.Meta) (*membership, error) {
@@ -227,12 +229,12 @@ func newMembership(meta store.Meta) (*membership, error) {
 	return &membership{raw: raw}, err
 }
 
-// ReadIndex is asked by nobody.
+// ReadIndex implements node.Raft. It is never called.
 func (*membership) ReadIndex(context.Context) (uint64, error) {
 	return 0, errors.New("a node that is offline reads nothing linearizably")
 }
 
-// ApplyConfChange follows a change.
+// ApplyConfChange implements node.Raft.
 func (m *membership) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
 	return raftnode.ApplyConfChange(m.raw, cc)
 }

@@ -12,18 +12,19 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// sampleInterval is how often the node samples at how much of its processors it uses.
+// sampleInterval is how often CPU usage is sampled.
 const sampleInterval = time.Second
 
-// load tells when a node has no processor time to spare: reads that others can answer are better sent there.
+// load is the busy state, with hysteresis.
 type load struct {
 	busy bool
-	// samples are those in a row that speak for the other state.
+	// samples counts the consecutive samples that indicate the other state.
 	samples int
 }
 
-// A node is busy from two samples in a row at which it used so much of its processors. Then each of three members or more answers its share of
-// the reads, and it ceases to be busy when it has long used so little that it would not be busy again with the reads of all.
+// A node becomes busy after busySamples consecutive samples of at least busyFrom. Reads are then spread
+// over three or more members, so it stays busy until its usage has long been low enough to take all
+// reads back.
 const (
 	busyFrom     = 0.85
 	busySamples  = 2
@@ -31,7 +32,7 @@ const (
 	spareSamples = 15
 )
 
-// look takes in which share of the processors was used since the last look, and tells whether the state has changed.
+// sample records the share of CPU used since the last sample and reports whether the state changed.
 func (l *load) sample(used float64) (changed bool) {
 	needed := busySamples
 	if l.busy {
@@ -48,7 +49,7 @@ func (l *load) sample(used float64) (changed bool) {
 	return true
 }
 
-// cpuTime is what this process has used.
+// cpuTime returns the CPU time used by this process.
 func cpuTime() time.Duration {
 	var u unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
@@ -57,7 +58,7 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// Watch tells the proxies when this node is busy, and when no more.
+// Watch calls setBusy whenever the state changes, until ctx ends.
 func Watch(ctx context.Context, log *slog.Logger, setBusy func(bool)) error {
 	var l load
 	last, at := cpuTime(), time.Now()

@@ -17,7 +17,7 @@ type progressWaiter struct {
 	done chan struct{}
 }
 
-// advance tells that everything up to n is reached.
+// advance wakes the waiters for all numbers up to n.
 func (p *progress) advance(n uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -37,7 +37,7 @@ func (p *progress) advance(n uint64) {
 	p.waiters = keep
 }
 
-// value is how far it came.
+// value returns the highest number reached.
 func (p *progress) value() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -2,22 +2,22 @@ package node
 
 import "time"
 
-// etcd's pace of a compaction.
+// Default compaction pace, the same as etcd's.
 const (
 	DefaultCompactBatch = 1000
 	DefaultCompactSleep = 10 * time.Millisecond
 )
 
-// restsUnderLoad is how many times longer it rests between two steps while entries come: each step is work for the committer too, and both take
-// the processor and the disk from those entries. A compaction of a million revisions takes ten seconds on an idle node, and half a minute
-// on a busy one.
+// restsUnderLoad multiplies the pause between compaction steps while entries are being applied,
+// because each step and its commit compete with them for CPU and disk. Compacting a million revisions
+// takes 10 s on an idle node and 30 s on a busy one.
 const restsUnderLoad = 3
 
-// workPerRevision is what a revision costs a compaction, of the CompactBatch that a step does: one step finds it, and another one drops it.
+// workPerRevision is the cost of a revision in CompactBatch units: one to find it and one to drop it.
 const workPerRevision = 2
 
-// waitsMax is how many steps in a row wait for a store that has enough to do. Where clients write as fast as the disk takes it that is always so,
-// and what is never dropped fills the quota.
+// waitsMax limits the consecutive steps that yield to a busy store. Under sustained writes the store
+// is always busy, and history that is never dropped would fill the quota.
 const waitsMax = 10
 
 func (c *Config) setDefaults() {
@@ -32,7 +32,8 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// carryOn tells those who wait for compactions which are done, and asks for the next step if one is left. The caller holds mu.
+// carryOn wakes the waiters of finished compactions and schedules the next step, if any. The caller
+// holds mu.
 func (n *Node) carryOn() {
 	n.compacted.advance(uint64(max(0, n.machine.Compacted())))
 	if n.machine.Compacting() {
@@ -42,15 +43,15 @@ func (n *Node) carryOn() {
 	}
 }
 
-// outrun says whether more was written during a compaction than its next step makes up for. That step does not wait for the store then, and
-// hardly rests: what is written faster than it is dropped would fill the quota.
+// outrun reports whether writes during a compaction exceed what its next step can drop. That step
+// then ignores a busy store and barely pauses, since the history would otherwise fill the quota.
 func (n *Node) outrun() bool { return n.behind > n.cfg.CompactBatch }
 
-// compactWait is how long the next step has to wait, so that there is a rest after the last one.
+// compactWait returns the remaining pause before the next step.
 func (n *Node) compactWait() time.Duration { return max(0, time.Until(n.rested)) }
 
-// compactStep does a bounded part of the physical compaction and asks for the next. Entries go before it and after it: it holds what
-// they need for the time of one step alone.
+// compactStep performs a bounded part of the physical compaction and schedules the next. It blocks
+// Apply for one step only.
 func (n *Node) compactStep() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -66,7 +67,7 @@ func (n *Node) compactStep() error {
 	defer func() {
 		now := time.Now()
 		if n.outrun() && !full {
-			rest = min(rest, now.Sub(began)) // half of the time is left to the entries
+			rest = min(rest, now.Sub(began)) // leave half of the time to Apply
 		}
 		n.rested = now.Add(rest)
 	}()

@@ -13,39 +13,39 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// Store is the database under a node, with the promises and demands of package store. [Database] makes one of a [store.Store]; a simulation
-// puts one in memory in its place.
+// Store is a node's database, with the contract of package store. [Database] adapts a [store.Store];
+// the simulation uses an in-memory implementation.
 type Store interface {
-	// Apply takes what an entry changes; it is committed later.
+	// Apply accepts an entry's changes, which are committed later.
 	Apply(b store.Batch) error
-	// Reader is a picture of all that Apply has taken. The caller closes it.
+	// Reader returns a read snapshot of everything passed to Apply. The caller closes it.
 	Reader() (Reader, error)
 	// ForEach visits a bucket's committed rows in key order.
 	ForEach(bucket string, fn func(key, value []byte) error) error
-	// Image opens a verified image of one transaction, with at least what was applied before.
+	// Image opens a verified database snapshot that includes everything applied before the call.
 	Image(ctx context.Context) (raftnode.Image, error)
-	// Install puts a received image in the place of the database.
+	// Install replaces the database with a received snapshot.
 	Install(path string) error
-	// Flush returns when all that was applied would survive a crash.
+	// Flush waits until everything applied is durable.
 	Flush(ctx context.Context) error
-	// Durable is the index up to which the database would survive a crash.
+	// Durable returns the index up to which the database is durable.
 	Durable() uint64
 }
 
-// Reader is an immutable picture of the key space's stored changes; see [store.Reader].
+// Reader is an immutable read snapshot of the stored revisions; see [store.Reader].
 type Reader interface {
 	mvcc.Encoded
 	mvcc.Changes
-	// Visit is Scan over everything, for a fn that keeps nothing.
+	// Visit scans all revisions. fn must not retain its arguments.
 	Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
-	// Stored yields keys and values as the database would hold them.
+	// Stored yields keys and values in their on-disk encoding.
 	Stored(err *error) iter.Seq2[[]byte, []byte]
 	// Generation counts the commits and installs before the Reader was opened.
 	Generation() uint64
 	Close()
 }
 
-// Database is the real store as a node's.
+// Database adapts s to [Store].
 func Database(s *store.Store) Store { return database{s} }
 
 type database struct{ *store.Store }
@@ -53,7 +53,7 @@ type database struct{ *store.Store }
 func (d database) Reader() (Reader, error) {
 	r, err := d.Store.Reader()
 	if err != nil {
-		return nil, err // not a nil *store.Reader in the interface
+		return nil, err // avoid a nil *store.Reader in the interface
 	}
 	return r, nil
 }
@@ -63,7 +63,7 @@ func (d database) Image(ctx context.Context) (raftnode.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The receiver may be of a release that installs a snapshot without checking it.
+	// The receiver may run a release that installs a snapshot without checking it.
 	if err := opened.Verify(ctx); err != nil {
 		opened.Close()
 		return nil, err
@@ -88,7 +88,7 @@ func (l rowsOnly) Rows(bucket string, fn func(key, value []byte) error) error {
 	return l.rows(bucket, fn)
 }
 
-// image is a store's image in the terms of the raft loop.
+// image adapts a store.Image to raftnode.Image.
 type image struct{ *store.Image }
 
 func (i image) Metadata() *raftpb.SnapshotMetadata {

@@ -1,19 +1,19 @@
-// Package node joins the parts of a consensus node: it applies committed entries to the replicated state, stores what they
-// change, publishes an immutable view for readers, tells the outbox, and answers linearizable reads.
+// Package node is the state machine of a member. It applies committed entries, stores their changes,
+// publishes an immutable view for readers, feeds the outbox, and serves linearizable reads.
 //
-// # What it promises
+// # Guarantees
 //
-//   - An entry is applied once: entries at or below the database's consistent index are passed over.
-//   - A write's outcome is handed out only after a view that holds it was published and the feed has it.
-//   - Linearize gives a view that holds everything acknowledged anywhere before the call.
+//   - An entry is applied once: entries at or below the database's consistent index are skipped.
+//   - A write's outcome is delivered only after it is in a published view and in the feed.
+//   - Linearize returns a view with every write acknowledged by any member before the call.
 //   - A View never changes and blocks no writer.
-//   - Who waits for outcomes is told of every term and of every jump of the state, so that lost proposals do not wait.
+//   - Waiting is notified of every term and every snapshot, so that lost proposals fail promptly.
 //
-// # The order of one round of apply
+// # Order of one round of Apply
 //
-//	entries -> Machine.Apply (memory) -> Store.Apply (memory, commit behind) -> publish the view -> outbox -> outcomes
+//	entries -> Machine.Apply (memory) -> Store.Apply (committed later) -> publish the view -> outbox -> outcomes
 //
-// # What it asks of its caller
+// # Caller's duties
 //
-// Views are released, and soon. Run ends before the store is closed.
+// Release views promptly, and end Run before closing the store.
 package node

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// storeBatch passes on what apply changed in the terms of the store; the two packages do not know each other.
+// storeBatch converts a batch between apply and store, which do not import each other.
 func storeBatch(b apply.Batch) store.Batch {
 	out := store.Batch{
 		Index: b.Index, Term: b.Term, ConfState: b.ConfState,
@@ -44,7 +44,7 @@ func (l loader) Rows(bucket string, fn func(key, value []byte) error) error {
 	return l.store.ForEach(bucket, fn)
 }
 
-// RestoreMachine makes the replicated state that a store holds.
+// RestoreMachine loads the replicated state from a store.
 func RestoreMachine(s Store) (*apply.Machine, error) {
 	reader, err := s.Reader()
 	if err != nil {
@@ -54,7 +54,7 @@ func RestoreMachine(s Store) (*apply.Machine, error) {
 	return apply.Restore(loader{store: s, reader: reader})
 }
 
-// confChange reads a membership change of either version.
+// confChange decodes a membership change of either version.
 func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	if entry.GetType() == raftpb.EntryConfChange {
 		cc := &raftpb.ConfChange{}
@@ -70,23 +70,23 @@ func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	return cc, nil
 }
 
-// RingState is what the outbox says after the machine's last entry.
+// RingState returns the outbox position that corresponds to view.
 func RingState(view *apply.View) outbox.State {
 	return outbox.State{
 		Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence(),
 	}
 }
 
-// Image opens a consistent image of the database.
+// Image opens a consistent database snapshot.
 func (n *Node) Image(ctx context.Context) (raftnode.Image, error) {
 	return n.cfg.Store.Image(ctx)
 }
 
-// Durable is the fsynced consistent index of the database.
+// Durable returns the database's fsynced consistent index.
 func (n *Node) Durable() uint64 { return n.cfg.Store.Durable() }
 
-// InstallSnapshot replaces the whole state by a received image. Views opened before keep the old file until they are
-// released; the feed says that the state jumped.
+// InstallSnapshot replaces the whole state with a received snapshot. Existing views keep the old file
+// open until they are released, and the feed reports a jump.
 func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, path string) (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -19,27 +19,27 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// Waiting is who waits on this node for outcomes of commands.
+// Waiting tracks the callers that wait for command outcomes on this node.
 type Waiting interface {
-	// Waits tells whether anybody waits for a command's outcome here.
+	// Waits reports whether a caller waits for the command's outcome.
 	Waits(id uint64) bool
-	// Resolve hands an outcome out.
+	// Resolve delivers an outcome.
 	Resolve(outcome apply.Outcome)
-	// Applied tells that an entry of a term was applied, after Resolve for it and for all entries before.
+	// Applied is called with the term of an applied entry, after Resolve for it and all earlier entries.
 	Applied(term uint64)
-	// Jumped tells that a snapshot took the place of the state: outcomes up to its index do not come.
+	// Jumped is called when a snapshot has replaced the state. Outcomes up to index will not arrive.
 	Jumped(index uint64)
 }
 
-// Raft is what the node asks of the raft loop.
+// Raft is the part of the Raft loop that the node uses.
 type Raft interface {
-	// ReadIndex gives an index that covers everything acknowledged anywhere before the call.
+	// ReadIndex returns an index that covers every write acknowledged before the call.
 	ReadIndex(ctx context.Context) (uint64, error)
-	// ApplyConfChange makes a membership change that was accepted true in raft.
+	// ApplyConfChange applies an accepted membership change to Raft.
 	ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error)
 }
 
-// Config is what a node is made of.
+// Config holds a node's dependencies and settings.
 type Config struct {
 	Machine *apply.Machine
 	Store   Store
@@ -48,56 +48,59 @@ type Config struct {
 	Waiting Waiting
 	// Views, if set, is where the node publishes its views.
 	Views *Views
-	// Changed is called after the member list or the view of the lease-service changed. It must not block.
+	// Changed is called after the member list or the lease-service membership changes. It must not
+	// block.
 	Changed func()
-	// Observer, if set, is told what the node does.
+	// Observer, if set, records metrics.
 	Observer Observer
-	// CompactBatch bounds the keys and revisions of one step of compaction, CompactSleep is the rest between two; 0 means the
-	// default, for the rest also a negative one none.
+	// CompactBatch limits the keys and revisions of one compaction step, and CompactSleep is the pause
+	// between steps. 0 means the default; a negative CompactSleep means no pause.
 	CompactBatch int
 	CompactSleep time.Duration
-	// Busy tells whether steps of compaction have to wait, since the store has enough to do; nil: never.
+	// Busy reports whether compaction should yield because the store is busy. Nil means never.
 	Busy func() bool
-	// Full tells whether no step may be taken now, however much was written: it would wait in the store, and all entries with it; nil: never.
+	// Full reports whether compaction must wait, however far behind it is, because a step would block
+	// in the store and delay all entries. Nil means never.
 	Full func() bool
 }
 
-// Node is the assembly. Apply and InstallSnapshot are called by the raft loop; all else from any goroutine.
+// Node is the state machine of a member. Only the Raft loop calls Apply and InstallSnapshot; the other
+// methods are safe for concurrent use.
 type Node struct {
 	*Views
 	cfg Config
 
-	// mu serialises everything that changes the machine and the store: entries, steps of compaction, installs.
+	// mu serializes changes to the machine and the store: entries, compaction steps and snapshots.
 	mu      sync.Mutex
 	machine *apply.Machine
-	// broken is set once Apply or InstallSnapshot has failed: the machine may be half-way through an entry whose index it has already. Nothing
-	// of it may reach the store or readers any more; the process is about to end.
+	// broken is set once Apply or InstallSnapshot has failed. The machine may hold part of an entry,
+	// which must not reach the store or readers before the process exits.
 	broken bool
 
 	applied progress
-	// revisions and leases count the KV revision and the lease sequence for those who wait for them.
+	// revisions and leases track the KV revision and the lease sequence for waiting readers.
 	revisions, leases progress
 	refresh           chan struct{}
 	compact           chan struct{}
-	// rested is when the next step of compaction may be; it belongs to Run.
+	// rested is the earliest time of the next compaction step. Only Run uses it.
 	rested time.Time
-	// stepped is the index at the last step of compaction; mu guards it.
+	// stepped is the applied index at the last compaction step; mu guards it.
 	stepped uint64
-	// waits counts the steps in a row that waited for the store; mu guards it.
+	// waits counts the consecutive steps that yielded to the store; mu guards it.
 	waits int
-	// behind is the work that was written during a compaction, less what its steps have done since; mu guards it.
+	// behind is the work added by writes during a compaction, minus the work done since; mu guards it.
 	behind int
 	// compacting and commandBegan are for the Observer; mu guards them.
 	compacting   compaction
 	commandBegan time.Time
-	// compacted is advanced to a compact revision once its physical part is done.
+	// compacted advances to a compact revision once its physical compaction is done.
 	compacted progress
 }
 
-// New makes a node whose state is what machine and store hold.
+// New returns a node with the state of cfg.Machine and cfg.Store, and publishes its first view.
 func New(cfg Config) (*Node, error) {
 	n := &Node{Views: cmp.Or(cfg.Views, &Views{}), cfg: cfg, machine: cfg.Machine, refresh: make(chan struct{}, 1), compact: make(chan struct{}, 1)}
-	n.cfg.Machine = nil // an installed snapshot lets it go
+	n.cfg.Machine = nil // so that it is freed when a snapshot replaces it
 	n.cfg.setDefaults()
 	n.listen(n.machine)
 	if err := n.publish(); err != nil {
@@ -113,7 +116,7 @@ func New(cfg Config) (*Node, error) {
 // Deprecated: Set Config.Raft.
 func (n *Node) UseRaft(raft Raft) { n.cfg.Raft = raft }
 
-// Run carries compaction on and keeps the published view fresh until the context ends.
+// Run performs compaction steps and refreshes the published view until ctx ends.
 func (n *Node) Run(ctx context.Context) error {
 	rest := time.NewTimer(0)
 	defer rest.Stop()
@@ -135,7 +138,8 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
-// Step does one piece of what Run does, if there is any, and says whether it did: for a simulation, in the place of Run.
+// Step does one unit of Run's work and reports whether there was any. The simulation calls it instead
+// of Run.
 func (n *Node) Step() (bool, error) {
 	select {
 	case <-n.refresh:
@@ -160,10 +164,10 @@ func (n *Node) refreshView() error {
 	return n.publish()
 }
 
-// Refresh tells the node that the store has a newer generation: readers should move to it. It does not block.
+// Refresh asks Run to move readers to the store's newest generation. It does not block.
 func (n *Node) Refresh() { notify(n.refresh) }
 
-// Apply applies committed entries in order. After an error it may not be called again.
+// Apply applies committed entries in order. It must not be called again after an error.
 func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -178,8 +182,8 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 		return err
 	}
 	if round.reshaped {
-		// A member that is removed ends, and has no vote any more for one that forgot the removal: of two, nobody could lead again. That it is
-		// committed is known by the log alone otherwise, which is not synced for that.
+		// Make the change durable now, since the log's commit index is not synced. A removed member exits,
+		// so if the survivor of two forgot the removal in a crash, it could never be elected again.
 		if err := n.cfg.Store.Flush(context.Background()); err != nil {
 			return err
 		}
@@ -188,21 +192,21 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 	return nil
 }
 
-// round gathers what the entries of one Apply brought.
+// round collects the results of the entries of one Apply.
 type round struct {
 	node      *Node
 	revisions []packed.Run
 	leases    []*feedv1.LeaseChange
 	ops       mvcc.Ops
 	outcomes  [][]apply.Outcome
-	changed   bool // the member list or the view of the lease-service
-	reshaped  bool // who votes
+	changed   bool // the member list or the lease-service membership
+	reshaped  bool // the Raft configuration
 }
 
 func (r *round) apply(entry *raftpb.Entry) error {
 	n := r.node
 	if entry.GetIndex() <= n.machine.Index() {
-		return nil // covered by the database already
+		return nil // already in the database
 	}
 	result, err := r.dispatch(entry)
 	if err != nil {
@@ -242,7 +246,7 @@ func (r *round) applyConf(entry *raftpb.Entry) (apply.Result, error) {
 	if errors.Is(err, raftnode.ErrStopped) {
 		return apply.Result{}, err
 	}
-	// Any other error means that the change does not fit the membership and has no effect, the same on every member.
+	// Any other error means that the change is invalid and has no effect, on every member alike.
 	r.changed, r.reshaped = true, true
 	result := apply.Result{Batch: conf.Batch}
 	if conf.Outcome.ID != 0 {
@@ -270,7 +274,7 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 	return r.node.machine.Apply(entry.GetIndex(), entry.GetTerm(), commands, values)
 }
 
-// decode gives the commands of an entry, nil for an empty one. Requests stay where they are, in data.
+// decode returns the commands of an entry, or nil for an empty one. Requests alias data.
 func decode(data []byte) (*journalv1.Entry, error) {
 	if len(data) == 0 {
 		return nil, nil
@@ -280,7 +284,7 @@ func decode(data []byte) (*journalv1.Entry, error) {
 		return nil, err
 	}
 	for _, c := range commands.GetCommands() {
-		if c.GetMemberAttributes() != nil || c.GetViewChange() != nil { // names that live on would hold on to all of data
+		if c.GetMemberAttributes() != nil || c.GetViewChange() != nil { // long-lived names would pin all of data
 			commands = &journalv1.Entry{}
 			return commands, commands.UnmarshalVT(data)
 		}
@@ -288,11 +292,11 @@ func decode(data []byte) (*journalv1.Entry, error) {
 	return commands, nil
 }
 
-// finish tells everyone about a round whose view is published.
+// finish notifies the outbox, readers and writers once the round's view is published.
 func (r *round) finish() {
 	n := r.node
 	view := n.machine.View()
-	// Also without changes: a compaction moves the compact revision alone, and followers must hear of it.
+	// A compaction changes only the compact revision, and subscribers must learn of that too.
 	if state := RingState(view); len(r.revisions) > 0 || len(r.leases) > 0 || state != n.cfg.Ring.State() {
 		n.cfg.Ring.Append(state, r.revisions, r.leases)
 	}
@@ -313,14 +317,14 @@ func (r *round) finish() {
 	}
 }
 
-// advance wakes those who wait for what the published view holds.
+// advance wakes the readers that wait for the published view.
 func (n *Node) advance(view *apply.View) {
 	n.applied.advance(view.Index)
 	n.revisions.advance(uint64(view.KV.Revision()))
 	n.leases.advance(view.Leases.Sequence())
 }
 
-// publish makes the machine's and the store's present state the view of readers; the caller holds mu (or is New).
+// publish publishes the current state as the readers' view. The caller holds mu, or is New.
 func (n *Node) publish() error {
 	values, err := n.cfg.Store.Reader()
 	if err != nil {

@@ -8,21 +8,21 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Observer is told what a node does, for metrics. It is called by the goroutine that does it and must not block.
+// Observer records a node's metrics. Its methods are called synchronously and must not block.
 type Observer interface {
-	// Command tells how long a command took to be applied.
+	// Command records how long a command took to apply.
 	Command(op apply.Op, failed bool, took time.Duration)
-	// Applied tells what the commands of one round did.
+	// Applied records the operations of one round of entries.
 	Applied(ops mvcc.Ops, leases []*feedv1.LeaseChange)
-	// CompactStep tells how long a step of compaction held everything else up, Compacted how long the whole took, with its rests, and how
-	// many revisions it dropped.
+	// CompactStep records how long a compaction step blocked Apply. Compacted records a compaction's
+	// total duration, including pauses, and the number of revisions that it dropped.
 	CompactStep(took time.Duration)
 	Compacted(took time.Duration, dropped int)
-	// Installing tells that an image begins, or ends, to be made the state.
+	// Installing records the start or end of a snapshot installation.
 	Installing(now bool)
 }
 
-// unobserved is the Observer of a node that nobody looks at.
+// unobserved is the no-op Observer.
 type unobserved struct{}
 
 func (unobserved) Command(apply.Op, bool, time.Duration)   {}
@@ -31,11 +31,11 @@ func (unobserved) CompactStep(time.Duration)               {}
 func (unobserved) Compacted(time.Duration, int)            {}
 func (unobserved) Installing(bool)                         {}
 
-// listen has a machine tell of its commands and of who waits.
+// listen connects a machine's hooks to Waiting and the Observer.
 func (n *Node) listen(machine *apply.Machine) {
 	machine.Waits = n.cfg.Waiting.Waits
 	if n.cfg.Observer == (unobserved{}) {
-		return // no look at the clock
+		return // avoid reading the clock
 	}
 	machine.Applied = func(op apply.Op, failed bool) {
 		now := time.Now()
@@ -44,13 +44,13 @@ func (n *Node) listen(machine *apply.Machine) {
 	}
 }
 
-// compaction is what one physical compaction did until now.
+// compaction accumulates the statistics of one physical compaction.
 type compaction struct {
 	began   time.Time
 	dropped int
 }
 
-// step takes in one step.
+// step records one step.
 func (c *compaction) step(observer Observer, began time.Time, dropped int, done bool) {
 	now := time.Now()
 	observer.CompactStep(now.Sub(began))

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// Linearize gives a view that holds everything acknowledged before the call, by way of a read index. The caller releases
-// it.
+// Linearize uses a read index to return a view with every write acknowledged before the call. The
+// caller releases it.
 func (n *Node) Linearize(ctx context.Context) (*View, error) {
 	index, err := n.cfg.Raft.ReadIndex(ctx)
 	if err != nil {
@@ -28,17 +28,17 @@ func (n *Node) Readable(ctx context.Context) error {
 	return nil
 }
 
-// AtRevision gives a view of at least the given revision, waiting for it. The caller releases it.
+// AtRevision waits for a view of at least the given revision. The caller releases it.
 func (n *Node) AtRevision(ctx context.Context, revision int64) (*View, error) {
 	return n.at(ctx, &n.revisions, uint64(max(0, revision)))
 }
 
-// AtLeaseSequence gives a view of at least the given lease sequence, waiting for it. The caller releases it.
+// AtLeaseSequence waits for a view of at least the given lease sequence. The caller releases it.
 func (n *Node) AtLeaseSequence(ctx context.Context, sequence uint64) (*View, error) {
 	return n.at(ctx, &n.leases, sequence)
 }
 
-// at gives a view in which a number has been reached.
+// at waits for a view in which number has reached least.
 func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, error) {
 	if number.value() < least {
 		hurried, cancel := context.WithCancel(ctx)
@@ -51,10 +51,11 @@ func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, e
 	return n.Current()
 }
 
-// hurry asks for a read index, which brings the leader's commit index along: a leader may tell it late. Without a leader nothing comes of it.
+// hurry requests a read index, whose reply carries a commit index that the leader might otherwise
+// delay. It has no effect without a leader.
 func (n *Node) hurry(ctx context.Context) { _, _ = n.cfg.Raft.ReadIndex(ctx) }
 
-// AwaitCompacted waits until the physical part of the compaction at revision is done.
+// AwaitCompacted waits until the physical compaction at revision is done.
 func (n *Node) AwaitCompacted(ctx context.Context, revision int64) error {
 	return n.compacted.wait(ctx, uint64(max(0, revision)))
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// View is the replicated state as of one applied index together with a reader that holds its values. It is shared by
-// everyone who acquired it; Release gives it back.
+// View is a read snapshot: the replicated state at one applied index and a reader for its values. It
+// is shared and reference-counted; each user calls Release.
 type View struct {
 	*apply.View
-	// Values reads what the view's index names.
+	// Values reads the values that the view's key index refers to.
 	Values Reader
 	refs   atomic.Int64
 }
@@ -23,7 +23,8 @@ func newView(state *apply.View, values Reader) *View {
 	return v
 }
 
-// Hash gives HashKV up to a revision, 0 being the newest. Errors: those of mvcc's Hash, that of ctx, and what reading the database met.
+// Hash returns the HashKV result up to a revision; 0 means the latest. It returns the errors of mvcc's
+// Hash, of ctx, and of reading the database.
 func (v *View) Hash(ctx context.Context, revision int64) (mvcc.KVHash, error) {
 	var damage error
 	hash, err := v.KV.Hash(revision, func(yield func(key, value []byte) bool) {
@@ -33,7 +34,7 @@ func (v *View) Hash(ctx context.Context, revision int64) (mvcc.KVHash, error) {
 			}
 		}
 	})
-	switch { // what was not read is not missing
+	switch { // an interrupted scan must not be reported as missing revisions
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case damage != nil:
@@ -42,7 +43,7 @@ func (v *View) Hash(ctx context.Context, revision int64) (mvcc.KVHash, error) {
 	return hash, err
 }
 
-// acquire takes a reference unless the last one has gone.
+// acquire takes a reference. It reports false if the last one was already released.
 func (v *View) acquire() bool {
 	for {
 		n := v.refs.Load()
@@ -55,7 +56,7 @@ func (v *View) acquire() bool {
 	}
 }
 
-// Release gives the view back; it must not be used afterwards.
+// Release drops a reference. The view must not be used afterwards.
 func (v *View) Release() {
 	if v.refs.Add(-1) == 0 {
 		v.Values.Close()
