@@ -8,11 +8,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// check has any node look at a call that finds no leader: what is wrong with the request its client hears at once, as from etcd. The call itself is
-// not sent, so it may still wait for a leader.
+// check asks any node to validate a call for which there is no leader, so that an invalid request
+// fails immediately, as in etcd. The call itself is not sent, and may still wait for a leader.
 func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
 	endpoint, ok := table.Route(routing.Serializable, 0, "")
-	if !ok || a.checked || a.call.RequireLeader { // that there is none comes first
+	if !ok || a.checked || a.call.RequireLeader { // "no leader" takes precedence over validation
 		return nil, routing.NotSent
 	}
 	check := a.client.begin(a.ctx, &Call{

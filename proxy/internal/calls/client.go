@@ -1,16 +1,17 @@
-// Package calls carries client calls to the consensus tier: each goes in a batch to the node that routing chose, and again
-// elsewhere where that is safe, until the call's time is over.
+// Package calls sends client calls to the consensus tier. Each call is batched to the node that
+// routing selects, and retried elsewhere, when that is safe, until it times out.
 //
-// It promises that a write is carried out at most once: it is sent again only if the node, or the stream that never sent it,
-// is certain. Reads are sent again whatever happened. Every call ends within its own deadline or Config.Timeout, whichever
-// is earlier (to within a quarter of a second; one that is Patient, and Ask, with its context alone), with the answer or with the
-// error that etcd gives in the like case.
+// A write is executed at most once: it is retried only if the node guarantees that it was not
+// proposed, or the stream that it was never sent. Reads are always retried. Every call ends by its
+// own deadline or Config.Timeout, whichever is earlier, with a response or with the error that etcd
+// returns in the same situation. The exceptions are Ask, and Patient calls that a node has
+// accepted; only their context limits them.
 //
-// A call with a streamed answer is a read too: it is tried at one node after the other until a first part has come, within the same
-// time, and has no other end than its own from then on.
+// A call with a streamed response is also a read. It is tried at one node after another, within the
+// same timeout, until the first part arrives. After that it has no timeout.
 //
-// It asks its caller not to change a request's bytes after Do was called, even if Do has returned early: the stream may
-// still hold them.
+// The caller must not modify a request's bytes after calling Do, even if Do has returned early,
+// because the stream may still hold them.
 package calls
 
 import (
@@ -25,13 +26,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// callOverhead is what a call costs on the wire and in memory beside its request, in bytes.
+// callOverhead is the size of a call on the wire and in memory, in bytes, excluding its request.
 const callOverhead = 64
 
-// patience is what a node is told of calls that may take any time: longer than any does.
+// patience is the timeout sent to a node for calls without a server timeout. No call takes that
+// long.
 const patience = 30 * 24 * time.Hour
 
-// Call is one call. Request and SpanContext are shared with the stream from Do on.
+// Call is one call. Once Do is called, Request and SpanContext are shared with the stream.
 type Call struct {
 	Method        consensusv1.Method
 	Class         routing.Class
@@ -39,9 +41,11 @@ type Call struct {
 	SpanContext   []byte
 	MinRevision   int64
 	RequireLeader bool
-	// Large calls may have a large answer: it goes over a stream of its own, so that others need not wait behind it.
+	// Large marks a call that may have a large response. Such calls use a separate stream, so that
+	// they do not delay the others.
 	Large bool
-	// Patient calls end with their context alone once a node has taken them, not with Config.Timeout.
+	// Patient exempts the call from Config.Timeout once a node has accepted it. Only its context
+	// then limits it.
 	Patient bool
 	// checked is the method that a METHOD_CHECK is about.
 	checked consensusv1.Method
@@ -49,29 +53,29 @@ type Call struct {
 	local bool
 }
 
-// Config is what a Client needs.
+// Config configures a Client.
 type Config struct {
 	Name     string
 	Pool     *cluster.Pool
 	Topology *topology.Follower
 	Limits   batch.Limits
-	// Timeout bounds each call; etcd's is 5 s plus two election timeouts.
+	// Timeout limits each call. etcd's is 5 s plus two election timeouts.
 	Timeout time.Duration
 }
 
-// Client makes calls. Its methods may be called from any goroutine.
+// Client sends calls to consensus nodes. It is safe for concurrent use.
 type Client struct {
 	config  Config
 	waiters sync.Pool
 
-	// nodes maps endpoints to node; they are few and looked up by every call.
+	// nodes maps endpoints to node values. There are few, and every call looks one up.
 	nodes sync.Map
 	lag   lagTracker
-	// waiting is how many bytes of writes wait in admission queues.
+	// waiting is the total size in bytes of the writes in admission queues.
 	waiting atomic.Int64
 }
 
-// New makes a Client; streams open with the first calls.
+// New returns a Client. Streams are opened on first use.
 func New(config Config) *Client {
 	return &Client{
 		config:  config,
@@ -108,7 +112,7 @@ func (w *waiter) Done(answer *consensusv1.Answer, err error) {
 	w.done <- result{answer: answer, err: err}
 }
 
-// node gives the way to an endpoint.
+// node returns the node for an endpoint, creating it if necessary.
 func (c *Client) node(endpoint string) node {
 	n, ok := c.nodes.Load(endpoint)
 	if !ok {
@@ -118,8 +122,9 @@ func (c *Client) node(endpoint string) node {
 	return n.(node) //nolint:forcetypeassert // the map holds nothing else
 }
 
-// forget drops what is known of addresses that no member has any longer: they would grow more with each that is replaced under another one. What is
-// still under way there ends with its connection, which the pool closes.
+// forget drops the state of addresses that no longer belong to a member. Otherwise it would grow
+// each time a member is replaced under a new address. Calls still in flight there end when the pool
+// closes the connection.
 func (c *Client) forget() {
 	table := c.config.Topology.Table()
 	deleteUnlisted(&c.nodes, table)

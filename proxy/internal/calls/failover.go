@@ -101,7 +101,8 @@ func (f *failover) timedOut(now, began time.Time, lag *lagTracker) bool {
 	return true
 }
 
-// await waits for the outcome of one attempt, until its failover gives the node up or the call's time is over.
+// await waits for the outcome of one attempt, until failover abandons the node or the call times
+// out.
 func (a *attempts) await(w *waiter, way way, id uint64, endpoint string, table *routing.Table) (result, routing.Outcome) {
 	select {
 	case r := <-w.done: // most reads in the node's own process are answered before Go returns

@@ -11,8 +11,9 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 )
 
-// Ask makes a call to the node at an endpoint and to no other, once, and waits for the answer as long as the context lives: it is for
-// what one member does with its own database, which may take minutes. The error is a gRPC status.
+// Ask sends a call once to the node at an endpoint, without failover, and waits for the response
+// until ctx is done. It is for operations on one member's database, which may take minutes. The
+// error is a gRPC status.
 func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consensusv1.Answer, error) {
 	way, err := c.node(endpoint).way(call.Large)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // protocolVersion is the version of the Calls protocol that this package speaks.
 const protocolVersion = 1
 
-// openTimeout bounds the opening of a stream while a connection is being made.
+// openTimeout limits how long opening a stream may wait for a connection.
 const openTimeout = time.Second
 
 type (
@@ -27,14 +27,15 @@ type (
 
 // node is one endpoint.
 type node interface {
-	// way gives what carries calls there now, those with a large answer or the others.
+	// way returns the current transport to the node, for calls with large responses or for the
+	// others.
 	way(large bool) (way, error)
-	// queue is where writes wait for room on that way.
+	// queue returns the queue in which writes wait for capacity at the node.
 	queue() *admissionQueue
 	Close()
 }
 
-// way is the part of batch.Stream that calls need.
+// way is a transport to a node: the part of batch.Stream that calls need.
 type way interface {
 	Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*consensusv1.Answer]) (id uint64, err error)
 	Cancel(id uint64) bool
@@ -51,7 +52,8 @@ func newNode(endpoint string, config *Config) node {
 	return remote{others: batch.NewHolder(d.open), large: batch.NewHolder(d.open), admission: newAdmissionQueue()}
 }
 
-// remote is a node that streams of batches lead to: answers come one after the other on each, and one of half a gigabyte takes seconds.
+// remote is a node reached over batch streams. Responses on a stream arrive sequentially, and one
+// of half a gigabyte takes seconds, so large responses have their own stream.
 type remote struct {
 	others, large *callHolder
 	admission     *admissionQueue
@@ -71,7 +73,7 @@ func (r remote) Close() {
 	r.large.Close()
 }
 
-// dialer knows how to open the Calls stream to one endpoint.
+// dialer opens the Calls stream to one endpoint.
 type dialer struct {
 	endpoint string
 	config   *Config

@@ -7,19 +7,20 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 )
 
-// Taker is what a connection to a node of the same process may be beside a gRPC connection: it takes calls one by one, without the streams
-// and the batches that a network needs. It does not block, and answers each call once, maybe before Take returns.
+// Taker is an optional interface of a connection to a node in the same process. It accepts calls
+// one at a time, without the streams and batches that a network needs. Take does not block, and
+// calls answer exactly once, possibly before it returns.
 type Taker interface {
 	Take(call *consensusv1.Call, answer func(*consensusv1.Call, *consensusv1.Answer)) (id uint64)
-	// Cancel tells that nobody waits for the answer to a call any more. An id of 0 means nothing.
+	// Cancel signals that the caller no longer waits for the response. An id of 0 is ignored.
 	Cancel(id uint64)
 }
 
-// own is the node of this process.
+// own is the node in this process.
 type own struct {
 	taker  Taker
 	limits *batch.Limits
-	// calls and bytes are of the calls that are not answered yet.
+	// calls and bytes count the calls in flight.
 	calls, bytes atomic.Int64
 	admission    *admissionQueue
 }
@@ -28,10 +29,10 @@ func (o *own) way(bool) (way, error) { return o, nil }
 
 func (o *own) queue() *admissionQueue { return o.admission }
 
-// Close does nothing: the node answers what it was given.
+// Close does nothing. The node still answers the calls that it has accepted.
 func (o *own) Close() {}
 
-// Go hands a call over within the bounds of a stream.
+// Go passes a call to the node, subject to the same limits as a stream.
 func (o *own) Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	if o.calls.Load() >= int64(o.limits.InFlight) || o.bytes.Load() >= int64(o.limits.QueueBytes) && bytes > o.limits.SmallBytes {
 		return 0, batch.ErrFull
@@ -45,7 +46,7 @@ func (o *own) Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*consens
 	}), nil
 }
 
-// Cancel cannot take a call back, for it was sent, but end the work for it.
+// Cancel stops the work on a call. It returns true, because the call has already been sent.
 func (o *own) Cancel(id uint64) bool {
 	if id != 0 {
 		o.taker.Cancel(id)
@@ -53,5 +54,5 @@ func (o *own) Cancel(id uint64) bool {
 	return true
 }
 
-// Withdraw cannot take it back either.
+// Withdraw returns true, because the call has already been sent.
 func (o *own) Withdraw(uint64) bool { return true }

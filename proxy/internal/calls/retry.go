@@ -16,7 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
-// Do makes the call. The error is a gRPC status with etcd's text, whether it came from the node or arose here.
+// Do performs the call, retrying where that is safe. The error is a gRPC status with etcd's text,
+// whether it comes from the node or the proxy.
 func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error) {
 	a := c.begin(ctx, call)
 	defer a.admission.release()
@@ -28,7 +29,7 @@ func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error
 		case outcome == expired, a.notAdmitted():
 			return nil, a.overtime(table)
 		case outcome == routing.Lost && call.Patient:
-			a.idle = time.Now() // that node may have worked for it until now
+			a.idle = time.Now() // the node may have been working on the call until now
 		}
 		step := routing.Next(call.Class, outcome, a.count, a.hint != 0)
 		switch {
@@ -47,7 +48,7 @@ func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error
 	}
 }
 
-// expired is beside the outcomes of routing: the call's time is over.
+// expired is an additional routing.Outcome: the call has timed out.
 const expired routing.Outcome = math.MaxUint8
 
 // attempts is the retry state of one call. Waiting for capacity is left to admission, and giving up on a node to failover.
@@ -56,21 +57,23 @@ type attempts struct {
 	call   *Call
 	ctx    context.Context // lives as long as the call
 	began  time.Time
-	// over is when the call ends if its context does not end before.
+	// over is the call's deadline, unless its context ends earlier.
 	over time.Time
-	// idle is since when no node works for the call, as far as is known: one that refuses it did not.
+	// idle is the time since which no node is known to be working on the call. A refusal does not
+	// count as work.
 	idle time.Time
 
-	// class is the call's, until another member than the leader has failed it.
+	// class starts as the call's class. Spread becomes Linearizable when the call is sent to the
+	// leader.
 	class     routing.Class
 	count     int
 	admission admission
 	// hint is the leader that the last node named, and avoid the endpoint that failed last.
 	hint  uint64
 	avoid string
-	// leader at the first attempt, to tell later whether it was lost.
+	// leader is the first leader seen, used later to detect that it was lost.
 	leader uint64
-	// checked: a node has said whether something is wrong with the request.
+	// checked is set once a node has validated the request.
 	checked bool
 }
 
@@ -131,7 +134,7 @@ func (a *attempts) ask(endpoint string, table *routing.Table) (*consensusv1.Answ
 		a.admission.answered(node, outcome)
 		return answer, outcome
 	}
-	// The waiter is not used again: its outcome may still be on the way.
+	// Do not reuse the waiter, because its result may still arrive.
 	sent := way.Cancel(id)
 	if outcome == routing.Lost && !sent {
 		outcome = routing.NotSent
@@ -158,7 +161,7 @@ func (a *attempts) judge(endpoint string, r result) (*consensusv1.Answer, routin
 	return answer, routing.Answered
 }
 
-// message is made anew for each attempt: one that was sent belongs to its receiver.
+// message returns a new message for each attempt, because a sent message belongs to its receiver.
 func (a *attempts) message() *consensusv1.Call {
 	end := a.over
 	if d, ok := a.ctx.Deadline(); ok && d.Before(end) {
@@ -172,8 +175,8 @@ func (a *attempts) message() *consensusv1.Call {
 	}
 }
 
-// wait pauses before the next attempt, until the topology changes if that is earlier. It returns false if the call's time
-// is over: a call may be patient with a node that works for it, but not with there being none.
+// wait pauses before the next attempt, or until the topology changes. It returns false if the call
+// has timed out. Even a Patient call times out while no node is working on it.
 func (a *attempts) wait(pause time.Duration, changed <-chan struct{}) bool {
 	if pause == 0 {
 		return true
@@ -191,15 +194,16 @@ func (a *attempts) wait(pause time.Duration, changed <-chan struct{}) bool {
 	}
 }
 
-// left is for how long the call may go on without a node that works for it.
+// left returns how long the call may still wait without a node working on it.
 func (a *attempts) left() time.Duration {
 	return min(time.Until(a.over), a.client.config.Timeout-time.Since(a.idle))
 }
 
-// errTooMany refuses what found no room in time. etcd's text; the code is that of its server, which passes on an error without one.
+// errTooMany rejects a call that found no capacity in time. The text is etcd's. So is the code:
+// etcd's server returns this error without a status, which gRPC reports as Unknown.
 var errTooMany = status.Error(codes.Unknown, rpctypes.ErrTooManyRequests.Error())
 
-// overtime is the error of a call whose time is over.
+// overtime returns the error for a call that has timed out.
 func (a *attempts) overtime(table *routing.Table) error {
 	if err := a.ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()

@@ -18,15 +18,17 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
-// Sink takes the parts of a streamed answer in their order, and waits as long as the client does not read. Its error ends the call.
+// Sink receives the parts of a streamed response in order, and blocks while the client is not
+// reading. An error from it ends the call.
 type Sink func(*consensusv1.StreamPart) error
 
-// nodePatience is how long one of several nodes may take until its first part.
+// nodePatience is the timeout for a node's first part when other nodes could be tried.
 const nodePatience = 2 * time.Second
 
-// Stream makes a call whose answer is a stream: a read, from one of the endpoints that route gives in order of preference. Until the
-// first part has come it goes from one to the next for as long as Do would; from then on an error of the node is the client's.
-// Each has a gRPC stream of its own, so that its receiver's pace holds up nobody else, and ends with ctx.
+// Stream performs a read with a streamed response, at one of the endpoints that route returns in
+// order of preference. Until the first part arrives, it fails over between them with the same
+// timeout as Do. After that, a node's error is returned to the client. Each call has its own gRPC
+// stream, which ends with ctx, so a slow receiver does not delay other calls.
 func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Table) []string, sink Sink) error {
 	a := c.begin(ctx, call)
 	tried := 0
@@ -57,7 +59,7 @@ func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Tab
 		}
 		step := routing.Next(call.Class, routing.NotSent, a.count, false)
 		if tried > 0 && tried < len(endpoints) {
-			step.After = 0 // the next one may answer at once
+			step.After = 0 // try the next endpoint immediately
 		}
 		if !a.wait(step.After, changed) {
 			return a.overtime(table)
@@ -72,8 +74,8 @@ func storageFault(call *Call, err error) bool {
 	return call.Method == consensusv1.Method_METHOD_SNAPSHOT && (code == codes.DataLoss || code == codes.ResourceExhausted)
 }
 
-// stream makes one attempt. begun tells that a part has come; then the error is the client's. others is how many endpoints could be
-// asked instead.
+// stream makes one attempt. begun means that a part has arrived, so any error goes to the client.
+// others is the number of endpoints that could be tried instead.
 func (a *attempts) stream(parent context.Context, endpoint string, others int, clusterID uint64, sink Sink) (begun bool, err error) {
 	if err := parent.Err(); err != nil {
 		return true, status.FromContextError(err).Err()
@@ -114,10 +116,11 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 	return begun, a.streamError(ctx, err)
 }
 
-// errSilent ends an attempt at a node that does not begin.
+// errSilent ends an attempt at a node that does not send its first part in time.
 var errSilent = errors.New("no answer in time")
 
-// streamError is the error of an attempt as the client may see it: what gRPC says of a lost connection names addresses inside.
+// streamError converts an attempt's error for the client. It hides gRPC's connection errors, which
+// contain internal addresses.
 func (a *attempts) streamError(ctx context.Context, err error) error {
 	if cause := a.ctx.Err(); cause != nil {
 		return status.FromContextError(cause).Err()
