@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// Config is what a consensus node is told. Flags have etcd's names and defaults where the thing is etcd's.
+// Config configures a consensus node. Flags that etcd also has use etcd's names and defaults.
 type Config struct {
 	Name                string
 	DataDir             string
@@ -34,35 +34,34 @@ type Config struct {
 	ElectionMs          uint
 	SnapshotCount       uint64
 	CatchUpEntries      uint64
-	// SnapshotBytesPerSecond bounds what this member sends of images of its database, to members that lag; 0 is no bound.
+	// SnapshotBytesPerSecond limits the rate at which snapshots are sent; 0 means no limit.
 	SnapshotBytesPerSecond uint64
 	TxnOpsMax              uint
 	RequestBytesMax        uint
 	StrictReconfig         bool
 	ForceNewCluster        bool
 	Space                  SpaceConfig
-	// FeedBufferBytes bounds the newest changes kept in memory for watch-hubs that fill a gap.
+	// FeedBufferBytes limits the recent changes kept in memory for watch-hubs that fill a gap.
 	FeedBufferBytes uint
-	// Consistency is when the members' key spaces are compared.
+	// Consistency schedules the comparison of the members' key spaces.
 	Consistency Consistency
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
-	// logSegmentBytes is the size of the log's segments; 0 is the log's default. Tests do without 64 MiB of zeros for each node.
+	// logSegmentBytes is the size of the log's segments; 0 means the default. Tests use small ones.
 	logSegmentBytes int64
-	// onSnapshot is called at each step of installing a received snapshot. Tests end the node there.
+	// onSnapshot is called at each step of installing a received snapshot. Tests crash the node there.
 	onSnapshot func(step raftnode.SnapshotStep) error
-	// Tests put another file system under the log, and hold back the database's commits; nil: neither.
+	// logFS and tuneStore let tests replace the log's file system and delay database commits.
 	logFS     vfs.FS
 	tuneStore func(*store.Options)
-	// healthInterval is etcd's 5 s; tests do not wait that long. requestTimeout is etcd's too, unless a test needs to see that a call ends sooner
-	// also on a slow machine. catchUpTimeout is short unless a test needs to see that a member catches up.
+	// These durations let tests override the defaults in limits; 0 means the default.
 	healthInterval, requestTimeout, catchUpTimeout time.Duration
 	// discovered is the result of Join.
 	discovered bootstrap.Result
-	// diskFree tells the free bytes of the disk; nil: the file system is asked.
+	// diskFree lets tests replace the file system's count of free bytes.
 	diskFree func() (int64, error)
 
-	// What follows is declared by DeclareProcess, for a node that is a process of its own.
+	// DeclareProcess declares the remaining fields, for a node that runs as its own process.
 
 	ListenAdminURLs   *config.URLs
 	ListenMetricsURLs *config.URLs
@@ -72,21 +71,21 @@ type Config struct {
 	LogLevel          *config.LogLevel
 }
 
-// Defaults that etcd has too.
+// Defaults.
 const (
 	defaultClientURL  = "http://localhost:2379"
 	defaultFeedBuffer = 32 << 20
-	// defaultSnapshotRate is half of what a network of 1 Gbit/s carries, so that an image leaves as much to writes. The database of
-	// etcd's default quota, 2 GiB, takes half a minute.
+	// defaultSnapshotRate is half of a 1 Gbit/s link, which leaves the other half to writes. A database
+	// at etcd's default quota of 2 GiB takes about 30 s.
 	defaultSnapshotRate = 64 << 20
-	// snapshotRateLeast is the least rate: a slower image would look like one that stalls.
+	// snapshotRateLeast is the minimum rate. A slower transfer would look stalled.
 	snapshotRateLeast = 1 << 20
 
 	healthIntervalDefault = 5 * time.Second
 	catchUpTimeoutDefault = 100 * time.Millisecond
 )
 
-// NewConfig gives the defaults.
+// NewConfig returns a Config with defaults. DeclareMember sets the defaults of the remaining flags.
 func NewConfig() *Config {
 	return &Config{
 		ListenPeerURLs:      config.NewURLs(config.Listen, bootstrap.DefaultPeerURL),
@@ -102,7 +101,7 @@ func NewConfig() *Config {
 	}
 }
 
-// DeclareMember declares the flags of a member of the cluster, which standalone has too.
+// DeclareMember declares the flags of a cluster member, which the standalone server has too.
 func (c *Config) DeclareMember(set *config.Set) {
 	set.Group("Member", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", bootstrap.DefaultName, "human-readable name of this member")
@@ -133,7 +132,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 	c.Consistency.declare(set)
 }
 
-// DeclareProcess declares the flags of a node that is a process of its own.
+// DeclareProcess declares the flags of a node that runs as its own process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Services", func(f *pflag.FlagSet) {
 		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster and Maintenance for this one member")
@@ -148,7 +147,8 @@ func (c *Config) processFlags() process.Flags {
 	}
 }
 
-// Finish fills in what depends on other flags and checks everything that can be checked without touching the disk.
+// Finish fills in the defaults that depend on other flags and validates the settings. It writes
+// nothing, but may resolve host names. Call it before Join and Open.
 func (c *Config) Finish() error {
 	if rate := c.SnapshotBytesPerSecond; rate > 0 && rate < snapshotRateLeast {
 		return failure.New(failure.Config, fmt.Sprintf(
@@ -192,7 +192,7 @@ func (c *Config) startURLs() []string {
 }
 
 func (c *Config) limits() edge.Limits {
-	// etcd's rules: a request may take 5 s and two elections; a lease lives for at least one and a half elections.
+	// As in etcd, a request may take 5 s plus two election timeouts, and a lease lasts at least 1.5.
 	election := c.election()
 	const requestBase = 5 * time.Second
 	lease := election * 3 / 2
@@ -205,8 +205,9 @@ func (c *Config) limits() edge.Limits {
 	}
 }
 
-// PeerURLs are this node's own peer URLs, and behind them those of the other members as far as they are known: where a proxy beside this
-// node finds the cluster. One that is forced anew has no others: what is left of them may speak of a later term, which has no leader here.
+// PeerURLs returns this node's peer URLs followed by those of the other known members. A proxy in the
+// same process finds the cluster there. With --force-new-cluster the others are omitted, because they
+// may report a later term that has no leader in the new cluster.
 func (c *Config) PeerURLs() ([]string, error) {
 	if c.ForceNewCluster {
 		return c.AdvertisePeerURLs.Strings(), nil

@@ -10,18 +10,19 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// etcd's feature gates that are supported, off unless asked for, as in etcd.
+// The supported etcd feature gates. As in etcd, they are off by default.
 const (
 	gateInitialCheck = "InitialCorruptCheck"
 	gateCompactHash  = "CompactHashCheck"
 )
 
-// Consistency is when the members' key spaces are compared. Everything is off by default, as in etcd: a comparison reads the whole key
-// space of every member once.
+// Consistency schedules the comparison of the members' key spaces. As in etcd, all checks are off by
+// default, because each reads the whole key space of every member.
 type Consistency struct {
-	// CheckTime is the time between the leader's comparisons; 0 is off.
+	// CheckTime is the interval between the leader's comparisons; 0 disables them.
 	CheckTime time.Duration
-	// CompactHashCheckTime is how often the leader looks whether there was a compaction to compare at, if that gate is open.
+	// CompactHashCheckTime is the interval between comparisons of compaction hashes, if the
+	// CompactHashCheck gate is enabled.
 	CompactHashCheckTime time.Duration
 	Gates                *config.FeatureGates
 }

@@ -1,7 +1,7 @@
-// Package app is the consensus node as a process or as a part of one: its configuration, its parts in the order of their
-// start, and its offline commands.
+// Package app configures a consensus node and wires up its internal packages.
 //
-// Join asks the other members who this one is, if it has no data yet. Open takes the data directory and builds the node without listening
-// anywhere; Register and RegisterAdmin put its services on whatever server the caller has; Parts run it. Run does all of that for a process
-// of its own. Standalone uses the same steps with the direct binding beside the network one.
+// [Main] runs a node as its own process. A program that embeds one takes the same steps:
+// [Config.Finish] validates the flags, [JoinWith] determines the member's identity, [Open] opens the
+// data directory and builds the node, [Node.Register] and [Node.RegisterAdmin] put its services on the
+// caller's servers, [Node.Parts] run it, and [Node.Close] releases the data directory.
 package app

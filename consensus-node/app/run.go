@@ -26,7 +26,8 @@ import (
 // Program is the name of the process and of its traces.
 const Program = "consensus-node"
 
-// Main is the process: it picks the command, reads the configuration and runs until the context ends. Errors are one line each.
+// Main runs the subcommand that the arguments name, or else a node until ctx ends. Errors are one line
+// each.
 func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	if len(src.Args) > 1 && src.Args[0] == "log" && src.Args[1] == "dump" {
 		src.Args = src.Args[2:]
@@ -105,7 +106,8 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	return p.Run(ctx, 0, parts...)
 }
 
-// PeerBytesMax bounds one message on the peer address, the same for all members whatever they let in themselves.
+// PeerBytesMax limits one message on the peer address. It is the same for all members, whatever their
+// --max-request-bytes.
 const PeerBytesMax = 64 << 20
 
 // httpHandler serves /metrics and /health.
@@ -128,9 +130,9 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 	return telemetry.WithProfiles(n.cfg.Profiles, mux)
 }
 
-// announceReady says that the node serves, once it can answer a linearizable read.
+// announceReady prints the ready line once the node can serve a linearizable read.
 func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdout io.Writer) {
-	if n.machine.Readable(ctx) != nil { // it waits as long as there is no leader; what ends it is the node's end
+	if n.machine.Readable(ctx) != nil { // waits for a leader; fails only at shutdown
 		return
 	}
 	admin.SetServing(true)

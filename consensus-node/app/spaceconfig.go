@@ -17,9 +17,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// SpaceConfig says how much a member stores and when history is dropped, in etcd's flags.
+// SpaceConfig holds etcd's flags for the storage quota and for compaction.
 type SpaceConfig struct {
-	// QuotaBytes is the flag: 0 means etcd's default, negative none.
+	// QuotaBytes is the quota; 0 means etcd's default and a negative value means none.
 	QuotaBytes       int64
 	CompactMode      *config.Choice
 	CompactRetention string
@@ -27,7 +27,7 @@ type SpaceConfig struct {
 	CompactBatch uint
 	CompactSleep time.Duration
 
-	retention int64 // what CompactRetention means
+	retention int64 // the parsed CompactRetention
 }
 
 func newSpaceConfig() SpaceConfig {
@@ -55,12 +55,12 @@ func (c *SpaceConfig) finish() error {
 	return nil
 }
 
-// unboundedMapBytes is the address space of a database without a quota: 256 GiB. It costs nothing until it is used; a file that
-// fills three quarters of it raises the alarm, and the next start maps twice the file.
+// unboundedMapBytes is the mmap size of a database without a quota. Unused address space is free. A
+// file that fills three quarters of it raises the alarm, and the next start maps twice the file size.
 const unboundedMapBytes = 256 << 30
 
-// mapBytes is the address space that the database may grow into: twice the quota, so that deletions, revocations and pages that
-// readers hold have room when the quota is used up.
+// mapBytes returns the database's mmap size. It is twice the quota, which leaves space for deletions,
+// revocations and pages pinned by readers once the quota is reached.
 func (c *SpaceConfig) mapBytes() int {
 	bytes := quota.Bytes(c.QuotaBytes)
 	if bytes < 0 {
@@ -70,7 +70,7 @@ func (c *SpaceConfig) mapBytes() int {
 	return max(store.DefaultMapBytes, int(2*min(bytes, boundMax)))
 }
 
-// warn logs what an operator should know of the settings.
+// warn logs questionable settings.
 func (c *SpaceConfig) warn(log *slog.Logger) {
 	if c.QuotaBytes > quota.SuggestedMaxBytes {
 		log.Warn("quota exceeds the maximum value that etcd suggests", "quota_bytes", c.QuotaBytes, "suggested_max_bytes", int64(quota.SuggestedMaxBytes))
