@@ -86,7 +86,8 @@ func classifyRange(request []byte, table *routing.Table) routing.Class {
 	return routing.Linearizable
 }
 
-// classifyTxn sends to the leader what writes, and what reads linearizably too: to tell those apart costs as much as it would save.
+// classifyTxn sends both writing and linearizable read-only transactions to the leader.
+// Distinguishing them would cost as much as it saves.
 func classifyTxn(request []byte, _ *routing.Table) routing.Class {
 	if wire.TxnSerializable(request) {
 		return routing.Serializable
@@ -94,8 +95,8 @@ func classifyTxn(request []byte, _ *routing.Table) routing.Class {
 	return routing.Write
 }
 
-// classifyAlarm has the list of alarms come from where a read does: its header names the member beside this proxy, which tools compare with the
-// members that the alarms name.
+// classifyAlarm routes a request to list alarms like a read. Its header then names this proxy's
+// local member, which tools compare with the members named in the alarms.
 func classifyAlarm(request []byte, _ *routing.Table) routing.Class {
 	if wire.AlarmChanges(request) {
 		return routing.Write
@@ -103,8 +104,8 @@ func classifyAlarm(request []byte, _ *routing.Table) routing.Class {
 	return routing.Linearizable
 }
 
-// classifyMemberList sends MemberList to the leader also where any member would do: etcdctl 3.4 waits after a MemberAdd until Get and MemberList
-// are answered by the same one.
+// classifyMemberList sends MemberList to the leader even if any member could serve it, because
+// after a MemberAdd etcdctl 3.4 waits until the same member answers both Get and MemberList.
 func classifyMemberList(request []byte, table *routing.Table) routing.Class {
 	if wire.MemberListLinearizable(request) || table.Own == "" && reachesLeader(table) {
 		return routing.Linearizable
@@ -112,8 +113,9 @@ func classifyMemberList(request []byte, table *routing.Table) routing.Class {
 	return routing.Serializable
 }
 
-// ofMember is for what each member of etcd answers for itself: a proxy asks its own node, or the leader if it has none. MoveLeader may be
-// asked again of the next leader as a read may: it has nothing to do if that is the one to lead.
+// ofMember routes calls that each etcd member answers for itself: to the local node, or to the
+// leader if there is none. Like a read, MoveLeader is safe to retry at the next leader, where it is
+// a no-op if that member is the target.
 func ofMember(_ []byte, table *routing.Table) routing.Class {
 	if table.Own != "" {
 		return routing.Member
@@ -121,8 +123,8 @@ func ofMember(_ []byte, table *routing.Table) routing.Class {
 	return routing.Linearizable
 }
 
-// classifyStatus sends Status to the proxy's own node or to the leader, and to any member while there is none: that is when
-// people ask.
+// classifyStatus sends Status to the local node, or else to the leader. If no leader is reachable,
+// it uses any member, because that is when operators need Status most.
 func classifyStatus(_ []byte, table *routing.Table) routing.Class {
 	switch {
 	case table.Own != "":
@@ -133,7 +135,8 @@ func classifyStatus(_ []byte, table *routing.Table) routing.Class {
 	return routing.Serializable
 }
 
-// reachesLeader tells whether the leader can be asked: others may know one that this proxy is cut off from.
+// reachesLeader reports whether the leader is reachable. Other members may know a leader that this
+// proxy cannot reach.
 func reachesLeader(table *routing.Table) bool {
 	_, ok := table.Route(routing.Linearizable, 0, "")
 	return ok

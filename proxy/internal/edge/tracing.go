@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// keepAliveTrace makes a server span of each keepalive of a stream: the stream itself may last for months. It is nil while tracing
-// is off.
+// keepAliveTrace returns a Trace that creates one server span per keepalive, because the stream
+// itself may last for months. It returns nil if tracing is disabled.
 func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
 	if e.config.Tracer == nil {
 		return nil
@@ -37,7 +37,7 @@ func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
 	}
 }
 
-// span starts the server span of a call; nil while tracing is off.
+// span starts the server span of a call. The span is nil if tracing is disabled.
 func (e *Edge) span(ctx context.Context, name string) (context.Context, trace.Span) {
 	if e.config.Tracer == nil {
 		return ctx, nil
@@ -45,8 +45,8 @@ func (e *Edge) span(ctx context.Context, name string) (context.Context, trace.Sp
 	return e.start(telemetry.Incoming(ctx), name)
 }
 
-// start starts the server span of a service/method by OpenTelemetry's conventions for RPC. Attributes are made for spans that
-// are kept.
+// start starts the server span for a service/method name, following OpenTelemetry's RPC
+// conventions. It sets attributes only on recorded spans.
 func (e *Edge) start(ctx context.Context, name string) (context.Context, trace.Span) {
 	ctx, span := e.config.Tracer.Start(ctx, name, e.server...)
 	if span.IsRecording() {
