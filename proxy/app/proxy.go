@@ -222,7 +222,7 @@ func (p *Proxy) fence(ctx context.Context) (watch.Fence, error) {
 	}
 	var fence consensusv1.FenceResponse
 	if err := proto.Unmarshal(answer.GetResponse(), &fence); err != nil {
-		return watch.Fence{}, fmt.Errorf("app: malformed fence: %w", err)
+		return watch.Fence{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
 	}
 	return watch.Fence{
 		Header: wire.Header{

@@ -21,7 +21,7 @@ var (
 	ErrNotSent = errors.New("batch: stream ended before the call was sent")
 	// ErrLost means that the stream ended after the call was sent. It may or may not have been
 	// executed.
-	ErrLost = errors.New("batch: stream ended before the answer came")
+	ErrLost = errors.New("batch: stream ended before the response arrived")
 	// ErrFull means that the call was rejected because too many calls are queued or in flight.
 	ErrFull = errors.New("batch: too many calls in flight")
 )

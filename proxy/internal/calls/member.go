@@ -33,7 +33,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	case r := <-w.done:
 		switch {
 		case r.err != nil:
-			return nil, status.Errorf(codes.Unavailable, "holdfast: the connection to the member at %s was lost: whether it did as asked is not known", endpoint)
+			return nil, status.Errorf(codes.Unavailable, "holdfast: the connection to the member at %s was lost; the request may or may not have completed", endpoint)
 		case r.answer.GetCode() != 0:
 			return nil, status.Error(codes.Code(r.answer.GetCode()), r.answer.GetMessage())
 		}

@@ -97,7 +97,7 @@ func (n *dialer) open() (*callStream, error) {
 	}})
 	if err != nil || !timer.Stop() {
 		cancel()
-		return nil, fmt.Errorf("calls: greet %s: %w", n.endpoint, cmp.Or(err, context.DeadlineExceeded))
+		return nil, fmt.Errorf("calls: handshake with %s: %w", n.endpoint, cmp.Or(err, context.DeadlineExceeded))
 	}
 	return batch.Open[*consensusv1.Call, *consensusv1.Answer](
 		&binding{stream: stream, clusterID: clusterID}, cancel, n.config.Limits,
@@ -123,15 +123,15 @@ func (b *binding) Recv() ([]*consensusv1.Answer, uint64, error) {
 	if hello := message.GetHello(); hello != nil {
 		switch {
 		case hello.GetVersion() != protocolVersion:
-			return nil, 0, fmt.Errorf("calls: node speaks protocol %d, this proxy %d", hello.GetVersion(), protocolVersion)
+			return nil, 0, fmt.Errorf("calls: node uses protocol version %d, but this proxy uses %d: run compatible releases", hello.GetVersion(), protocolVersion)
 		case b.clusterID != 0 && hello.GetClusterId() != b.clusterID:
-			return nil, 0, fmt.Errorf("calls: node belongs to cluster %016x, this proxy serves %016x",
+			return nil, 0, fmt.Errorf("calls: node belongs to cluster %016x, but this proxy serves %016x: check --consensus-endpoints",
 				hello.GetClusterId(), b.clusterID)
 		}
 		b.greeted = true
 	}
 	if !b.greeted && len(message.GetAnswers()) > 0 {
-		return nil, 0, errors.New("calls: answers came before the node's greeting")
+		return nil, 0, errors.New("calls: node sent responses before its handshake")
 	}
 	return message.GetAnswers(), message.GetTaken(), nil
 }

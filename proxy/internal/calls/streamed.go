@@ -117,7 +117,7 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 }
 
 // errSilent ends an attempt at a node that does not send its first part in time.
-var errSilent = errors.New("no answer in time")
+var errSilent = errors.New("timed out waiting for the node's first response")
 
 // streamError converts an attempt's error for the client. It hides gRPC's connection errors, which
 // contain internal addresses.

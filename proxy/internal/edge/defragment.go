@@ -14,7 +14,7 @@ import (
 )
 
 // errNoMember is returned while no member is known.
-var errNoMember = status.Error(codes.Unavailable, "holdfast: no member of the cluster is known yet")
+var errNoMember = status.Error(codes.Unavailable, "holdfast: no cluster member is known yet; retry when the proxy has reached a consensus node")
 
 // defragmentMax limits one round over all members, so that an unresponsive member cannot block the
 // next round.

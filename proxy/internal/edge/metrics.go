@@ -58,18 +58,18 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 			Name: "grpc_server_msg_sent_total", Help: "Total number of messages sent to clients.",
 		}, labels),
 		broken: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "etcd_network_server_stream_failures_total", Help: "Streams whose messages could not be received or sent although the client was there.",
+			Name: "etcd_network_server_stream_failures_total", Help: "Total number of stream send and receive failures, excluding client disconnects.",
 		}, []string{"Type", "API"}),
 		gotBytes:  counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages received from clients."),
 		events:    counter("etcd_debugging_mvcc_events_total", "Total number of events sent to watchers."),
 		sentBytes: counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages sent to clients."),
 		watches:   gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers."),
 		streams:   gauge("etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams."),
-		slow:      gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers off the live path because of slow clients."),
-		lag:       gauge("holdfast_watch_proxy_lag_revisions", "Revisions known to exist that a watch-hub in use has not told yet."),
-		lagTime:   gauge("holdfast_watch_proxy_lag_seconds", "How long a watch-hub in use has been behind, up to a minute."),
+		slow:      gauge("etcd_debugging_mvcc_slow_watcher_total", "Number of watchers suspended because their clients read too slowly."),
+		lag:       gauge("holdfast_watch_proxy_lag_revisions", "Number of revisions by which the slowest watch-hub in use lags the latest known revision."),
+		lagTime:   gauge("holdfast_watch_proxy_lag_seconds", "Seconds for which the slowest watch-hub in use has been lagging, up to 60."),
 		moved: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_watch_moved_total", Help: "Watches registered anew with a watch-hub, by cause.",
+			Name: "holdfast_watch_moved_total", Help: "Total number of watches re-registered with a watch-hub, by cause.",
 		}, []string{"cause"}),
 		hasLeader: gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not."),
 	}

@@ -303,7 +303,7 @@ func (h *Hubs) lost(l *link, err error) {
 	if len(regs) == 0 {
 		level = slog.LevelDebug // usually a repeated connection attempt
 	}
-	h.config.Log.Log(ctx, level, "watch-hub left", "hub", l.hub.Name, "address", l.hub.Address, "registrations", len(regs), "error", err)
+	h.config.Log.Log(ctx, level, "watch-hub stream closed", "hub", l.hub.Name, "address", l.hub.Address, "registrations", len(regs), "error", err)
 	h.moved(HubLost, len(regs))
 	for _, reg := range regs {
 		reg.broken()

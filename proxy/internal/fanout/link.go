@@ -43,7 +43,7 @@ const silenceMax = 5 * time.Second
 // response to arrive before muteAfter.
 const askAfter = time.Second
 
-var errSilent = errors.New("nothing was heard for too long")
+var errSilent = errors.New("timed out waiting for a message")
 
 // change is one registration or cancellation on its way to a hub.
 type change struct {
@@ -194,7 +194,7 @@ func (l *link) run(ctx context.Context) error {
 		return fmt.Errorf("fanout: open stream to hub %s: %w", l.hub.Name, err)
 	}
 	if err := stream.Send(&watchv1.HubRequest{Name: l.hubs.config.Name}); err != nil {
-		return fmt.Errorf("fanout: greet hub %s: %w", l.hub.Name, err)
+		return fmt.Errorf("fanout: handshake with hub %s: %w", l.hub.Name, err)
 	}
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -310,7 +310,7 @@ func (l *link) judge(r *watchv1.HubResponse) {
 		l.behind.Store(false)
 	case len(r.GetDeliveries())+len(r.GetEnded())+len(r.GetJoined()) == 0 && r.GetLiveTo() == r.GetLiveFrom():
 		if !l.behind.Swap(true) {
-			l.hubs.config.Log.Info("a watch-hub is behind", "hub", l.hub.Name, "revision", r.GetLiveTo(), "due", l.hubs.due.Load())
+			l.hubs.config.Log.Info("watch-hub is lagging", "hub", l.hub.Name, "revision", r.GetLiveTo(), "due", l.hubs.due.Load())
 			l.hubs.signal()
 		}
 	}

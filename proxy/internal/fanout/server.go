@@ -71,7 +71,7 @@ func NewServer(config Config) *Server {
 	case *interval <= 0:
 		*interval = NotifyIntervalDefault
 	case *interval < NotifyIntervalShortest:
-		config.Log.Warn("the interval of progress notices was raised to the least", "asked", *interval, "interval", NotifyIntervalShortest)
+		config.Log.Warn("--watch-progress-notify-interval is too short; using the minimum", "asked", *interval, "interval", NotifyIntervalShortest)
 		*interval = NotifyIntervalShortest
 	}
 	return &Server{config: config, crew: newCrew()}
@@ -216,7 +216,7 @@ func (cs *clientStream) fence(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			cs.server.config.Log.Debug("watch waits for a fence", "error", err)
+			cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
 			select {
 			case <-time.After(fenceRetry + rand.N(fenceRetry)):
 			case <-ctx.Done():

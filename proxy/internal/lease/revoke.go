@@ -193,7 +193,7 @@ func (r *revoking) stop(ctx context.Context) error {
 			return status.FromContextError(err).Err()
 		}
 		r.missed = true
-		r.service.log.Warn("lease owner not reached, revoking without its word", "lease", r.lease, "owner", to.name)
+		r.service.log.Warn("lease owner is unreachable; revoking without its confirmation", "lease", r.lease, "owner", to.name)
 		return nil
 	}
 }

@@ -58,7 +58,7 @@ func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv
 			return answer, err
 		}
 	}
-	return nil, status.Error(codes.Unavailable, "etcdserver: the lease is revoked and granted again all the time")
+	return nil, status.Error(codes.Unavailable, "etcdserver: the lease was repeatedly revoked and granted during the request; retry")
 }
 
 // timeToLive makes one attempt. It returns nil, nil if the lease ended between the two queries.
@@ -72,7 +72,7 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	}
 	var response pb.LeaseTimeToLiveResponse
 	if err := proto.Unmarshal(answer.GetResponse(), &response); err != nil {
-		return nil, status.Error(codes.Internal, "proxy: malformed answer of the consensus node")
+		return nil, status.Error(codes.Internal, "proxy: malformed LeaseTimeToLive response from the consensus node")
 	}
 	if response.GetTTL() == -1 {
 		return answer, nil

@@ -95,7 +95,7 @@ func (s *Server) ask(ctx context.Context, m *member) error {
 		return err
 	}
 	if id := response.GetHeader().GetMemberId(); id != m.ID {
-		return fmt.Errorf("member %x answers at this address", id)
+		return fmt.Errorf("a different member (%x) is running at this address", id)
 	}
 	m.status, m.description = response, description
 	return nil
