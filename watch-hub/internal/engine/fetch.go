@@ -172,7 +172,7 @@ func (e *Engine) fill(ctx context.Context) {
 		return
 	}
 	e.config.Metrics.gaps.WithLabelValues(string(need.Cause)).Inc()
-	e.config.Log.Debug("filling a gap", "cause", string(need.Cause), "after", need.After, "up_to", need.UpTo)
+	e.config.Log.Debug("backfilling missed changes", "cause", string(need.Cause), "after", need.After, "up_to", need.UpTo)
 	e.tasks.Go(func() {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
 			taken := make(chan struct{})

@@ -18,9 +18,9 @@ func (e *Engine) judge(now time.Time) {
 	switch unfit := cutOff || lag >= lagMax; {
 	case e.unfit.Swap(unfit) == unfit:
 	case unfit:
-		e.config.Log.Warn("proxies are asked to prefer other hubs", "lag", lag, "reaches_a_current_node", !cutOff)
+		e.config.Log.Warn("hub is unhealthy; asking proxies to prefer other hubs", "lag", lag, "reaches_a_current_node", !cutOff)
 	default:
-		e.config.Log.Info("the hub is fit for watches again")
+		e.config.Log.Info("hub is healthy again")
 	}
 }
 

@@ -31,20 +31,20 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 			prometheus.CounterOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help}, []string{"cause"})
 	}
 	m := &Metrics{
-		gaps:       causes("gaps_total", "Times that changes were missing, or may have been, by what showed it."),
-		backfills:  causes("backfills_total", "Gaps that were filled from a node's history, by what had shown them."),
-		fetches:    counter("history_fetches_total", "Requests for the history of registrations older than the window."),
-		lookups:    counter("previous_lookups_total", "Previous values that were asked of a node."),
-		revisions:  counter("revisions_total", "Revisions matched for live registrations."),
-		deliveries: counter("deliveries_total", "Deliveries of live changes put into the queues of proxies."),
-		watchers:   gauge("hub_watchers", "Registrations held."),
-		live:       gauge("hub_live_watchers", "Registrations that need no catching up."),
-		streams:    gauge("hub_streams", "Streams of proxies."),
-		position:   gauge("hub_position_revision", "Revision up to which every change was matched."),
-		lag:        gauge("lag_revisions", "Revisions known to exist that were not matched yet."),
-		lagSeconds: gauge("lag_seconds", "How long a revision has been known to exist without being matched."),
-		span:       gauge("window_revisions", "Revisions that the window spans."),
-		spanBytes:  gauge("window_bytes", "Size of the changes in the window."),
+		gaps:       causes("gaps_total", "Total number of detected or suspected gaps in the change feed, by cause."),
+		backfills:  causes("backfills_total", "Total number of gaps filled from a node's history, by cause."),
+		fetches:    counter("history_fetches_total", "Total number of history requests for watches that start before the in-memory window."),
+		lookups:    counter("previous_lookups_total", "Total number of previous values requested from a node."),
+		revisions:  counter("revisions_total", "Total number of revisions matched against live watches."),
+		deliveries: counter("deliveries_total", "Total number of deliveries created for live changes."),
+		watchers:   gauge("hub_watchers", "Number of watches registered with this hub."),
+		live:       gauge("hub_live_watchers", "Number of registered watches that are caught up."),
+		streams:    gauge("hub_streams", "Number of open proxy streams."),
+		position:   gauge("hub_position_revision", "Revision up to which all changes have been matched against watches."),
+		lag:        gauge("lag_revisions", "Number of known revisions that have not been matched against watches yet."),
+		lagSeconds: gauge("lag_seconds", "Seconds for which a known revision has been waiting to be matched against watches."),
+		span:       gauge("window_revisions", "Number of revisions in the in-memory window of recent changes."),
+		spanBytes:  gauge("window_bytes", "Size in bytes of the in-memory window of recent changes."),
 	}
 	if registerer == nil { // metrics are not exported
 		return m

@@ -172,7 +172,7 @@ func (s *stream) tell(ctx context.Context) {
 }
 
 func (e *Engine) open(s *stream, name string) {
-	e.config.Log.Info("proxy joined", "proxy", name, "stream", s.id)
+	e.config.Log.Info("proxy connected", "proxy", name, "stream", s.id)
 	e.streams[s.id] = s
 	e.core.Open(s.id, s.queue)
 	if e.leaving {
@@ -182,7 +182,7 @@ func (e *Engine) open(s *stream, name string) {
 }
 
 func (e *Engine) close(s *stream, name string) {
-	e.config.Log.Info("proxy left", "proxy", name, "stream", s.id)
+	e.config.Log.Info("proxy disconnected", "proxy", name, "stream", s.id)
 	s.lane.Close()
 	delete(e.streams, s.id)
 	e.core.Close(s.id)

@@ -115,7 +115,7 @@ func (f *Feeder) busSpeaks() bool {
 func (f *Feeder) fromBus(message bus.Message) {
 	m, err := bus.Decode[feedv1.Message](message)
 	if err != nil {
-		f.config.Log.Warn("a message on the bus is not readable", "subject", message.Subject, "error", err)
+		f.config.Log.Warn("cannot decode a bus message", "subject", message.Subject, "error", err)
 		f.config.Gap("malformed")
 		return
 	}
@@ -150,7 +150,7 @@ func (f *Feeder) busGap(cause bus.Cause) {
 
 // Reasons to end a direct stream: the bus has recovered, or the node is lagging.
 var (
-	errSteady = errors.New("source: the bus speaks again")
+	errSteady = errors.New("source: the bus has recovered")
 	errLag    = errors.New("source: the node is behind the leader")
 )
 
@@ -170,7 +170,7 @@ func (f *Feeder) direct(ctx context.Context) {
 			if spoke > steadyFor || time.Since(f.told[node]) >= tellEvery {
 				level, f.told[node] = slog.LevelInfo, time.Now()
 			}
-			f.config.Log.Log(ctx, level, "left a node's feed", "endpoint", node, "error", err)
+			f.config.Log.Log(ctx, level, "stopped following a node's change feed", "endpoint", node, "error", err)
 			if spoke > steadyFor {
 				wait = roundFirst
 				break // the stream worked for a while, so start again with the leader
@@ -202,7 +202,7 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 	f.mu.Unlock()
 	err = f.config.Nodes.Feed(ctx, node, f.config.Name, func(m *feedv1.Message) error {
 		if m.GetClusterId() != f.config.ClusterID {
-			return fmt.Errorf("source: %s is of cluster %x", node, m.GetClusterId())
+			return fmt.Errorf("source: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, m.GetClusterId())
 		}
 		f.config.Receive(m, nil)
 		f.mu.Lock()

@@ -166,13 +166,13 @@ func (n *Nodes) historyFrom(
 	for *after < upTo {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("source: history from %s ended at %d of %d", node, *after, upTo)
+			return fmt.Errorf("source: history from %s ended at revision %d, expected %d", node, *after, upTo)
 		}
 		if err != nil {
 			return fmt.Errorf("source: history from %s: %w", node, err)
 		}
 		if m.GetPreviousRevision() > *after || m.GetBodyLess() {
-			return fmt.Errorf("source: history from %s has a hole after %d", node, *after)
+			return fmt.Errorf("source: history from %s has a gap after revision %d", node, *after)
 		}
 		watchdog.Stop()
 		if m = long.join(m); m == nil {
@@ -237,7 +237,7 @@ func (n *Nodes) previousFrom(ctx context.Context, node string, patience time.Dur
 		return nil, fmt.Errorf("source: previous values from %s: %w", node, err)
 	}
 	if found := len(response.GetKvs()); found == 0 || found > len(keys) {
-		return nil, fmt.Errorf("source: %s gave %d previous values for %d keys", node, found, len(keys))
+		return nil, fmt.Errorf("source: %s returned %d previous values for %d keys", node, found, len(keys))
 	}
 	return response.GetKvs(), nil
 }

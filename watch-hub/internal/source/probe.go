@@ -26,7 +26,7 @@ func (f *Feeder) probe(ctx context.Context) {
 		found := slices.ContainsFunc(f.candidates(""), func(node string) bool {
 			head, err := f.head(ctx, node)
 			if err != nil {
-				f.config.Log.Debug("a node did not say where it stands", "endpoint", node, "error", err)
+				f.config.Log.Debug("cannot get a node's current revision", "endpoint", node, "error", err)
 				return false
 			}
 			f.mu.Lock()
@@ -48,7 +48,7 @@ var errProbed = errors.New("source: probed")
 func (f *Feeder) head(ctx context.Context, node string) (head int64, err error) {
 	err = f.config.Nodes.Feed(ctx, node, f.config.Name, func(m *feedv1.Message) error {
 		if m.GetClusterId() != f.config.ClusterID {
-			return fmt.Errorf("source: %s is of cluster %x", node, m.GetClusterId())
+			return fmt.Errorf("source: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, m.GetClusterId())
 		}
 		head = m.GetHeadRevision()
 		return errProbed
