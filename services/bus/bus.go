@@ -52,9 +52,9 @@ const (
 var (
 	ErrFull         = errors.New("bus: the queue is full")
 	ErrDisconnected = errors.New("bus: not connected")
-	ErrTooLarge     = errors.New("bus: the message is larger than the bus carries")
+	ErrTooLarge     = errors.New("bus: the message exceeds the maximum payload size")
 	ErrClosed       = errors.New("bus: closed")
-	ErrSubject      = errors.New("bus: the subject must be words joined by dots, without * and >")
+	ErrSubject      = errors.New("bus: the subject must be dot-separated tokens without * or >")
 )
 
 // PayloadBytesMax is the maximum payload size on any bus: nats-server's default limit of 1 MiB

@@ -121,7 +121,7 @@ func misreadCredentials(urls string) bool {
 func (b *natsBus) show(registerer prometheus.Registerer) {
 	registerer.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "holdfast_bus_connected", Help: "Whether the connection to NATS stands. 1 is yes, 0 is no.",
+			Name: "holdfast_bus_connected", Help: "Whether the process is connected to NATS (1) or not (0).",
 		}, func() float64 {
 			if b.Connected() {
 				return 1
@@ -129,14 +129,14 @@ func (b *natsBus) show(registerer prometheus.Registerer) {
 			return 0
 		}),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "holdfast_bus_dropped_total", Help: "Messages for NATS that were dropped: it was away, slow, or does not carry as much.",
+			Name: "holdfast_bus_dropped_total", Help: "Total number of outgoing messages dropped because NATS was unreachable or slow, or the message was too large.",
 		}, func() float64 { return float64(b.Dropped()) }))
 }
 
 // nowhere is a dialer that always fails.
 type nowhere struct{}
 
-var errNowhere = errors.New("bus: nobody is to be reached")
+var errNowhere = errors.New("bus: dialing is disabled while validating the URL")
 
 func (nowhere) Dial(string, string) (net.Conn, error) { return nil, errNowhere }
 
@@ -149,7 +149,7 @@ func (b *natsBus) keep(url string, opts []nats.Option) {
 		closed := make(chan struct{})
 		conn, err := nats.Connect(url, append(opts, nats.ClosedHandler(func(*nats.Conn) { close(closed) }))...)
 		if err != nil {
-			b.logger.Error("there is no bus", "error", err) // NewNATS has already validated the URLs
+			b.logger.Error("cannot create the NATS connection; running without the bus", "error", err) // NewNATS has already validated the URLs
 			return
 		}
 		select {

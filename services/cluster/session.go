@@ -49,7 +49,7 @@ func (c *Client) newSession(endpoint Endpoint, configured bool) *session {
 // close ends the session and every other stream to its endpoint.
 func (s *session) close() {
 	s.cancel()
-	s.outage.Log.Debug("left a consensus endpoint")
+	s.outage.Log.Debug("disconnected from a consensus endpoint")
 	s.client.update(func(state *State) *State { return state.Lost(s.endpoint.Address, nil) })
 	s.client.pool.evict(func(address string, _ bool) bool { return address == s.endpoint.Address })
 }

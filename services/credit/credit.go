@@ -33,7 +33,7 @@ const Window = 2
 var ErrFull = errors.New("credit: queue is full")
 
 // ErrClosed is returned by Put, PutLater and Next after the lane is closed.
-var ErrClosed = errors.New("credit: lane is closed")
+var ErrClosed = errors.New("credit: queue is closed")
 
 // Limits sets the queue and batch sizes of a Lane. Every field except SmallBytes must be positive.
 type Limits struct {

@@ -145,7 +145,7 @@ func (r Rule) check(root string) error {
 	}
 	for _, dir := range slices.Concat(r.In, r.Allowed) {
 		if info, err := os.Stat(filepath.Join(root, filepath.FromSlash(dir))); err != nil || !info.IsDir() {
-			return fmt.Errorf("deptest: the rule for %s names the directory %s, which is not there", r.Import, dir)
+			return fmt.Errorf("deptest: the rule for %s names the directory %s, which does not exist", r.Import, dir)
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ var table = [kinds]row{
 	WatchCanceled:          {name: "watch canceled", etcd: rpctypes.ErrGRPCWatchCanceled},
 	MemberExists:           {name: "member exists", etcd: rpctypes.ErrGRPCMemberExist},
 	PeerURLExists:          {name: "peer url exists", etcd: rpctypes.ErrGRPCPeerURLExist},
-	MemberBadURLs:          {name: "member bad ur ls", etcd: rpctypes.ErrGRPCMemberBadURLs},
+	MemberBadURLs:          {name: "member bad urls", etcd: rpctypes.ErrGRPCMemberBadURLs},
 	MemberNotFound:         {name: "member not found", etcd: rpctypes.ErrGRPCMemberNotFound},
 	MemberNotLearner:       {name: "member not learner", etcd: rpctypes.ErrGRPCMemberNotLearner},
 	MemberNotEnoughStarted: {name: "member not enough started", etcd: rpctypes.ErrGRPCMemberNotEnoughStarted},

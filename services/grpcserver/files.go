@@ -85,7 +85,7 @@ func (f *Files) wait(address net.Addr) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.waiting == 0 && time.Since(f.waited) >= warnEvery {
-		f.logger.Warn("as many connections as the limit of open files allows: further ones wait until others end", "address", address.String())
+		f.logger.Warn("connection limit reached, so new connections wait until others close: raise the open file limit (ulimit -n)", "address", address.String())
 	}
 	f.waiting++
 	return func() {

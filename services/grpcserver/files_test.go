@@ -65,7 +65,7 @@ func TestFullAddressesAreLoggedOnce(t *testing.T) {
 		a, b := files.forClients(crowd{}), files.forClients(crowd{})
 		first := fill(t, a)
 		fill(t, b)
-		lines := func() int { return strings.Count(log.String(), "further ones wait") }
+		lines := func() int { return strings.Count(log.String(), "new connections wait") }
 		require.Equal(t, 1, lines())
 		time.Sleep(2 * warnEvery)
 		_ = (<-first).Close() // and the next one takes its place

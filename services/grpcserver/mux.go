@@ -79,7 +79,7 @@ func (m *mux) admit(c net.Conn) {
 		_ = oldest.Close()
 		if now := time.Now(); now.Sub(m.warned) >= warnEvery {
 			m.warned = now
-			m.logger.Warn("too many silent connections: the oldest are closed", "remote", oldest.RemoteAddr().String())
+			m.logger.Warn("too many connections are waiting for a handshake; closing the oldest", "remote", oldest.RemoteAddr().String())
 		}
 	}
 	place := m.sniffing.PushBack(c)

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrStalled is the status of a stream whose client has stopped reading.
-var ErrStalled = status.Error(codes.DeadlineExceeded, "holdfast: the stream was ended, since its client had stopped reading")
+var ErrStalled = status.Error(codes.DeadlineExceeded, "holdfast: stream closed because the client stopped reading")
 
 // SendWithin calls send, which sends one stream message and blocks while the client is not reading.
 // It returns send's error, or ErrStalled if send takes longer than patience. After ErrStalled the

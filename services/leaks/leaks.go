@@ -20,7 +20,7 @@ func Main(m *testing.M) {
 	code := m.Run()
 	if code == 0 {
 		if err := Find(); err != nil {
-			fmt.Fprintln(os.Stderr, "the tests passed, and left behind:", err)
+			fmt.Fprintln(os.Stderr, "the tests passed but leaked goroutines:", err)
 			code = 1
 		}
 	}

@@ -94,7 +94,7 @@ func (g *Group) stop(ctx context.Context, running []*runner) {
 			g.fail(err)
 		}
 		done()
-		g.logger.DebugContext(ctx, "part stopped", "part", r.Name)
+		g.logger.DebugContext(ctx, "component stopped", "part", r.Name)
 	}
 }
 
@@ -111,7 +111,7 @@ func (g *Group) start(ctx context.Context) int {
 			}
 			return i
 		}
-		g.logger.DebugContext(ctx, "part runs", "part", r.Name)
+		g.logger.DebugContext(ctx, "component started", "part", r.Name)
 	}
 	return len(g.runners)
 }

@@ -29,9 +29,9 @@ import (
 
 var (
 	// ErrForced is the error with which a service exits after its cluster was recreated.
-	ErrForced = errors.New("the cluster was made anew with --force-new-cluster, and this process may know changes that were lost: start it again")
+	ErrForced = errors.New("the cluster was recreated with --force-new-cluster, and this process may hold changes that were lost: restart it")
 	// ErrOther is returned by calls and streams to a node of another generation.
-	ErrOther = status.Error(codes.Unavailable, "lineage: --force-new-cluster lies between the node and what this process knows")
+	ErrOther = status.Error(codes.Unavailable, "lineage: node belongs to a different cluster generation (--force-new-cluster was used)")
 )
 
 // Guard pins the first cluster generation that it sees. It is safe for concurrent use.

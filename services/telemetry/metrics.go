@@ -18,7 +18,7 @@ func NewRegistry(component string) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "holdfast_build_info",
-		Help: "What this process is: its version, component and Go version. Always 1.",
+		Help: "Build information: version, component and Go version. Always 1.",
 		ConstLabels: prometheus.Labels{
 			"version": version.Holdfast, "component": component, "goversion": runtime.Version(),
 		},

@@ -68,7 +68,7 @@ type Telemetry struct {
 // tracing is disabled. Call Shutdown or End before exiting.
 func Start(ctx context.Context, config Config) (*Telemetry, error) {
 	if !(config.SampleRatio >= 0 && config.SampleRatio <= 1) { // also rejects NaN
-		return nil, failure.New(failure.Config, fmt.Sprintf("the sample ratio %v must lie between 0 and 1", config.SampleRatio))
+		return nil, failure.New(failure.Config, fmt.Sprintf("the sample ratio %v must be between 0 and 1", config.SampleRatio))
 	}
 	if config.OTLPEndpoint == "" {
 		return &Telemetry{provider: noop.NewTracerProvider()}, nil
@@ -173,7 +173,7 @@ func (t *Telemetry) End(ctx context.Context, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endPatience)
 	defer cancel()
 	if err := t.Shutdown(ctx); err != nil {
-		logger.Warn("the last traces were not sent", "error", err)
+		logger.Warn("cannot flush traces at shutdown", "error", err)
 	}
 }
 

@@ -241,12 +241,12 @@ func testSlowConsumer(t *testing.T, open func(*testing.T, bus.Limits) Server) {
 			}
 		}
 		return false
-	}, "the slow one hears again")
+	}, "the slow consumer receives messages again")
 	select {
 	case c := <-gaps:
 		require.Equal(t, bus.SlowConsumer, c)
 	case <-time.After(patience):
-		require.FailNow(t, "the slow consumer was not told")
+		require.FailNow(t, "the slow consumer got no gap notice")
 	}
 	require.NoError(t, slow.Unsubscribe())
 }
