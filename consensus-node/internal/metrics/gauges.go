@@ -185,7 +185,7 @@ func (n *Sources) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// lags are how many entries each other member is behind, on the leader.
+// lags returns how many entries each other member is behind. Only the leader knows.
 func (n *Sources) lags() map[uint64]uint64 {
 	ctx, cancel := context.WithTimeout(context.Background(), raftTimeout)
 	defer cancel()

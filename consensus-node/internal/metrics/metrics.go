@@ -15,9 +15,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 )
 
-// Metrics are the node's own, under etcd's names where they mean what etcd's do, so that etcd's dashboards and alert rules work. What
-// can be read when somebody asks is read then and costs nothing until; the rest is observed where it happens, each through a histogram or
-// counter that was looked up when the node was built. They are the Observer of the node and of its edge.
+// Metrics are a node's metrics. They use etcd's names where the meaning is the same, so that etcd's
+// dashboards and alert rules work. Values that can be read at scrape time come from [Sources]; the
+// others are recorded as they happen, with Metrics as the Observer of the state machine and the API.
 type Metrics struct {
 	collectors []prometheus.Collector
 	Transport  *transport.Metrics
@@ -48,7 +48,8 @@ var (
 	_ edge.Observer = (*Metrics)(nil)
 )
 
-// outcomes are the two sides of the last label of a histogram, success. Each is shown from when it was first met.
+// outcomes caches a histogram's two series for the last label, success. Each series is exported from
+// its first observation.
 type outcomes struct {
 	vec    *prometheus.HistogramVec
 	labels []string
@@ -69,10 +70,10 @@ func (o *outcomes) observe(failed bool, took time.Duration) {
 	(*to).Observe(took.Seconds())
 }
 
-// slowAfter is from when on etcd counts a request as slow, unless it is told otherwise.
+// slowAfter is etcd's default threshold for a slow request.
 const slowAfter = 100 * time.Millisecond
 
-// doubling are the bounds of a histogram, in etcd's way.
+// doubling returns exponential buckets like etcd's.
 func doubling(from float64, count int) []float64 {
 	return prometheus.ExponentialBuckets(from, 2, count)
 }
