@@ -107,27 +107,27 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.StringVar(&c.Name, "name", bootstrap.DefaultName, "human-readable name of this member")
 		f.StringVar(&c.DataDir, "data-dir", "", "path to the data directory (default \"${name}.holdfast\")")
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for the other members and services")
-		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "time in milliseconds between heartbeats of the leader")
-		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "time in milliseconds without a leader until an election")
-		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "applied entries after which the log is cut at the latest")
-		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "entries kept behind for members that lag; what all members have goes sooner")
+		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "interval in milliseconds between the leader's heartbeats")
+		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "time in milliseconds without a heartbeat before an election starts")
+		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "maximum number of applied entries between truncations of the Raft log")
+		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "entries kept for lagging members; entries that all members have are dropped sooner")
 		f.Uint64Var(&c.SnapshotBytesPerSecond, "snapshot-send-bytes-per-second", defaultSnapshotRate,
-			"most that this member sends of its database to members that lag, at least 1 MiB (0: no bound)")
-		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "most operations in a transaction")
-		f.UintVar(&c.RequestBytesMax, "max-request-bytes", 1_572_864, "largest write request in bytes")
+			"rate limit for sending database snapshots to lagging members, at least 1 MiB (0: no limit)")
+		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "maximum number of operations in a transaction")
+		f.UintVar(&c.RequestBytesMax, "max-request-bytes", 1_572_864, "maximum size of a write request in bytes")
 	})
 	set.Group("Clustering", func(f *pflag.FlagSet) {
-		f.Var(c.AdvertisePeerURLs, "initial-advertise-peer-urls", "this member's peer URLs as the others know them")
-		f.StringVar(&c.InitialCluster, "initial-cluster", "", "first members, name=url,... (default \"${name}=${initial-advertise-peer-urls}\")")
-		f.Var(c.InitialState, "initial-cluster-state", "\"new\" to begin a cluster, \"existing\" to join one")
-		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "name of the cluster, so that two never mix")
-		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "refuse changes of the member list that put the quorum at risk")
-		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "begin a cluster of this member alone from its data; the others are removed for good")
-		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "client URLs to tell to clients")
+		f.Var(c.AdvertisePeerURLs, "initial-advertise-peer-urls", "peer URLs to advertise to the other members")
+		f.StringVar(&c.InitialCluster, "initial-cluster", "", "initial members, name=url,... (default \"${name}=${initial-advertise-peer-urls}\")")
+		f.Var(c.InitialState, "initial-cluster-state", "\"new\" to start a cluster, \"existing\" to join one")
+		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "token that keeps the members of different clusters apart")
+		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "reject membership changes that would risk the quorum")
+		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "start a one-member cluster from this member's data, permanently removing all other members")
+		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "client URLs to advertise to clients")
 	})
 	c.Space.declare(set)
 	set.Group("Feed", func(f *pflag.FlagSet) {
-		f.UintVar(&c.FeedBufferBytes, "feed-buffer-bytes", c.FeedBufferBytes, "newest changes kept in memory for watch-hubs")
+		f.UintVar(&c.FeedBufferBytes, "feed-buffer-bytes", c.FeedBufferBytes, "bytes of recent changes kept in memory for watch-hubs")
 	})
 	c.Consistency.declare(set)
 }
@@ -152,7 +152,7 @@ func (c *Config) processFlags() process.Flags {
 func (c *Config) Finish() error {
 	if rate := c.SnapshotBytesPerSecond; rate > 0 && rate < snapshotRateLeast {
 		return failure.New(failure.Config, fmt.Sprintf(
-			"--snapshot-send-bytes-per-second=%d is too little: give at least %d, or 0 for no bound", rate, snapshotRateLeast))
+			"--snapshot-send-bytes-per-second=%d is too low: use at least %d, or 0 for no limit", rate, snapshotRateLeast))
 	}
 	if most := uint(PeerBytesMax - transport.ServerMessageBytes(0)); c.RequestBytesMax > most {
 		return failure.New(failure.Config, fmt.Sprintf(

@@ -33,8 +33,8 @@ func newConsistency() Consistency {
 
 func (c *Consistency) declare(set *config.Set) {
 	set.Group("Features", func(f *pflag.FlagSet) {
-		f.DurationVar(&c.CheckTime, "corrupt-check-time", 0, "time between comparisons of all members' key spaces (0: off)")
-		f.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", time.Minute, "time between looks at compactions to compare at")
+		f.DurationVar(&c.CheckTime, "corrupt-check-time", 0, "interval between comparisons of all members' key spaces (0: off)")
+		f.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", time.Minute, "interval between checks that compare members' compaction hashes")
 		f.Var(c.Gates, "feature-gates", "InitialCorruptCheck=true|false,CompactHashCheck=true|false (default false)")
 	})
 }

@@ -32,7 +32,7 @@ func (n *Node) Parts() []lifecycle.Part {
 	}
 	return []lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
-		{Name: "memory of the start", Run: freeStartMemory},
+		{Name: "startup memory", Run: freeStartMemory},
 		{Name: "initial corruption check", Start: n.initialCheck},
 		{Name: "raft log", Run: n.disk.PrepareLog},
 		{Name: "transport", Stop: func(context.Context) error { n.transport.Close(); return nil }},
@@ -101,7 +101,7 @@ func (n *Node) handOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.election())
 	defer cancel()
 	if err := n.raft.HandOver(ctx); err != nil {
-		n.log.Info("leadership was not handed over before the stop", "error", err)
+		n.log.Info("leadership transfer before shutdown failed", "error", err)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (l Loop) Run(ctx context.Context) error {
 			continue
 		}
 		if err := l.compact(ctx, revision); err != nil {
-			l.Log.Warn("automatic compaction failed and will be tried again", "mode", string(l.Mode), "revision", revision, "error", err)
+			l.Log.Warn("automatic compaction failed and will be retried", "mode", string(l.Mode), "revision", revision, "error", err)
 			continue
 		}
 		l.Log.Info("automatic compaction is done", "mode", string(l.Mode), "revision", revision)

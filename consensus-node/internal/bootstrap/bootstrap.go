@@ -88,7 +88,7 @@ func (f *Flags) member(cluster config.Cluster) (datadir.Member, error) {
 	}
 	initial, err := member.Initial(f.Token, urls)
 	if err != nil {
-		return datadir.Member{}, failure.Wrap(failure.Config, "--initial-cluster does not make a cluster", err)
+		return datadir.Member{}, failure.Wrap(failure.Config, "--initial-cluster is not a valid cluster", err)
 	}
 	return datadir.Member{Name: f.Name, Initial: initial, Existing: f.Existing}, nil
 }

@@ -70,7 +70,7 @@ func (d discovery) join(ctx context.Context, cluster config.Cluster, fresh bool)
 			return Result{}, err
 		}
 		// The others have this member in their list and will contact it.
-		d.log.Warn("the cluster to join does not answer yet", "error", err)
+		d.log.Warn("the cluster to join is not responding yet", "error", err)
 		return Result{}, nil
 	}
 	// Advertise the URLs under which the member was added, in the member list's spelling. There are
@@ -132,7 +132,7 @@ func (d discovery) bestTopology(ctx context.Context, peerURLs []string) (*consen
 	}
 	if best == nil {
 		return nil, failure.Wrap(failure.Config, fmt.Sprintf(
-			"no member of the cluster to join answers at %s: start it, or mend --initial-cluster", strings.Join(peerURLs, ",")), reason)
+			"no member of the cluster to join answers at %s: start it, or fix --initial-cluster", strings.Join(peerURLs, ",")), reason)
 	}
 	return best, nil
 }

@@ -64,11 +64,11 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 		flagged = nil
 	}
 	if flagged != nil && !config.SameURLs(ctx, listed, flagged) {
-		d.log.Warn("the member list has other peer URLs for this member than --initial-advertise-peer-urls: if it was moved, tell the cluster with member update",
+		d.log.Warn("the member list has other peer URLs for this member than --initial-advertise-peer-urls: if it has moved, run etcdctl member update",
 			"peer_urls", listed, "flag", flagged)
 	}
 	if err := config.NewURLs(config.Advertise).Set(strings.Join(listed, ",")); err != nil {
-		d.log.Warn("the member list has peer URLs for this member that it cannot use: update them", "peer_urls", listed, "error", err)
+		d.log.Warn("this member's peer URLs in the member list are invalid: run etcdctl member update", "peer_urls", listed, "error", err)
 		return nil, flagged
 	}
 	return listed, flagged
@@ -100,7 +100,7 @@ func (d discovery) checkForce(ctx context.Context, self uint64, others []string)
 		switch {
 		case leader >= 0 && elapsed > claimElections*d.Election:
 			return refuse("--force-new-cluster would remove the other members for good, and they have a leader, %x: "+
-				"take the flag away, or start a copy of the data where it does not reach them", replies[leader].GetMemberId())
+				"remove the flag, or start a copy of the data where it cannot reach them", replies[leader].GetMemberId())
 		case elapsed > forceElections*d.Election:
 			return nil
 		}

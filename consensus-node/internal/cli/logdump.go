@@ -43,7 +43,7 @@ func DumpLog(src config.Source, stdout io.Writer) error {
 	case outcome.Help:
 		return set.WriteHelp(stdout)
 	case dir == "":
-		return failure.New(failure.Config, "--data-dir is empty: say whose log to dump")
+		return failure.New(failure.Config, "--data-dir is empty: set it to the data directory of a stopped node")
 	}
 	return dumpLog(dir, stdout)
 }
@@ -53,11 +53,11 @@ func dumpLog(dir string, stdout io.Writer) (err error) {
 	lock, err := wal.LockStopped(vfs.OS{}, logDir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return failure.New(failure.Config, fmt.Sprintf("%s holds no raft log: mend --data-dir", dir))
+		return failure.New(failure.Config, fmt.Sprintf("%s holds no raft log: fix --data-dir", dir))
 	case errors.Is(err, vfs.ErrLocked):
 		return failure.New(failure.Config, fmt.Sprintf("%s is in use by a running node: stop it first", dir))
 	case err != nil:
-		return failure.Wrap(failure.Config, "the raft log in "+dir+" cannot be read: mend its permissions", err)
+		return failure.Wrap(failure.Config, "the raft log in "+dir+" cannot be read: fix its permissions", err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	encoder := json.NewEncoder(stdout)

@@ -35,7 +35,7 @@ func Snapshot(ctx context.Context, program string, args []string, stdout, stderr
 	case "status":
 		return snapshotStatus(program, args[1:], stdout)
 	}
-	return failure.New(failure.Config, fmt.Sprintf("%q is no command on snapshots: \"restore\" and \"status\" are", command))
+	return failure.New(failure.Config, fmt.Sprintf("unknown snapshot command %q: use \"restore\" or \"status\"", command))
 }
 
 // parseFile parses the flags of a command that takes one file. For --help it prints the usage and
@@ -67,15 +67,15 @@ type restoreFlags struct {
 func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	r.peers = config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)
 	f.StringVar(&r.name, "name", bootstrap.DefaultName, "human-readable name of this member")
-	f.StringVar(&r.dataDir, "data-dir", "", "path to the data directory to make (default \"${name}.holdfast\")")
-	f.StringVar(&r.walDir, "wal-dir", "", "not supported: the raft log lies in the data directory")
+	f.StringVar(&r.dataDir, "data-dir", "", "path to the data directory to create (default \"${name}.holdfast\")")
+	f.StringVar(&r.walDir, "wal-dir", "", "not supported: the Raft log is always in the data directory")
 	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "members of the new cluster, name=url,...")
-	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "name of the new cluster")
-	f.Var(r.peers, "initial-advertise-peer-urls", "this member's peer URLs as the others know them")
+	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "token of the new cluster")
+	f.Var(r.peers, "initial-advertise-peer-urls", "peer URLs to advertise to the other members")
 	f.BoolVar(&r.skipHash, "skip-hash-check", false,
 		"accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost")
-	f.Uint64Var(&r.bump, "bump-revision", 0, "how much to raise the latest revision, above all that clients may have seen")
-	f.BoolVar(&r.markCompacted, "mark-compacted", false, "mark all up to the raised revision as compacted; required with --bump-revision")
+	f.Uint64Var(&r.bump, "bump-revision", 0, "amount to add to the latest revision, so that it exceeds any that clients have seen")
+	f.BoolVar(&r.markCompacted, "mark-compacted", false, "mark all revisions up to the bumped one as compacted; required with --bump-revision")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "address space in bytes to map for the new database (default: as needed)")
 }
 
@@ -146,7 +146,7 @@ func snapshotStatus(program string, args []string, stdout io.Writer) error {
 		"simple": writeSimple, "json": writeJSON, "fields": writeFields, "table": writeTable,
 	}[format]
 	if !ok {
-		return failure.New(failure.Config, fmt.Sprintf("--write-out %q is not supported: simple, json, fields and table are", format))
+		return failure.New(failure.Config, fmt.Sprintf("--write-out %q is not supported: use simple, json, fields or table", format))
 	}
 	status, err := restore.ReadStatus(file)
 	if err != nil {

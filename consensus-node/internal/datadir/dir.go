@@ -89,14 +89,14 @@ func (d Dir) Create(m Member) error {
 		return failure.New(failure.Storage, d.Path+
 			" holds a database but no raft log: put member/log back, or remove this member and add it again with an empty --data-dir")
 	case !errors.Is(err, fs.ErrNotExist):
-		return failure.Wrap(failure.Config, "the database in "+d.Path+" cannot be read: mend its permissions", err)
+		return failure.Wrap(failure.Config, "the database in "+d.Path+" cannot be read: fix its permissions", err)
 	}
 	clusterID, memberID, err := m.newIdentity()
 	if err != nil {
 		return err
 	}
 	if err := (vfs.OS{}).MkdirAll(d.Path); err != nil {
-		return failure.Wrap(failure.Config, "data directory "+d.Path+" cannot be made: choose another --data-dir", err)
+		return failure.Wrap(failure.Config, "data directory "+d.Path+" cannot be created: choose another --data-dir", err)
 	}
 	log, err := wal.Create(d.logFS(), d.LogDir(), wal.Metadata{
 		ClusterID: clusterID, NodeID: memberID, Incarnation: uint64(time.Now().UnixNano()),
@@ -111,7 +111,7 @@ func (d Dir) Create(m Member) error {
 }
 
 // rebuildHint is the remedy for a damaged database.
-const rebuildHint = "choices: remove this member from the cluster, empty its data directory and add it again, so that it takes the data " +
+const rebuildHint = "choices: remove this member from the cluster, empty its data directory and add it again, so that it copies the data " +
 	"from the others; or, if a majority is lost, restore a snapshot on all members, which loses the writes made after it"
 
 // openError describes why a part of the directory cannot be opened, with the remedy.
@@ -121,7 +121,7 @@ func (d Dir) openError(part string, err error) error {
 	case errors.Is(err, vfs.ErrLocked), errors.Is(err, store.ErrInUse):
 		return refuse("data directory %s is in use by another process: stop that process or choose another --data-dir", d.Path)
 	case errors.Is(err, fs.ErrPermission):
-		return failure.Wrap(failure.Config, fmt.Sprintf("the %s in %s cannot be opened: mend the permissions or choose another --data-dir", part, d.Path), err)
+		return failure.Wrap(failure.Config, fmt.Sprintf("the %s in %s cannot be opened: fix the permissions or choose another --data-dir", part, d.Path), err)
 	case errors.Is(err, store.ErrForeign):
 		return refuse(`the database in %s was not written by Holdfast: save a snapshot from the running etcd and use "holdfast snapshot restore"`, d.Path)
 	case errors.Is(err, store.ErrCorrupt):
@@ -135,7 +135,7 @@ func (d Dir) openError(part string, err error) error {
 // RemovedError returns the error with which the directory's member exits after its removal.
 func (d Dir) RemovedError(id uint64) error {
 	return failure.New(failure.Removed, fmt.Sprintf(
-		"member %x was removed from the cluster: remove its data directory %s, and add it again under a new id if it is to come back", id, d.Path))
+		"member %x was removed from the cluster: remove its data directory %s, and add it again under a new ID if it should rejoin", id, d.Path))
 }
 
 func refuse(format string, args ...any) error {

@@ -65,7 +65,7 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 	}
 	d.State.Entries = append(d.State.Entries, forced...)
 	if err := offline.Apply(forced); err != nil {
-		return failure.Wrap(failure.Storage, "a new cluster cannot be made of "+d.dir.Path, err)
+		return failure.Wrap(failure.Storage, "a new cluster cannot be created from "+d.dir.Path, err)
 	}
 	return d.reopenStore(options, offline)
 }
@@ -136,10 +136,10 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 	case list.IsRemoved(id):
 		return nil, d.dir.RemovedError(id)
 	case len(list.Members()) > 1 && d.dir.forcedBefore():
-		return nil, refuse("--force-new-cluster was there at the last start too, and would now leave one of %d "+
-			"members: take the flag away, or remove %s first if the majority is lost for good", len(list.Members()), d.dir.ForcedPath())
+		return nil, refuse("--force-new-cluster was also set at the last start, and would now leave one of %d "+
+			"members: take the flag away, or remove %s first if the majority is permanently lost", len(list.Members()), d.dir.ForcedPath())
 	case !ok:
-		return nil, refuse("--force-new-cluster: member %x has not got as far in the log of its cluster as to know itself: use the data of another member", id)
+		return nil, refuse("--force-new-cluster: member %x has not applied the entry that adds it to the cluster: use the data of another member", id)
 	}
 	f := forcing{index: commit, term: d.State.HardState.GetTerm() + 1}
 	if self.Learner {
@@ -231,7 +231,7 @@ func newMembership(meta store.Meta) (*membership, error) {
 
 // ReadIndex implements node.Raft. It is never called.
 func (*membership) ReadIndex(context.Context) (uint64, error) {
-	return 0, errors.New("a node that is offline reads nothing linearizably")
+	return 0, errors.New("an offline node cannot serve linearizable reads")
 }
 
 // ApplyConfChange implements node.Raft.

@@ -38,7 +38,7 @@ func (m Member) Self() (member.Member, error) {
 			return initial, nil
 		}
 	}
-	return member.Member{}, refuse("--initial-cluster does not name this node, %q: add %s=URL to it or mend --name", m.Name, m.Name)
+	return member.Member{}, refuse("--initial-cluster does not name this node, %q: add %s=URL to it or fix --name", m.Name, m.Name)
 }
 
 // newIdentity returns the IDs for an empty data directory.
@@ -48,7 +48,7 @@ func (m Member) newIdentity() (clusterID, memberID uint64, err error) {
 		self, err := m.Self()
 		return member.ClusterID(m.Initial), self.ID, err
 	case m.Joined == nil || m.Joined.Self == 0:
-		return 0, 0, refuse("--initial-cluster-state existing with an empty --data-dir: the cluster to join was not asked")
+		return 0, 0, refuse("--initial-cluster-state existing with an empty --data-dir: the cluster to join was not queried")
 	}
 	return m.Joined.ClusterID, m.Joined.Self, nil
 }
@@ -74,7 +74,7 @@ func (d *Disk) identify(m Member) error {
 	}
 	switch joined := m.Joined; {
 	case joined.ClusterID != d.ClusterID:
-		return refuse("data directory %s belongs to cluster %016x, and --initial-cluster to cluster %016x: choose another --data-dir, or mend --initial-cluster",
+		return refuse("data directory %s belongs to cluster %016x, and --initial-cluster to cluster %016x: choose another --data-dir, or fix --initial-cluster",
 			d.dir.Path, d.ClusterID, joined.ClusterID)
 	case joined.FromLeader && !slices.ContainsFunc(joined.Members, func(m member.Member) bool { return m.ID == d.MemberID }):
 		return d.dir.RemovedError(d.MemberID)
@@ -116,7 +116,7 @@ func (d *Disk) checkListed(m Member) error {
 	}
 	if !known && (listed || !m.Existing) {
 		return refuse("data directory %s belongs to another cluster (%x) or member: choose another --data-dir, "+
-			"or mend --name, --initial-cluster and --initial-cluster-token", d.dir.Path, d.ClusterID)
+			"or fix --name, --initial-cluster and --initial-cluster-token", d.dir.Path, d.ClusterID)
 	}
 	return nil
 }

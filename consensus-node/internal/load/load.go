@@ -65,7 +65,7 @@ func Watch(ctx context.Context, log *slog.Logger, setBusy func(bool)) error {
 	for clock.Pause(ctx, sampleInterval) == nil {
 		used, now := cpuTime(), time.Now()
 		if l.sample(float64(used-last) / float64(now.Sub(at)) / float64(runtime.GOMAXPROCS(0))) {
-			log.DebugContext(ctx, "proxies are told where to read", "busy", l.busy)
+			log.DebugContext(ctx, "CPU load state changed", "busy", l.busy)
 			setBusy(l.busy)
 		}
 		last, at = used, now

@@ -56,7 +56,7 @@ func (m *Metrics) Register(registerer prometheus.Registerer, n *Sources) error {
 	n.storeMetrics(gauge)
 	n.diskMetrics(gauge)
 	fact("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", "server_version", version.API)
-	fact("etcd_cluster_version", "The version that all members speak.", "cluster_version", strings.TrimSuffix(version.ClusterAPI, ".0"))
+	fact("etcd_cluster_version", "The cluster version that all members support.", "cluster_version", strings.TrimSuffix(version.ClusterAPI, ".0"))
 	fact("etcd_server_go_version", "Which Go version is running.", "server_go_version", runtime.Version())
 	fact("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
 		"server_id", fmt.Sprintf("%x", n.MemberID))
@@ -69,12 +69,12 @@ func (m *Metrics) Register(registerer prometheus.Registerer, n *Sources) error {
 }
 
 func (n *Sources) failureMetrics(counter func(name, help string, value func() uint64)) {
-	counter("etcd_server_proposals_failed_total", "Writes that raft refused, lost, or said nothing of in time.", n.Packer.Failed)
-	counter("etcd_server_slow_read_indexes_total", "Questions for a read index without an answer after half an election timeout.",
+	counter("etcd_server_proposals_failed_total", "Proposals that were rejected, lost or timed out.", n.Packer.Failed)
+	counter("etcd_server_slow_read_indexes_total", "Read index requests without a response after half an election timeout.",
 		func() uint64 { return n.Raft.Counts().SlowReads })
-	counter("etcd_server_read_indexes_failed_total", "Batches of reads that ran out of time before there was a read index.",
+	counter("etcd_server_read_indexes_failed_total", "Batches of reads that timed out waiting for a read index.",
 		func() uint64 { return n.Raft.Counts().FailedReads })
-	counter("etcd_server_heartbeat_send_failures_total", "Heartbeats that this member as leader sent late: likely its disk or processor is overloaded.",
+	counter("etcd_server_heartbeat_send_failures_total", "Heartbeats that this leader sent late, likely because its disk or CPU is overloaded.",
 		func() uint64 { return n.Raft.Counts().LateHeartbeats })
 }
 
@@ -99,7 +99,7 @@ func (n *Sources) raftMetrics(gauge func(name, help string, value func() float64
 		status(func(s raftnode.Status) float64 { return float64(s.Commit) }))
 	gauge("etcd_server_proposals_applied_total", "The total number of consensus proposals applied.",
 		status(func(s raftnode.Status) float64 { return float64(s.Applied) }))
-	gauge("holdfast_raft_term", "The term of raft.", status(func(s raftnode.Status) float64 { return float64(s.Term) }))
+	gauge("holdfast_raft_term", "The current Raft term.", status(func(s raftnode.Status) float64 { return float64(s.Term) }))
 	gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.",
 		func() float64 { return float64(n.Packer.Pending()) })
 	gauge("holdfast_feature_level", "Feature level of the stored data. A release that supports only a lower level cannot open it.",
@@ -116,19 +116,19 @@ func (n *Sources) storeMetrics(gauge func(name, help string, value func() float6
 		func() float64 { return float64(store.Size()) })
 	gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Total size of the underlying database logically in use in bytes.",
 		func() float64 { return float64(store.SizeInUse()) })
-	gauge("etcd_mvcc_db_open_read_transactions", "Transactions of the database that are open for reading.",
+	gauge("etcd_mvcc_db_open_read_transactions", "Open read transactions of the database.",
 		func() float64 { return float64(store.OpenReads()) })
-	gauge("etcd_disk_defrag_inflight", "1 while the database is defragmented.", func() float64 { return truth(store.Defragmenting()) })
+	gauge("etcd_disk_defrag_inflight", "1 while the database is being defragmented.", func() float64 { return truth(store.Defragmenting()) })
 	gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.",
 		func() float64 { return float64(n.QuotaBytes) })
-	gauge("holdfast_store_pending_bytes", "Changes that are applied and wait for their commit to the database.",
+	gauge("holdfast_store_pending_bytes", "Bytes of applied changes not yet committed to the database.",
 		func() float64 { return float64(store.Pending()) })
 	gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.", n.state(func(v *apply.View) int64 { return v.KV.Keys() }))
 	gauge("etcd_debugging_mvcc_current_revision", "The current revision of store.",
 		n.state(func(v *apply.View) int64 { return v.KV.Revision() }))
 	gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.",
 		n.state(func(v *apply.View) int64 { return max(0, v.KV.CompactRevision()) }))
-	gauge("holdfast_lease_table_leases", "Leases that exist.", n.state(func(v *apply.View) int64 { return int64(v.Leases.Len()) }))
+	gauge("holdfast_lease_table_leases", "Current number of leases.", n.state(func(v *apply.View) int64 { return int64(v.Leases.Len()) }))
 }
 
 func (n *Sources) diskMetrics(gauge func(name, help string, value func() float64)) {

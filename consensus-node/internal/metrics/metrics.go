@@ -112,53 +112,53 @@ func New() *Metrics {
 func (m *Metrics) newDiskMetrics() {
 	disk := doubling(0.001, 14)
 	m.walSync = m.histogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", disk)
-	m.walWrite = m.histogram("etcd_disk_wal_write_duration_seconds", "Time of each write to the raft log.", disk)
+	m.walWrite = m.histogram("etcd_disk_wal_write_duration_seconds", "Latency of writes to the Raft log.", disk)
 	m.walBytes = m.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the raft log.")
 	m.commit = m.histogram("etcd_disk_backend_commit_duration_seconds", "The latency distributions of commit called by backend.", disk)
 	const part = "etcd_debugging_disk_backend_commit_"
-	m.rebalance = m.histogram(part+"rebalance_duration_seconds", "Time of each commit that bbolt spent on merging pages.", disk)
-	m.spill = m.histogram(part+"spill_duration_seconds", "Time of each commit that bbolt spent on laying out pages.", disk)
-	m.write = m.histogram(part+"write_duration_seconds", "Time of each commit that bbolt spent on writing and syncing pages.", disk)
-	m.defragment = m.histogram("etcd_disk_backend_defrag_duration_seconds", "Time of each defragmentation.", doubling(0.1, 13))
-	m.image = m.histogram("etcd_disk_backend_snapshot_duration_seconds", "Time for which each image of the database was open.",
+	m.rebalance = m.histogram(part+"rebalance_duration_seconds", "Time per commit that bbolt spent rebalancing pages.", disk)
+	m.spill = m.histogram(part+"spill_duration_seconds", "Time per commit that bbolt spent spilling pages.", disk)
+	m.write = m.histogram(part+"write_duration_seconds", "Time per commit that bbolt spent writing and syncing pages.", disk)
+	m.defragment = m.histogram("etcd_disk_backend_defrag_duration_seconds", "Duration of defragmentations.", doubling(0.1, 13))
+	m.image = m.histogram("etcd_disk_backend_snapshot_duration_seconds", "Time for which database snapshots were open.",
 		doubling(0.01, 17))
-	m.hash = m.histogram("etcd_mvcc_hash_duration_seconds", "Time of each hash of the whole database.", doubling(0.01, 15))
-	m.hashRev = m.histogram("etcd_mvcc_hash_rev_duration_seconds", "Time of each hash of the keys up to a revision.", doubling(0.01, 15))
-	m.installing = m.gauge("etcd_server_snapshot_apply_in_progress_total", "1 while a received image is made the state.")
+	m.hash = m.histogram("etcd_mvcc_hash_duration_seconds", "Time to hash the whole database.", doubling(0.01, 15))
+	m.hashRev = m.histogram("etcd_mvcc_hash_rev_duration_seconds", "Time to hash the keys up to a revision.", doubling(0.01, 15))
+	m.installing = m.gauge("etcd_server_snapshot_apply_in_progress_total", "1 while a received snapshot is being installed.")
 }
 
 func (m *Metrics) newKeyMetrics() {
-	m.ranges = m.counter("etcd_mvcc_range_total", "Ranges read, comparisons and previous key-values among them.")
-	m.puts = m.counter("etcd_mvcc_put_total", "Puts carried out.")
-	m.deletes = m.counter("etcd_mvcc_delete_total", "Deletions of ranges carried out.")
-	m.txns = m.counter("etcd_mvcc_txn_total", "Requests of more than one operation on keys carried out.")
-	m.putBytes = m.gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Size of the keys and values put.")
+	m.ranges = m.counter("etcd_mvcc_range_total", "Range reads, including comparisons and reads of previous key-values.")
+	m.puts = m.counter("etcd_mvcc_put_total", "Puts applied.")
+	m.deletes = m.counter("etcd_mvcc_delete_total", "Range deletions applied.")
+	m.txns = m.counter("etcd_mvcc_txn_total", "Executed requests with more than one key operation.")
+	m.putBytes = m.gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Total size of the keys and values written by puts.")
 	m.granted = m.counter("etcd_debugging_lease_granted_total", "Leases granted.")
-	m.revoked = m.counter("etcd_debugging_lease_revoked_total", "Leases revoked, those that expired among them.")
+	m.revoked = m.counter("etcd_debugging_lease_revoked_total", "Leases revoked, including expired ones.")
 	m.ttl = m.histogram("etcd_debugging_lease_ttl_total", "TTLs granted, in seconds.", doubling(1, 24))
 	const compaction = "etcd_debugging_mvcc_db_compaction_"
-	m.compactPause = m.histogram(compaction+"pause_duration_milliseconds", "Time for which each step of a compaction held up changes.",
+	m.compactPause = m.histogram(compaction+"pause_duration_milliseconds", "Time for which compaction steps blocked writes.",
 		doubling(1, 13))
-	m.compactTotal = m.histogram(compaction+"total_duration_milliseconds", "Time of each compaction, with its rests.", doubling(100, 14))
-	m.compactLast = m.gauge(compaction+"last", "When the last compaction ended, in seconds since 1970.")
+	m.compactTotal = m.histogram(compaction+"total_duration_milliseconds", "Duration of compactions, including pauses.", doubling(100, 14))
+	m.compactLast = m.gauge(compaction+"last", "Unix time at which the last compaction ended.")
 	m.compactKeys = m.counter(compaction+"keys_total", "Revisions dropped by compactions.")
 }
 
 func (m *Metrics) newRequestMetrics() {
-	m.slow = m.counter("etcd_server_slow_apply_total", "Writes that took more than 100 ms to be applied, and reads that took more to be answered.")
-	applied := m.histograms("etcd_server_apply_duration_seconds", "Time of each command's application.", doubling(0.0001, 20),
+	m.slow = m.counter("etcd_server_slow_apply_total", "Writes that took over 100 ms to apply, and reads that took over 100 ms to serve.")
+	applied := m.histograms("etcd_server_apply_duration_seconds", "Time to apply a command.", doubling(0.0001, 20),
 		"version", "op", "success")
 	for op := range m.applied {
 		m.applied[op].vec, m.applied[op].labels = applied, []string{"v3", apply.Op(op).String()}
 	}
-	m.read.vec = m.histograms("etcd_server_range_duration_seconds", "Time of each read of keys from its view.", doubling(0.0001, 20), "success")
-	requests := m.histograms("etcd_server_request_duration_seconds", "Time from the arrival of a request to its answer.", doubling(0.001, 14),
+	m.read.vec = m.histograms("etcd_server_range_duration_seconds", "Time to read a range of keys from a read snapshot.", doubling(0.0001, 20), "success")
+	requests := m.histograms("etcd_server_request_duration_seconds", "Time from the arrival of a request to its response.", doubling(0.001, 14),
 		"type", "success")
 	for kind := range m.requests {
 		m.requests[kind].vec, m.requests[kind].labels = requests, []string{edge.RequestKind(kind).String()}
 	}
-	m.promoted = m.counter("etcd_server_learner_promote_successes", "Learners promoted while this member led.")
+	m.promoted = m.counter("etcd_server_learner_promote_successes", "Learners promoted while this member was the leader.")
 	m.notPromoted = keep(m, prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "etcd_server_learner_promote_failures", Help: "Promotions refused while this member led.",
+		Name: "etcd_server_learner_promote_failures", Help: "Promotions refused while this member was the leader.",
 	}, []string{"Reason"}))
 }

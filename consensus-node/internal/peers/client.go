@@ -121,7 +121,7 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 		return err
 	}
 	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
-		return status.Errorf(codes.Internal, "its answer is not readable: %v", err)
+		return status.Errorf(codes.Internal, "its response cannot be decoded: %v", err)
 	}
 	return nil
 }

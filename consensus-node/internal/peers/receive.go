@@ -33,12 +33,12 @@ func CheckSnapshot(announced *raftpb.SnapshotMetadata, path string) error {
 		return fmt.Errorf("the snapshot cannot be read: %w; this member's data is unchanged; "+
 			"if the sender does not report damage and step down, move leadership away from it and check both disks", err)
 	case err != nil:
-		return fmt.Errorf("the image cannot be read: %w", err)
+		return fmt.Errorf("the snapshot cannot be read: %w", err)
 	case found.Index != announced.GetIndex() || found.Term != announced.GetTerm():
-		return fmt.Errorf("the image is of index %d in term %d, and was announced as of index %d in term %d",
+		return fmt.Errorf("the snapshot is at index %d in term %d, but was announced as of index %d in term %d",
 			found.Index, found.Term, announced.GetIndex(), announced.GetTerm())
 	case !proto.Equal(found.ConfState, announced.GetConfState()):
-		return fmt.Errorf("the image has the membership %v, and was announced with %v", found.ConfState, announced.GetConfState())
+		return fmt.Errorf("the snapshot has the membership %v, but was announced with %v", found.ConfState, announced.GetConfState())
 	}
 	return nil
 }
