@@ -49,6 +49,7 @@ type settings struct {
 	tmpfs       string
 	profileTo   string // empty: no profiles
 	out         string
+	chartTo     string // empty: no chart
 	pin         bool
 	serverCPU   int
 	loadCPU     int
@@ -77,6 +78,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "folder on a tmpfs, for the rows whose data does not lie on a disk")
 	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are added")
 	set.StringVar(&s.profileTo, "profile", "", "folder for profiles (processor, allocations) of all servers over the measured time; they cost time themselves")
+	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of CPU time per operation, relative to etcd")
 	set.BoolVar(&s.pin, "pin", true, "pin the servers to one processor and the load to another")
 	set.IntVar(&s.serverCPU, "server-cpu", 0, "processor of the servers")
 	set.IntVar(&s.loadCPU, "load-cpu", 1, "processor of the load")
@@ -201,7 +203,10 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 			results = append(results, got)
 		}
 	}
-	return nil
+	if s.chartTo == "" {
+		return nil
+	}
+	return os.WriteFile(s.chartTo, []byte(chart(results)), 0o644)
 }
 
 // build is one set of programs for a system, with its name in the results.
