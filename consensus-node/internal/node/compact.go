@@ -8,10 +8,10 @@ const (
 	DefaultCompactSleep = 10 * time.Millisecond
 )
 
-// restsUnderLoad multiplies the pause between compaction steps while entries are being applied,
+// pauseFactorUnderLoad multiplies the pause between compaction steps while entries are being applied,
 // because each step and its commit compete with them for CPU and disk. Compacting a million revisions
 // takes 10 s on an idle node and 30 s on a busy one.
-const restsUnderLoad = 3
+const pauseFactorUnderLoad = 3
 
 // workPerRevision is the cost of a revision in CompactBatch units: one to find it and one to drop it.
 const workPerRevision = 2
@@ -32,9 +32,9 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// carryOn wakes the waiters of finished compactions and schedules the next step, if any. The caller
-// holds mu.
-func (n *Node) carryOn() {
+// continueCompaction wakes the waiters of finished compactions and schedules the next step, if
+// any. The caller holds mu.
+func (n *Node) continueCompaction() {
 	n.compacted.advance(uint64(max(0, n.machine.Compacted())))
 	if n.machine.Compacting() {
 		notify(n.compact)
@@ -43,12 +43,12 @@ func (n *Node) carryOn() {
 	}
 }
 
-// outrun reports whether writes during a compaction exceed what its next step can drop. That step
+// fallingBehind reports whether writes during a compaction exceed what its next step can drop. That step
 // then ignores a busy store and barely pauses, since the history would otherwise fill the quota.
-func (n *Node) outrun() bool { return n.behind > n.cfg.CompactBatch }
+func (n *Node) fallingBehind() bool { return n.behind > n.cfg.CompactBatch }
 
 // compactWait returns the remaining pause before the next step.
-func (n *Node) compactWait() time.Duration { return max(0, time.Until(n.rested)) }
+func (n *Node) compactWait() time.Duration { return max(0, time.Until(n.nextStep)) }
 
 // compactStep performs a bounded part of the physical compaction and schedules the next. It blocks
 // Apply for one step only.
@@ -58,22 +58,22 @@ func (n *Node) compactStep() error {
 	if n.broken {
 		return nil
 	}
-	began, rest := time.Now(), n.cfg.CompactSleep
+	began, pause := time.Now(), n.cfg.CompactSleep
 	if index := n.machine.Index(); index != n.stepped {
 		n.stepped = index
-		rest *= restsUnderLoad
+		pause *= pauseFactorUnderLoad
 	}
 	full := n.cfg.Full != nil && n.cfg.Full()
 	defer func() {
 		now := time.Now()
-		if n.outrun() && !full {
-			rest = min(rest, now.Sub(began)) // leave half of the time to Apply
+		if n.fallingBehind() && !full {
+			pause = min(pause, now.Sub(began)) // leave half of the time to Apply
 		}
-		n.rested = now.Add(rest)
+		n.nextStep = now.Add(pause)
 	}()
-	if full || !n.outrun() && n.waits < waitsMax && n.cfg.Busy != nil && n.cfg.Busy() {
+	if full || !n.fallingBehind() && n.waits < waitsMax && n.cfg.Busy != nil && n.cfg.Busy() {
 		n.waits++
-		rest = max(rest, DefaultCompactSleep)
+		pause = max(pause, DefaultCompactSleep)
 	} else if n.machine.Compacting() {
 		n.waits, n.behind = 0, max(0, n.behind-n.cfg.CompactBatch)
 		before := n.machine.Compacted()
@@ -86,6 +86,6 @@ func (n *Node) compactStep() error {
 		}
 		n.compacting.step(n.cfg.Observer, began, len(batch.Drop), done || n.machine.Compacted() > before)
 	}
-	n.carryOn()
+	n.continueCompaction()
 	return nil
 }

@@ -100,7 +100,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err != nil {
 		return err
 	}
-	n.listen(machine)
+	n.attach(machine)
 	n.machine, n.compacting = machine, compaction{}
 	if err := n.publish(); err != nil {
 		return err

@@ -82,8 +82,8 @@ type Node struct {
 	revisions, leases progress
 	refresh           chan struct{}
 	compact           chan struct{}
-	// rested is the earliest time of the next compaction step. Only Run uses it.
-	rested time.Time
+	// nextStep is the earliest time of the next compaction step. Only Run uses it.
+	nextStep time.Time
 	// stepped is the applied index at the last compaction step; mu guards it.
 	stepped uint64
 	// waits counts the consecutive steps that yielded to the store; mu guards it.
@@ -102,7 +102,7 @@ func New(cfg Config) (*Node, error) {
 	n := &Node{Views: cmp.Or(cfg.Views, &Views{}), cfg: cfg, machine: cfg.Machine, refresh: make(chan struct{}, 1), compact: make(chan struct{}, 1)}
 	n.cfg.Machine = nil // so that it is freed when a snapshot replaces it
 	n.cfg.setDefaults()
-	n.listen(n.machine)
+	n.attach(n.machine)
 	if err := n.publish(); err != nil {
 		return nil, err
 	}
@@ -118,8 +118,8 @@ func (n *Node) UseRaft(raft Raft) { n.cfg.Raft = raft }
 
 // Run performs compaction steps and refreshes the published view until ctx ends.
 func (n *Node) Run(ctx context.Context) error {
-	rest := time.NewTimer(0)
-	defer rest.Stop()
+	pause := time.NewTimer(0)
+	defer pause.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -129,8 +129,8 @@ func (n *Node) Run(ctx context.Context) error {
 				return err
 			}
 		case <-n.compact:
-			rest.Reset(n.compactWait())
-		case <-rest.C:
+			pause.Reset(n.compactWait())
+		case <-pause.C:
 			if err := n.compactStep(); err != nil {
 				return err
 			}
@@ -181,7 +181,7 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 	if err := n.publish(); err != nil {
 		return err
 	}
-	if round.reshaped {
+	if round.confChanged {
 		// Make the change durable now, since the log's commit index is not synced. A removed member exits,
 		// so if the survivor of two forgot the removal in a crash, it could never be elected again.
 		if err := n.cfg.Store.Flush(context.Background()); err != nil {
@@ -194,13 +194,13 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 
 // round collects the results of the entries of one Apply.
 type round struct {
-	node      *Node
-	revisions []packed.Run
-	leases    []*feedv1.LeaseChange
-	ops       mvcc.Ops
-	outcomes  [][]apply.Outcome
-	changed   bool // the member list or the lease-service membership
-	reshaped  bool // the Raft configuration
+	node        *Node
+	revisions   []packed.Run
+	leases      []*feedv1.LeaseChange
+	ops         mvcc.Ops
+	outcomes    [][]apply.Outcome
+	changed     bool // the member list or the lease-service membership
+	confChanged bool // the Raft configuration
 }
 
 func (r *round) apply(entry *raftpb.Entry) error {
@@ -247,7 +247,7 @@ func (r *round) applyConf(entry *raftpb.Entry) (apply.Result, error) {
 		return apply.Result{}, err
 	}
 	// Any other error means that the change is invalid and has no effect, on every member alike.
-	r.changed, r.reshaped = true, true
+	r.changed, r.confChanged = true, true
 	result := apply.Result{Batch: conf.Batch}
 	if conf.Outcome.ID != 0 {
 		result.Outcomes = []apply.Outcome{conf.Outcome}
@@ -308,7 +308,7 @@ func (r *round) finish() {
 		}
 	}
 	n.cfg.Waiting.Applied(view.Term)
-	n.carryOn()
+	n.continueCompaction()
 	for _, change := range r.leases {
 		r.changed = r.changed || change.GetView() != nil
 	}

@@ -31,8 +31,8 @@ func (unobserved) CompactStep(time.Duration)               {}
 func (unobserved) Compacted(time.Duration, int)            {}
 func (unobserved) Installing(bool)                         {}
 
-// listen connects a machine's hooks to Waiting and the Observer.
-func (n *Node) listen(machine *apply.Machine) {
+// attach connects a machine's hooks to Waiting and the Observer.
+func (n *Node) attach(machine *apply.Machine) {
 	machine.Waits = n.cfg.Waiting.Waits
 	if n.cfg.Observer == (unobserved{}) {
 		return // avoid reading the clock

@@ -41,9 +41,9 @@ func (n *Node) AtLeaseSequence(ctx context.Context, sequence uint64) (*View, err
 // at waits for a view in which number has reached least.
 func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, error) {
 	if number.value() < least {
-		hurried, cancel := context.WithCancel(ctx)
+		fetching, cancel := context.WithCancel(ctx)
 		defer cancel()
-		go n.hurry(hurried)
+		go n.fetchCommit(fetching)
 		if err := number.wait(ctx, least); err != nil {
 			return nil, err
 		}
@@ -51,9 +51,9 @@ func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, e
 	return n.Current()
 }
 
-// hurry requests a read index, whose reply carries a commit index that the leader might otherwise
+// fetchCommit requests a read index, whose reply carries a commit index that the leader might otherwise
 // delay. It has no effect without a leader.
-func (n *Node) hurry(ctx context.Context) { _, _ = n.cfg.Raft.ReadIndex(ctx) }
+func (n *Node) fetchCommit(ctx context.Context) { _, _ = n.cfg.Raft.ReadIndex(ctx) }
 
 // AwaitCompacted waits until the physical compaction at revision is done.
 func (n *Node) AwaitCompacted(ctx context.Context, revision int64) error {
