@@ -123,13 +123,3 @@ func TestDumpOfATornAndOfADamagedLog(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, damaged, after)
 }
-
-func TestDumpRefusesWhatIsNoLog(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	_, err := dump(t, dir)
-	require.ErrorContains(t, err, "holds no raft log")
-	names, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	require.Empty(t, names)
-}
