@@ -9,9 +9,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 )
 
-// Change proposes one change of the membership, which has an entry of its own and does not queue behind writes, and waits for its
-// outcome, which is of the same three kinds as a write's. build makes the change under the id that the outcome will bear; its error is
-// the outcome's, with NotProposed. The context's end leaves the outcome open, like any other time-out.
+// Change proposes a membership change and waits for its outcome, which is of the same three kinds
+// as a write's. The change has its own entry and does not queue behind writes. build creates the
+// change with the given proposal ID; its error is returned with NotProposed. If the context ends,
+// the outcome is unknown, as after any timeout.
 func (p *Packer) Change(ctx context.Context, build func(id uint64) (raftpb.ConfChangeI, error)) Outcome {
 	done := make(chan Outcome, 1)
 	id := p.StartChange(ctx, build, func(o Outcome) { done <- o })
@@ -23,7 +24,8 @@ func (p *Packer) Change(ctx context.Context, build func(id uint64) (raftpb.ConfC
 	}
 }
 
-// StartChange is Change for who does not wait: done gets the outcome, perhaps before StartChange returns. It returns the id.
+// StartChange is like Change but does not wait for the outcome. It returns the proposal ID and
+// calls done, possibly before it returns.
 func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.ConfChangeI, error), done Done) uint64 {
 	b, ok := p.admit(done)
 	if !ok {
@@ -41,7 +43,7 @@ func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.
 	return b.first
 }
 
-// admit makes a pack of one waiter; false once the packer has ended.
+// admit creates a pack with one waiter. It returns false if the Packer has stopped.
 func (p *Packer) admit(done Done) (*pack, bool) {
 	term, now := p.cfg.Raft.Term(), p.cfg.Now()
 	p.mu.Lock()

@@ -6,41 +6,45 @@ import (
 )
 
 const (
-	// GatherWritersMin is how many writes must have been under way at a time for any to wait: with fewer there is little to share.
+	// GatherWritersMin is the write concurrency below which writes never linger, because batching
+	// would save little.
 	GatherWritersMin = 8
-	// GatherPerWriter is how long a write waits at most for each of those, about twice what it takes to answer a client, to tell a watcher,
-	// and to hear from the client again.
+	// GatherPerWriter is the maximum linger time per concurrent writer. It is about twice the time
+	// to respond to a client, notify a watcher and receive the client's next request.
 	GatherPerWriter = 200 * time.Microsecond
-	// GatherMax bounds the whole wait.
+	// GatherMax limits the total linger time.
 	GatherMax = 20 * time.Millisecond
-	// gatherPercent of them are waited for. The last ones may have gone for good.
+	// gatherPercent is the share of the writers to wait for. The others may never return.
 	gatherPercent = 80
-	// With each pack one in forgetShare of the writers that are missing is forgotten.
+	// Each pack reduces the number of missing writers by 1/forgetShare.
 	forgetShare = 8
-	// All are after a pause of forgetAfter between two writes.
+	// A pause of forgetAfter between two writes resets the number of writers.
 	forgetAfter = 5 * GatherMax
 )
 
-// gathering has writes wait for each other while processors are saturated; see the package comment. The packer's lock guards it.
+// gathering makes writes linger for batching while the CPUs are saturated; see the package comment.
+// The Packer's lock guards it.
 type gathering struct {
-	saturated func() bool // nil: nothing ever waits
-	// writers is the most writes that were queued or in flight at a time lately.
+	saturated func() bool // nil disables lingering
+	// writers is the recent peak of writes queued or in flight.
 	writers int
-	last    time.Duration // when a write came
+	last    time.Duration // arrival time of the last write
 	timer   *time.Timer   // nil until needed
-	// expected is until when another entry is counted on, as a time.Duration. It is read without the lock.
+	// expected is the time.Duration until which another entry is expected. It is read without the
+	// lock.
 	expected atomic.Int64
 }
 
-// Expects tells whether writers are waiting for each other, or did a moment ago: another entry is likely within GatherMax. It never blocks.
+// Expects reports whether writes are lingering or just were, so that another entry is likely within
+// GatherMax. It never blocks.
 func (p *Packer) Expects() bool { return p.cfg.Now() < time.Duration(p.gathering.expected.Load()) }
 
-// active tells whether writes wait for each other.
+// active reports whether writes should linger.
 func (g *gathering) active() bool {
 	return g.saturated != nil && g.writers >= GatherWritersMin && g.saturated()
 }
 
-// came takes in that a write was queued.
+// came records that a write was queued.
 func (g *gathering) came(underWay int, now time.Duration) {
 	if now-g.last >= forgetAfter {
 		g.writers = 0
@@ -51,17 +55,18 @@ func (g *gathering) came(underWay int, now time.Duration) {
 	}
 }
 
-// packed takes in that a pack was made. Clients that are on their way back do not show: if they were forgotten at once, a crowd that had
-// fallen into two halves would stay so.
+// packed decays the number of writers after a pack. Clients that are about to send again are not
+// visible here. If they were dropped at once, a group that had split in two would stay split.
 func (g *gathering) packed(underWay int) {
 	g.writers -= (g.writers - underWay + forgetShare - 1) / forgetShare
 }
 
-// underWay is how many writes are queued or in flight; the caller holds the lock.
+// underWay returns the number of writes queued or in flight. The caller holds the lock.
 func (p *Packer) underWay() int { return p.backlog.len() + len(p.waiting) }
 
-// gathers tells whether the ordinary writes wait for more, and has Run look again when their time is over. The caller holds the lock, and has seen that
-// there are some and that one entry takes them all.
+// gathers reports whether the ordinary writes should wait for more, and if so wakes Run when their
+// linger time ends. The caller holds the lock and has checked that there are some and that they fit
+// in one entry.
 func (p *Packer) gathers() bool {
 	g, q := &p.gathering, &p.backlog.ordinary
 	if !g.active() || q.writes[0].alone() || 100*len(q.writes) >= gatherPercent*g.writers {

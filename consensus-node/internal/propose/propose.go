@@ -1,39 +1,46 @@
-// Package propose turns writes into raft entries and waits for what comes of them.
+// Package propose batches writes into Raft entries and waits for their outcomes.
 //
-// Writes from all streams queue here. A Packer packs what queued into one entry (up to PackBytesMax, or one request
-// alone where it is larger or exclusive) and proposes it. At most PacksInFlight packs wait for their outcome unless a
-// pack is full, and never more than PacksInFlightMax: an idle node proposes at once, and under load everything that arrives
-// during one round of append, replication and apply shares the next entry.
+// A Packer queues the writes of all streams, packs them into one entry (up to PackBytesMax, or a
+// single larger or exclusive request) and proposes it. At most PacksInFlight packs await their
+// outcome unless the next pack is full, and never more than PacksInFlightMax. An idle node thus
+// proposes at once, and under load all writes that arrive during one round of append, replication
+// and apply share the next entry.
 //
-// What concerns the life of leases (grants, revokes, expiry, checkpoints, views) is urgent: it has a queue of its own that puts do
-// not fill, goes first into the next entry, and leaves at least half of an entry, or every fourth entry, to the others.
-// Ordinary writes wait while InFlightBytesMax of them await their outcome, and while apply would have to wait for the disk, which
-// reads would feel. That bound is a part of what raft takes in before it is committed (raftnode's UncommittedBytesMax), so that there
-// is room for the urgent ones. Past the bounds of the queues a write is refused at once as too many requests; so is one that raft refuses because its own bound is reached, which takes packs whose
-// writes ran out of time before they were committed, and one that nobody waits for any more when its turn comes (Write.Wanted).
-// Where this node does not lead nothing waits: raft refuses all, and its callers may ask the next leader.
+// Lease commands (grants, revokes, expiries, checkpoints and views) are urgent. They have their own
+// queue, which puts cannot fill, and go first in the next entry, but leave at least half of an
+// entry, or every fourth entry, to ordinary writes. Ordinary writes wait while InFlightBytesMax is
+// in flight, and while apply would have to wait for the disk, which would delay reads. That limit
+// is below Raft's own (raftnode's UncommittedBytesMax), which leaves capacity for urgent writes.
 //
-// Of each write exactly one Outcome comes, in one of three kinds: what apply said; NotProposed, with the certainty that it
-// did not happen and never will; or an error that leaves open whether it happened (time ran out). Nothing is ever
-// proposed twice.
+// A write fails with "too many requests" if its queue is full, if its caller has gone when it is
+// dequeued (Write.Wanted), or if Raft's limit is reached, which happens only when packs time out
+// before they commit. On a node that is not the leader nothing waits: Raft refuses every write, and
+// the caller may retry at the leader.
 //
-// # When processors are saturated
+// Each write gets exactly one Outcome, of one of three kinds: the result of apply; NotProposed,
+// which guarantees that the write did not and will not happen; or an error, such as a timeout, that
+// leaves this unknown. No write is proposed twice.
 //
-// An entry costs every member a sync and some messages, as much processor time as dozens of puts in it. Where time is short, to propose
-// at once keeps entries small, and all writers wait longer than if they had waited for each other. So while processors are saturated
-// (Config.Saturated), ordinary writes wait until four fifths as many have queued as were under way at a time lately: clients that
-// were answered together come again together. They wait for GatherPerWriter for each of those and GatherMax at most, and not at all where they
-// were few, where the entry is full, and with an urgent write. Writes that come at a steady rate, whatever was answered, pay for the
-// time that is saved with that wait. With processors to spare it would gain nothing, and there is none.
+// # CPU saturation
 //
-// # When a proposal is lost
+// An entry costs every member a sync and several messages, as much CPU time as dozens of puts in
+// it. When CPU is scarce, proposing at once keeps entries small and raises latency for all writers.
+// So while the CPUs are saturated (Config.Saturated), ordinary writes linger until the queue
+// reaches 80% of the recent peak concurrency: clients that got their responses together send again
+// together. They wait at most GatherPerWriter per writer and GatherMax in total, and not at all if
+// concurrency is low, the entry is full or an urgent write is queued. Writes that arrive at a fixed
+// rate pay for the saved CPU time with this delay. With spare CPU, lingering would gain nothing and
+// is disabled.
 //
-// Raft may take an entry and lose it to the next leader. That shows as soon as anything of a later term is applied: terms never
-// fall along a log, so behind a committed entry of term T no entry of an earlier term can ever be committed, and what lies
-// before it was applied here, with its outcomes, already. What still waits from an earlier term is therefore lost for good
-// and is said to be NotProposed: to send it again cannot make it happen twice. (The one gap in "was applied here" is an
-// installed snapshot, which brings results without outcomes: what lies below its index is left open.) So a change of
-// leader costs its writers an election, not the time-out of a request.
+// # Lost proposals
+//
+// Raft may accept an entry and lose it in a leader change. This is detected when an entry of a
+// later term is applied. Terms never decrease along a log, so no entry of an earlier term can
+// commit after it, and all entries before it have been applied here with their outcomes. A write
+// that still waits from an earlier term is therefore lost and reported as NotProposed; retrying it
+// cannot apply it twice. The exception is an installed snapshot, which carries no outcomes, so
+// writes up to its index are reported as unknown. A leader change thus delays writers by one
+// election rather than by a request timeout.
 package propose
 
 import (
@@ -55,65 +62,73 @@ import (
 )
 
 const (
-	// PacksInFlight is how many packs may await their outcome before a further one must be full.
+	// PacksInFlight is the number of packs in flight from which further packs must be full.
 	PacksInFlight = 2
-	// PacksInFlightMax is how many may at all: writes that go alone, and urgent ones that pass others, make a pack each. Past four times as many
-	// entries that wait to be applied raft keeps silent, and packs whose time ran out may be among those.
+	// PacksInFlightMax is the hard limit, needed because exclusive and urgent writes can each make
+	// a small pack. Raft stops sending messages when four times as many entries wait for apply,
+	// which may include packs that timed out.
 	PacksInFlightMax = 256
-	// InFlightBytesMax bounds the packs that await their outcome; past it ordinary writes wait. What is in flight cannot be given up, so a log that
-	// takes 5 MB/s must be through with it before those who wait for it lose patience. It fills 80 ms of a network that carries 100 MB/s.
+	// InFlightBytesMax limits the bytes in flight; beyond it ordinary writes wait. A proposal
+	// cannot be withdrawn, so a log that writes 5 MB/s must drain this much before the callers time
+	// out. It equals 80 ms of a 100 MB/s network.
 	InFlightBytesMax = 8 << 20
 )
 
-// Outcome is what came of one write.
+// Outcome is the result of one write.
 type Outcome struct {
 	apply.Outcome
-	// NotProposed is set where the write surely did not happen and never will: raft did not take it, or lost it. Err says why.
+	// NotProposed is set if the write did not and never will happen, because Raft refused or lost
+	// it. Err is the reason.
 	NotProposed bool
 }
 
-// Done receives the outcome. It is called once, from a goroutine that must not be held up.
+// Done receives the outcome. It is called once and must not block.
 type Done func(Outcome)
 
-// Write is one command and who waits for it.
+// Write is a command and the callback for its outcome.
 type Write struct {
-	// Command without its id, which the Packer gives.
+	// Command is the command to propose. The Packer assigns its ID.
 	Command *journalv1.Command
-	// Exclusive commands go alone into their entry: they may take long to apply.
+	// Exclusive commands get their own entry, because they may take long to apply.
 	Exclusive bool
-	// Term, if not 0, is the only term in which the write may be proposed: it rests on what this node knew as that term's leader.
+	// Term, if not 0, is the only term in which the write may be proposed, because it depends on
+	// this node's state as that term's leader.
 	Term uint64
-	// Wanted, if not nil, ends when nobody waits for the write any more: it is not proposed afterwards.
-	Wanted context.Context //nolint:containedctx // of the write
+	// Wanted, if not nil, ends when the caller stops waiting. A write that is still queued may then
+	// be dropped.
+	Wanted context.Context //nolint:containedctx // scoped to the write
 	Done   Done
 }
 
-// Position is where a proposal stands in the log of the leader that took it.
+// Position is the position of a proposal in the log of the leader that accepted it.
 type Position struct{ Index, Term uint64 }
 
 var (
-	// ErrLost is the error of a write that raft took and lost to another leader's log; it comes with NotProposed.
+	// ErrLost means that Raft accepted a write and lost it in a leader change. It implies
+	// NotProposed.
 	ErrLost = errors.New("propose: lost to the log of another leader")
-	// ErrTerm is the error of a write for another term than the present one; it comes with NotProposed.
+	// ErrTerm means that Write.Term is not the current term. It implies NotProposed.
 	ErrTerm = errors.New("propose: the term that the write was decided in is over")
 	// ErrFeatureLevel refuses a command that some member may not understand; it comes with NotProposed.
 	ErrFeatureLevel = status.Error(codes.FailedPrecondition,
 		"holdfast: this request needs every member to be connected and to run a release that supports it")
-	// ErrElsewhere marks the error of a Raft that does not lead: another node may be asked, and nothing has failed.
+	// ErrElsewhere marks a Raft error that means "not the leader". The caller may retry at another
+	// node, and the write does not count as failed.
 	ErrElsewhere = errors.New("propose: another node leads")
 )
 
-// Raft is where entries go.
+// Raft accepts proposals.
 type Raft interface {
-	// Propose returns where the entry stands once raft took it. An error says that it surely did not.
+	// Propose returns the entry's position once Raft has accepted it. An error guarantees that it
+	// was not accepted.
 	Propose(ctx context.Context, data []byte) (Position, error)
-	// ProposeConfChange is Propose for a change of the membership.
+	// ProposeConfChange is like Propose for a membership change.
 	ProposeConfChange(ctx context.Context, cc raftpb.ConfChangeI) (Position, error)
-	// Term is the present raft term.
+	// Term returns the current Raft term.
 	Term() uint64
 }
 
-// Packer is the queue and the waiting room. Methods may be called from any goroutine.
+// Packer queues writes and tracks them until their outcome is known. It is safe for concurrent use.
 type Packer struct {
 	cfg Config
 
@@ -122,14 +137,14 @@ type Packer struct {
 	gathering     gathering
 	packing       []queued // reused by pack
 	inFlight      int      // packs that await their outcome
-	inFlightBytes int      // of their commands
+	inFlightBytes int      // size of their commands
 	nextID        uint64
 	waiting       map[uint64]*waiter
 	// order holds the waiters by age, for the sweep.
 	order  []*waiter
 	packs  map[*pack]struct{} // with open waiters
 	closed bool
-	// term is the highest term of which anything was applied, jumped the index of the last snapshot installed.
+	// term is the highest applied term, and jumped the index of the last installed snapshot.
 	term, jumped uint64
 	wake         chan struct{}
 	failed       atomic.Uint64
@@ -143,13 +158,13 @@ type waiter struct {
 	term uint64
 }
 
-// pack is one entry: the ids of its commands are consecutive, and some of them still wait.
+// pack is one proposed entry with unresolved commands. Their IDs are consecutive.
 type pack struct {
 	first, n uint64
 	open     int
 	bytes    int
-	term     uint64   // the only one to propose it in, or 0
-	position Position // zero until raft has said it
+	term     uint64   // required term, or 0
+	position Position // zero until Raft has accepted the pack
 }
 
 // Config holds the dependencies of a Packer. None of its functions may block.
@@ -194,10 +209,11 @@ func New(cfg Config) *Packer {
 	}
 }
 
-// Resume looks at what waits again.
+// Resume makes the Packer check its queues again.
 func (p *Packer) Resume() { p.signal() }
 
-// Submit queues a write. Past the bound, or after the end of Run, done is called at once with NotProposed.
+// Submit queues a write. If the queue is full or Run has ended, it calls w.Done at once with
+// NotProposed.
 func (p *Packer) Submit(w Write) {
 	if level := p.cfg.LevelOf(w.Command); level > feature.Base && level > p.cfg.UsableLevel() {
 		w.Done(Outcome{Outcome: apply.Outcome{Err: ErrFeatureLevel}, NotProposed: true})
@@ -225,7 +241,7 @@ func (p *Packer) Submit(w Write) {
 	p.signal()
 }
 
-// Run packs and proposes until the context ends; then everything that waits gets its outcome.
+// Run packs and proposes writes until the context ends, then fails all that are still waiting.
 func (p *Packer) Run(ctx context.Context) error {
 	var sweeping sync.WaitGroup
 	sweeping.Go(func() { p.runSweep(ctx) })
@@ -242,7 +258,7 @@ func (p *Packer) Run(ctx context.Context) error {
 	}
 }
 
-// runSweep is a goroutine of its own, since raft may hold up a proposal for as long as its disk hangs.
+// runSweep has its own goroutine, because a hung disk can block a proposal indefinitely.
 func (p *Packer) runSweep(ctx context.Context) {
 	ticker := clock.Boottime{}.NewTicker(p.cfg.Timeout / 10)
 	defer ticker.Stop()
@@ -256,7 +272,7 @@ func (p *Packer) runSweep(ctx context.Context) {
 	}
 }
 
-// proposeNext makes one entry of what queued; false if nothing may be proposed now.
+// proposeNext proposes one entry from the queues. It returns false if nothing may be proposed now.
 func (p *Packer) proposeNext(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
@@ -289,7 +305,8 @@ func (p *Packer) proposeNext(ctx context.Context) bool {
 	return true
 }
 
-// dropUnwanted refuses the ordinary writes whose turn it is and that nobody waits for: raft would carry them out at the cost of those behind them.
+// dropUnwanted refuses the ordinary writes at the head of the queue whose callers have gone. They
+// would only delay the writes behind them.
 func (p *Packer) dropUnwanted() {
 	p.mu.Lock()
 	unwanted := p.backlog.takeUnwanted()
@@ -299,7 +316,7 @@ func (p *Packer) dropUnwanted() {
 	}
 }
 
-// proposed takes in what raft said to a pack.
+// proposed handles Raft's response to a pack.
 func (p *Packer) proposed(b *pack, position Position, err error) {
 	switch {
 	case err == nil:
@@ -311,7 +328,8 @@ func (p *Packer) proposed(b *pack, position Position, err error) {
 	}
 }
 
-// pack takes the next entry off the queues and makes its writes waiters; nil if nothing may be proposed now.
+// pack dequeues the writes of the next entry and registers their waiters. It returns nil if nothing
+// may be proposed now.
 func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -321,7 +339,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	}
 	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.cfg.Full()))
 	n := urgents + ordinaries
-	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // if it waits
+	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // waiting could enlarge the pack
 	if n == 0 || grows && (p.inFlight >= PacksInFlight || urgents == 0 && p.gathers()) {
 		return nil, nil, 0
 	}
@@ -345,12 +363,13 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	return commands, batch, term
 }
 
-// Resolve hands out what apply said. Outcomes that nobody waits for (another node's, or timed out) are dropped.
+// Resolve delivers an outcome from apply. It drops one without a waiter, such as another node's or
+// one that timed out.
 func (p *Packer) Resolve(outcome apply.Outcome) {
 	p.resolve(outcome.ID, Outcome{Outcome: outcome})
 }
 
-// Pending is how many writes wait for their outcome.
+// Pending returns the number of proposed writes that await their outcome.
 func (p *Packer) Pending() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -364,11 +383,11 @@ func (p *Packer) BacklogBytes() int {
 	return p.backlog.ordinary.bytes + p.inFlightBytes
 }
 
-// Failed is how many writes failed since the start: raft refused them, lost them, or said nothing in time. Those that found the queues
-// full, or no leader here, or met the end of the packer, are none of them.
+// Failed returns the number of writes that Raft refused or lost or that timed out. It excludes
+// those refused because a queue was full, this node was not the leader or the Packer had stopped.
 func (p *Packer) Failed() uint64 { return p.failed.Load() }
 
-// Waits tells whether this node waits for the outcome of a command.
+// Waits reports whether this node awaits the outcome of a command.
 func (p *Packer) Waits(id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -388,7 +407,8 @@ func (p *Packer) resolve(id uint64, outcome Outcome) {
 	}
 }
 
-// forget drops a waiter and gives its pack's credit back with the last one; the caller holds the lock.
+// forget removes a waiter, and releases its pack's in-flight budget if it was the last. The caller
+// holds the lock.
 func (p *Packer) forget(w *waiter) {
 	delete(p.waiting, w.id)
 	w.pack.open--
@@ -400,7 +420,7 @@ func (p *Packer) forget(w *waiter) {
 	}
 }
 
-// sweep ends the wait of writes that are too old, proposed or still queued.
+// sweep fails the proposed and queued writes that have timed out.
 func (p *Packer) sweep() {
 	now, term := p.cfg.Now(), p.cfg.Raft.Term()
 	var late []*waiter
@@ -430,7 +450,7 @@ func (p *Packer) sweep() {
 	}
 }
 
-// timeoutError is etcd's error for a write without an outcome.
+// timeoutError returns etcd's error for a write without an outcome.
 func timeoutError(leaderChanged bool) error {
 	if leaderChanged {
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
@@ -438,7 +458,7 @@ func timeoutError(leaderChanged bool) error {
 	return rpctypes.ErrGRPCTimeout
 }
 
-// errEnded is what writes in flight get when the node stops: whether they happened is open.
+// errEnded is returned for writes in flight when the node stops. Their outcome is unknown.
 var errEnded = errors.New("the node stopped before the outcome was known")
 
 func (p *Packer) end() {

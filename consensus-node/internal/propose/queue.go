@@ -9,19 +9,20 @@ import (
 )
 
 const (
-	// PackBytesMax bounds the commands of one entry, so that one entry never holds up replication or apply for long.
+	// PackBytesMax limits the size of an entry, so that none delays replication or apply for long.
 	PackBytesMax = 256 << 10
-	// QueueBytesMax bounds the ordinary writes that wait; past it they are refused as too many requests.
+	// QueueBytesMax limits the queued ordinary writes. Further ones fail with "too many requests".
 	QueueBytesMax = 64 << 20
-	// UrgentBytesMax bounds the urgent writes that wait beside them, so that a queue full of puts refuses no revoke.
+	// UrgentBytesMax limits the queued urgent writes separately, so that puts cannot crowd out a
+	// revoke.
 	UrgentBytesMax = 4 << 20
-	// UrgentRunMax is how many entries in a row may hold nothing but urgent writes while an ordinary one waits: ordinary
-	// writes have at least every fourth entry.
+	// UrgentRunMax limits the consecutive entries with only urgent writes while an ordinary one
+	// waits. Ordinary writes get at least every fourth entry.
 	UrgentRunMax = 3
 )
 
-// urgent tells which commands pass the others: what lets leases end, move and live on. They are small, and late ones cost more
-// than a late put: an expiry that is due, a takeover, a keepalive that waits for its checkpoint to be cleared.
+// urgent reports whether a command bypasses ordinary writes. Lease commands are small, and delaying
+// an expiry, a takeover or a keepalive's checkpoint clearing costs more than delaying a put.
 func urgent(c *journalv1.Command) bool {
 	switch c.GetCommand().(type) {
 	case *journalv1.Command_LeaseGrant, *journalv1.Command_LeaseRevoke, *journalv1.Command_LeaseExpire,
@@ -38,16 +39,17 @@ type queued struct {
 	at   time.Duration
 }
 
-// alone says that the write shares its entry with no other.
+// alone reports whether the write needs its own entry.
 func (q *queued) alone() bool { return q.Exclusive || q.Term != 0 }
 
-// unwanted tells whether nobody waits for the write any more. One whose time to wait is over, which is not all of its time, is still wanted where
-// few wait: such a queue, which there is after a disk stood still for a moment, is soon worked off.
+// unwanted reports whether the write should be dropped. A cancelled write always is. One whose
+// Wanted deadline has passed, which precedes its request timeout, is dropped only if the queue is
+// long: a short queue, as after a brief disk stall, drains quickly.
 func (q *queued) unwanted(many bool) bool {
 	return q.Wanted != nil && q.Wanted.Err() != nil && (many || errors.Is(q.Wanted.Err(), context.Canceled))
 }
 
-// queue holds the writes of one kind in the order of their coming.
+// queue holds writes of one kind in arrival order.
 type queue struct {
 	writes []queued
 	bytes  int
@@ -58,8 +60,9 @@ func (q *queue) push(w queued) {
 	q.bytes += w.size
 }
 
-// fits counts the writes from the front that share one entry with up to limit bytes; one that is larger, or goes alone, comes first
-// or waits. So does one that is unwanted, to be dropped when it is first.
+// fits returns the number and size of the writes at the front that fit in one entry of limit bytes.
+// A write that is too large or needs its own entry is taken only if it is first. The count also
+// stops at an unwanted write, which is dropped once it is first.
 func (q *queue) fits(limit int) (n, bytes int) {
 	for i := range q.writes {
 		w := &q.writes[i]
@@ -74,7 +77,7 @@ func (q *queue) fits(limit int) (n, bytes int) {
 	return n, bytes
 }
 
-// many tells whether more wait than may be in flight.
+// many reports whether the queue holds more than InFlightBytesMax.
 func (q *queue) many() bool { return q.bytes > InFlightBytesMax }
 
 // take moves the first n writes to the end of into.
@@ -88,7 +91,7 @@ func (q *queue) take(into []queued, n int) []queued {
 	return into
 }
 
-// older counts the writes at the front that came before a moment.
+// older counts the writes at the front that arrived before the given time.
 func (q *queue) older(than time.Duration) int {
 	n := 0
 	for n < len(q.writes) && q.writes[n].at < than {
@@ -97,10 +100,10 @@ func (q *queue) older(than time.Duration) int {
 	return n
 }
 
-// backlog is what waits to be packed.
+// backlog holds the writes that wait to be packed.
 type backlog struct {
 	urgent, ordinary queue
-	run              int // entries of urgent writes alone, in a row, while an ordinary one waited
+	run              int // consecutive urgent-only entries while an ordinary write waited
 }
 
 func (b *backlog) of(c *journalv1.Command) (q *queue, bytesMax int) {
@@ -110,8 +113,9 @@ func (b *backlog) of(c *journalv1.Command) (q *queue, bytesMax int) {
 	return &b.ordinary, QueueBytesMax
 }
 
-// next tells how many urgent and ordinary writes the next entry takes, and their bytes. Urgent ones come first and leave half of the
-// entry to the others. With held, ordinary writes wait.
+// next returns the number of urgent and ordinary writes for the next entry, and their size. Urgent
+// writes come first and leave half of the entry to ordinary ones. If held is set, ordinary writes
+// wait.
 func (b *backlog) next(held bool) (urgents, ordinaries, bytes int) {
 	if held || len(b.ordinary.writes) == 0 {
 		urgents, bytes = b.urgent.fits(PackBytesMax)
@@ -124,13 +128,13 @@ func (b *backlog) next(held bool) (urgents, ordinaries, bytes int) {
 		return urgents, 0, bytes
 	}
 	n, more := b.ordinary.fits(PackBytesMax - bytes)
-	if urgents > 0 && bytes+more > PackBytesMax { // the first write alone is larger than what is left
+	if urgents > 0 && bytes+more > PackBytesMax { // the first ordinary write does not fit
 		return urgents, 0, bytes
 	}
 	return urgents, n, bytes + more
 }
 
-// takeNext moves what next said to the end of into, the urgent writes first.
+// takeNext appends the writes that next counted to into, urgent ones first.
 func (b *backlog) takeNext(into []queued, urgents, ordinaries int) []queued {
 	if ordinaries == 0 && len(b.ordinary.writes) > 0 {
 		b.run++
@@ -146,12 +150,12 @@ func (b *backlog) take(into []queued, urgents, ordinaries int) []queued {
 
 func (b *backlog) len() int { return len(b.urgent.writes) + len(b.ordinary.writes) }
 
-// takeOlder removes all writes that came before a moment.
+// takeOlder removes all writes that arrived before the given time.
 func (b *backlog) takeOlder(than time.Duration) []queued {
 	return b.take(nil, b.urgent.older(than), b.ordinary.older(than))
 }
 
-// takeUnwanted removes the unwanted ones from the front of the ordinary writes.
+// takeUnwanted removes the unwanted writes from the front of the ordinary queue.
 func (b *backlog) takeUnwanted() []queued {
 	n, many := 0, b.ordinary.many()
 	for n < len(b.ordinary.writes) && b.ordinary.writes[n].unwanted(many) {

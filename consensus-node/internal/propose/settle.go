@@ -8,8 +8,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 )
 
-// Applied tells that everything up to some entry of a term was applied and that all its outcomes were resolved. What still
-// waits from an earlier term gets its outcome; see the package comment.
+// Applied records that an entry of term was applied and that all outcomes up to it were resolved.
+// Writes that still wait from an earlier term are lost; see the package comment.
 func (p *Packer) Applied(term uint64) {
 	p.mu.Lock()
 	if term <= p.term {
@@ -20,21 +20,22 @@ func (p *Packer) Applied(term uint64) {
 	p.settle()
 }
 
-// Jumped tells that a snapshot took the place of the state: outcomes up to its index come no more.
+// Jumped records that a snapshot was installed, so no outcomes up to its index will arrive.
 func (p *Packer) Jumped(index uint64) {
 	p.mu.Lock()
 	p.jumped = max(p.jumped, index)
 	p.settle()
 }
 
-// stands records where raft put a pack. What decides its fate may have been applied already.
+// stands records the log position of a pack. The entry that decides its fate may already be
+// applied.
 func (p *Packer) stands(b *pack, position Position) {
 	p.mu.Lock()
 	b.position = position
 	p.settle()
 }
 
-// refuse gives all writes of a pack the reason why raft did not take it.
+// refuse fails all writes of a pack that Raft did not accept.
 func (p *Packer) refuse(b *pack, err error) {
 	p.mu.Lock()
 	waiters := p.take(b)
@@ -45,7 +46,8 @@ func (p *Packer) refuse(b *pack, err error) {
 	answer(waiters, err, true)
 }
 
-// settle ends the wait of packs of whose writes apply will not tell. The caller holds the lock, and settle lets it go.
+// settle fails the packs for which apply will deliver no outcome. The caller holds the lock, and
+// settle releases it.
 func (p *Packer) settle() {
 	var lost, open []*waiter
 	for b := range p.packs {
@@ -63,7 +65,7 @@ func (p *Packer) settle() {
 	answer(lost, ErrLost, true)
 }
 
-// take removes the waiters of a pack, in their order; the caller holds the lock.
+// take removes and returns the waiters of a pack, in order. The caller holds the lock.
 func (p *Packer) take(b *pack) []*waiter {
 	var waiters []*waiter
 	for id := b.first; id != b.first+b.n; id++ {

@@ -2,12 +2,12 @@ package propose
 
 import "context"
 
-// Step does one piece of what Run does, if there is any: it makes one entry of what queued and proposes it. It says whether it did. Step, Sweep
-// and End are for a simulation, on one thread, in the place of Run.
+// Step proposes at most one entry and reports whether it did. Step, Sweep and End replace Run in a
+// single-threaded simulation.
 func (p *Packer) Step(ctx context.Context) bool { return p.proposeNext(ctx) }
 
-// Sweep ends the wait of writes that are too old.
+// Sweep fails the writes that have timed out.
 func (p *Packer) Sweep() { p.sweep() }
 
-// End is the end of Run: everything that waits gets its outcome.
+// End fails all waiting writes, as Run does when it returns.
 func (p *Packer) End() { p.end() }
