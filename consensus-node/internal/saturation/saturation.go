@@ -1,7 +1,9 @@
-// Package saturation tells whether the processors on which this process may run have time to spare, whoever takes it: a node that shares them
-// with proxies and hubs is short of time long before it uses much itself.
+// Package saturation reports whether the CPUs available to this process are saturated by any
+// process. A node that shares them with proxies and hubs runs short long before its own usage is
+// high.
 //
-// It looks only while somebody asks, so it wakes no idle process. Where the system does not tell, there is always time to spare.
+// It samples only while it is being queried, so it never wakes an idle process. On systems without
+// CPU statistics it never reports saturation.
 package saturation
 
 import (
@@ -12,32 +14,33 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// lookEvery is the time that is judged at once: the system counts in hundredths of a second.
+// lookEvery is the sampling interval. The kernel counts in hundredths of a second.
 const lookEvery = 200 * time.Millisecond
 
-// Processors are saturated from when they were busy for one share of the time until they were for less than the other at spareLooks looks in a
-// row: what is done about saturation leaves them a little idle, and so do clients that stand still for a moment.
+// Saturation starts at a utilization of saturatedFrom and ends after spareLooks consecutive samples
+// below spareBelow. The hysteresis is needed because batching, and clients that pause briefly,
+// leave the CPUs slightly idle.
 const (
 	saturatedFrom = 0.9
 	spareBelow    = 0.75
 	spareLooks    = 3
 )
 
-// Times are how long some processors have been busy and idle, in seconds since any moment.
+// Times holds the cumulative busy and idle time of a set of CPUs, in seconds.
 type Times struct{ BusyS, IdleS float64 }
 
-// Meter follows the times of some processors.
+// Meter tracks the utilization of a set of CPUs.
 type Meter struct {
 	times     func() Times
 	asked     chan struct{} // capacity 1
 	saturated atomic.Bool
 }
 
-// NewMeter makes a meter; times is OfAllowed, or what stands for it.
+// NewMeter returns a Meter that samples times, which is normally OfAllowed.
 func NewMeter(times func() Times) *Meter { return &Meter{times: times, asked: make(chan struct{}, 1)} }
 
-// Saturated tells whether the processors had no time to spare lately. It does not block. After a time in which nobody asked it says no for
-// a fifth of a second.
+// Saturated reports whether the CPUs were recently saturated. It does not block. After a period
+// without calls it returns false for the first 200 ms.
 func (m *Meter) Saturated() bool {
 	select {
 	case m.asked <- struct{}{}:
@@ -46,7 +49,7 @@ func (m *Meter) Saturated() bool {
 	return m.saturated.Load()
 }
 
-// Run looks at the processors until the context ends.
+// Run samples the CPUs on demand until the context ends.
 func (m *Meter) Run(ctx context.Context) error {
 	for {
 		select {
@@ -58,10 +61,10 @@ func (m *Meter) Run(ctx context.Context) error {
 	}
 }
 
-// follow looks for as long as somebody asks between two looks.
+// follow samples until an interval passes without a call to Saturated.
 func (m *Meter) follow(ctx context.Context) {
 	defer m.saturated.Store(false)
-	left := 0 // looks until they are saturated no more
+	left := 0 // samples until saturation ends
 	for last := m.times(); clock.Pause(ctx, lookEvery) == nil; {
 		select {
 		case <-m.asked:

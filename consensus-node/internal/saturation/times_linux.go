@@ -5,8 +5,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OfAllowed gives the times of the processors on which this process may run, from /proc/stat; none where the system does not tell. What
-// a hypervisor took counts as busy, and as idle the wait for a disk and the time of processes that are nice: they give way.
+// OfAllowed returns the times of the CPUs in this process's affinity mask from /proc/stat, or zero
+// if they are unavailable. Steal time counts as busy. I/O wait counts as idle, and so does nice
+// time, because such processes yield.
 func OfAllowed() (sum Times) {
 	var allowed unix.CPUSet
 	if unix.SchedGetaffinity(unix.Getpid(), &allowed) != nil {

@@ -2,5 +2,5 @@
 
 package saturation
 
-// OfAllowed gives no times: only Linux is asked.
+// OfAllowed returns zero, because only Linux is supported.
 func OfAllowed() Times { return Times{} }
