@@ -1,9 +1,9 @@
-// Package consensusv1 is what consensus nodes and the other services say to each other.
+// Package consensusv1 is the protocol between consensus nodes and the other services.
 package consensusv1
 
 import "strings"
 
-// MovePayloads tells the codec that the responses are only passed on; see its Carrier.
+// MovePayloads implements the codec's Carrier: the responses are forwarded without being decoded.
 func (b *AnswerBatch) MovePayloads(move func([]byte) []byte) {
 	if b.Hello != nil {
 		b.Hello.Name = strings.Clone(b.Hello.Name)
@@ -13,5 +13,5 @@ func (b *AnswerBatch) MovePayloads(move func([]byte) []byte) {
 	}
 }
 
-// MovePayloads tells the codec that the response is only passed on; see its Carrier.
+// MovePayloads implements the codec's Carrier: the response is forwarded without being decoded.
 func (p *StreamPart) MovePayloads(move func([]byte) []byte) { p.Response = move(p.Response) }

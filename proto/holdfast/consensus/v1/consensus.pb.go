@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: holdfast/consensus/v1/consensus.proto
 
-// What a consensus node offers to the services around it.
+// The API that a consensus node offers to the other services.
 
 package consensusv1
 
@@ -36,7 +36,7 @@ const (
 	Method_METHOD_LEASE_GRANT  Method = 6
 	// Request is etcdserverpb.LeaseRevokeRequest or a LeaseRevoke. The proxy stops the owner's acknowledgements first.
 	Method_METHOD_LEASE_REVOKE Method = 7
-	// Keys and granted TTL at a read index; the rest of the time comes from the owner.
+	// Keys and granted TTL at a read index. The remaining TTL comes from the lease's owner.
 	Method_METHOD_LEASE_TIME_TO_LIVE Method = 8
 	Method_METHOD_LEASE_LEASES       Method = 9
 	Method_METHOD_MEMBER_LIST        Method = 10
@@ -51,14 +51,15 @@ const (
 	Method_METHOD_DEFRAGMENT         Method = 19
 	Method_METHOD_MOVE_LEADER        Method = 20
 	Method_METHOD_DOWNGRADE          Method = 21
-	// Request FenceRequest, response FenceResponse: where a linearizable observer stands now.
+	// A linearizable read barrier. The request is FenceRequest and the response FenceResponse.
 	Method_METHOD_FENCE Method = 22
-	// By Stream alone. Request is etcdserverpb.SnapshotRequest; the image holds at least min_revision.
+	// Only on Stream. Request is etcdserverpb.SnapshotRequest; the snapshot includes
+	// min_revision.
 	Method_METHOD_SNAPSHOT Method = 23
-	// By Stream alone. Request is etcdserverpb.RangeRequest.
+	// Only on Stream. Request is etcdserverpb.RangeRequest.
 	Method_METHOD_RANGE_STREAM Method = 24
-	// Carries nothing out. Any node tells what is wrong with a request that finds no leader: the response is an Answer with the error, or without
-	// one where nothing is.
+	// Validates a request without executing it, on any node, when there is no leader. The
+	// response is an Answer with the validation error, if any.
 	Method_METHOD_CHECK Method = 25
 )
 
@@ -206,9 +207,10 @@ type ExpireOutcome int32
 const (
 	ExpireOutcome_EXPIRE_OUTCOME_UNSPECIFIED ExpireOutcome = 0
 	ExpireOutcome_EXPIRE_OUTCOME_REVOKED     ExpireOutcome = 1
-	// No such lease (any more).
+	// The lease does not exist.
 	ExpireOutcome_EXPIRE_OUTCOME_NOT_FOUND ExpireOutcome = 2
-	// The caller does not own it under the view applied, or it was granted after the decision: decide anew.
+	// The caller does not own the lease in the applied view, or it was granted after the
+	// decision. The caller must decide again.
 	ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER ExpireOutcome = 3
 )
 
@@ -258,11 +260,12 @@ func (ExpireOutcome) EnumDescriptor() ([]byte, []int) {
 // Hello opens a Calls stream in both directions.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Protocol version of the speaker; 1. A receiver that does not speak it ends the stream with FailedPrecondition.
+	// Protocol version of the sender; 1. A receiver that does not support it ends the stream
+	// with FailedPrecondition.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// Name of the speaking service instance.
+	// Name of the sending service instance.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Expected (by the caller, 0: any) or own (by the node) cluster id.
+	// From the caller, the expected cluster ID (0 accepts any). From the node, its cluster ID.
 	ClusterId uint64 `protobuf:"varint,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Member id of the node; 0 from a caller.
 	MemberId      uint64 `protobuf:"varint,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -331,10 +334,10 @@ func (x *Hello) GetMemberId() uint64 {
 type CallBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
-	// How many answer batches the proxy has taken from this stream so far.
+	// Number of answer batches that the proxy has received on this stream.
 	Taken uint64  `protobuf:"varint,2,opt,name=taken,proto3" json:"taken,omitempty"`
 	Calls []*Call `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
-	// Ids of calls whose client went away. A write among them may already be proposed.
+	// IDs of calls that their clients cancelled. A write among them may already be proposed.
 	Cancelled     []uint64 `protobuf:"varint,4,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -400,20 +403,20 @@ func (x *CallBatch) GetCancelled() []uint64 {
 
 type Call struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the proxy, increasing, never used again on a stream.
+	// Chosen by the proxy; increasing and never reused on a stream.
 	Id     uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Method Method `protobuf:"varint,2,opt,name=method,proto3,enum=holdfast.consensus.v1.Method" json:"method,omitempty"`
-	// The client's request as it came over the wire.
+	// The client's encoded request, unchanged.
 	Request []byte `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
 	// Span context of the proxy's span; empty if not sampled.
 	SpanContext []byte `protobuf:"bytes,4,opt,name=span_context,json=spanContext,proto3" json:"span_context,omitempty"`
-	// Rest of the caller's deadline in milliseconds; 0: none given.
+	// Time until the caller's deadline, in milliseconds; 0 if there is none.
 	TimeoutMs uint32 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// A serializable read is answered only at or after this revision.
 	MinRevision int64 `protobuf:"varint,6,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
-	// Fail at once with "no leader" where the node knows none.
+	// Fail at once with "no leader" if the node knows no leader.
 	RequireLeader bool `protobuf:"varint,7,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
-	// With METHOD_CHECK: the method that the request is of.
+	// With METHOD_CHECK: the method of the request to validate.
 	Checked Method `protobuf:"varint,8,opt,name=checked,proto3,enum=holdfast.consensus.v1.Method" json:"checked,omitempty"`
 	// With METHOD_FENCE and METHOD_LEASE_LEASES: answer from this member's state, without a read index. Older nodes ignore it.
 	Local         bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
@@ -514,11 +517,12 @@ func (x *Call) GetLocal() bool {
 	return false
 }
 
-// LeaseRevoke is etcdserverpb.LeaseRevokeRequest with one field more.
+// LeaseRevoke is etcdserverpb.LeaseRevokeRequest with one more field.
 type LeaseRevoke struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Lease sequence of the grant of the lease that is meant; 0: whichever has the id. Another one is left alone, and the answer is Aborted.
+	// Grant sequence of the lease to revoke; 0 matches any. If it does not match, nothing is
+	// revoked and the call fails with Aborted.
 	GrantedSequence uint64 `protobuf:"varint,100,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -571,7 +575,7 @@ func (x *LeaseRevoke) GetGrantedSequence() uint64 {
 type AnswerBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
-	// How many call batches the node has taken from this stream so far.
+	// Number of call batches that the node has received on this stream.
 	Taken         uint64    `protobuf:"varint,2,opt,name=taken,proto3" json:"taken,omitempty"`
 	Answers       []*Answer `protobuf:"bytes,3,rep,name=answers,proto3" json:"answers,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -637,13 +641,14 @@ type Answer struct {
 	// gRPC code (0: OK) and message for the client.
 	Code    uint32 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	// The node is certain that this write was not proposed, or this read not answered: it may be sent again elsewhere.
+	// The write was certainly not proposed, or the read not served, so it may be retried
+	// elsewhere.
 	NotProposed bool `protobuf:"varint,5,opt,name=not_proposed,json=notProposed,proto3" json:"not_proposed,omitempty"`
 	// With not_proposed: the leader this node knows of, 0 if none.
 	Leader uint64 `protobuf:"varint,6,opt,name=leader,proto3" json:"leader,omitempty"`
 	// Revision in the response's header; 0 on error.
 	Revision int64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
-	// To a revoke of a lease that was carried out: an epoch of the lease view that is at least the one under which it was.
+	// For a successful revoke: a lease view epoch at or after the one in which it was applied.
 	LeaseEpoch    uint64 `protobuf:"varint,8,opt,name=lease_epoch,json=leaseEpoch,proto3" json:"lease_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -737,9 +742,10 @@ func (x *Answer) GetLeaseEpoch() uint64 {
 
 type StreamCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster that the caller means; 0: any. A node of another one ends the stream with FailedPrecondition.
+	// Expected cluster ID; 0 accepts any. On a mismatch the stream ends with
+	// FailedPrecondition.
 	ClusterId uint64 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Its id has no meaning. Its timeout bounds the wait for the first part alone.
+	// Its ID is unused, and its timeout limits only the wait for the first part.
 	Call          *Call `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -793,7 +799,7 @@ type StreamPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One encoded message of the client's answer, to be passed on unchanged.
 	Response []byte `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"`
-	// Revision that the client has seen with the message, whether a header in it says so or not; 0: none.
+	// Revision that this message reveals to the client, with or without a header; 0 if none.
 	Revision      int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -961,7 +967,7 @@ type Announcement struct {
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Changes at each start of the process.
 	Run uint64 `protobuf:"varint,3,opt,name=run,proto3" json:"run,omitempty"`
-	// Where others reach it, host:port; empty if nobody calls it.
+	// The host:port at which others reach the service; empty if it accepts no calls.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// A draining service takes no new work.
 	Draining bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
@@ -1120,7 +1126,7 @@ func (x *ServiceHealth) GetLag() uint64 {
 type Topology struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The node that speaks.
+	// The sending node.
 	MemberId uint64    `protobuf:"varint,2,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	Leader   uint64    `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
 	Term     uint64    `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
@@ -1128,10 +1134,10 @@ type Topology struct {
 	// Services that are announced to this node now.
 	Services []*Announcement `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
 	View     *v1.View        `protobuf:"bytes,7,opt,name=view,proto3" json:"view,omitempty"`
-	// How often a member came or went, as far as this node has applied: the higher one of two lists is the newer, whoever says it
-	// and under whatever term. Nodes that lag tell older lists.
+	// Number of member additions and removals that this node has applied. The list with the
+	// higher number is newer, regardless of sender and term. Lagging nodes send older lists.
 	MembersVersion uint64 `protobuf:"varint,8,opt,name=members_version,json=membersVersion,proto3" json:"members_version,omitempty"`
-	// The node has no processor time to spare: another one should do what any can.
+	// The node's CPUs are saturated. Prefer another node for work that any node can do.
 	Busy bool `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"`
 	// The node's database is damaged or its disk is low on space. It refuses reads while another member leads.
 	Unhealthy     bool `protobuf:"varint,10,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
@@ -1355,8 +1361,9 @@ type FeedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the follower, for logs.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The lease changes behind this step of their sequence are told first, as far back as the node holds them in memory: if it does not, the
-	// interval of the first message that has any begins later. Unset: from now on, as with the changes of keys.
+	// First send the lease changes after this sequence, as far back as the node has them in
+	// memory. If some are missing, the first interval of lease changes starts later. If unset,
+	// lease changes start from now, as key changes do.
 	AfterLeaseSequence *uint64 `protobuf:"varint,2,opt,name=after_lease_sequence,json=afterLeaseSequence,proto3,oneof" json:"after_lease_sequence,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -1414,7 +1421,7 @@ type HistoryRequest struct {
 	// Ranges of interest; empty: all keys. With ranges, revisions without a match are left out, and the messages'
 	// intervals still cover everything.
 	Ranges []*KeyRange `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	// Bound of one message in bytes; 0: the node's choice.
+	// Maximum size of one message in bytes; 0 lets the node choose.
 	MessageBytesMax uint32 `protobuf:"varint,4,opt,name=message_bytes_max,json=messageBytesMax,proto3" json:"message_bytes_max,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1629,7 +1636,8 @@ func (x *KeyAt) GetModRevision() int64 {
 
 type PreviousValuesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Encoded mvccpb.KeyValue per asked key, in order, maybe not for all; empty: compacted.
+	// Encoded mvccpb.KeyValue for each requested key, in order; empty if compacted. The list
+	// may be shorter than the request.
 	Kvs           [][]byte `protobuf:"bytes,1,rep,name=kvs,proto3" json:"kvs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1677,7 +1685,8 @@ type LeaseTableRequest struct {
 	// Leases with an id above this one.
 	AfterId int64  `protobuf:"varint,1,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
 	Limit   uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
-	// The node answers only when it has applied at least this lease sequence (bounded by the deadline).
+	// The node responds only after it has applied this lease sequence, waiting up to the
+	// deadline.
 	MinSequence uint64 `protobuf:"varint,3,opt,name=min_sequence,json=minSequence,proto3" json:"min_sequence,omitempty"`
 	// Fail with FailedPrecondition unless the node leads. A member that has just restarted does not know the ages of checkpoints.
 	LeaderOnly    bool `protobuf:"varint,4,opt,name=leader_only,json=leaderOnly,proto3" json:"leader_only,omitempty"`
@@ -1824,10 +1833,10 @@ type LeaseEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	TtlS  int64                  `protobuf:"varint,2,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
-	// Checkpointed rest in seconds; 0: none.
+	// Checkpointed remaining TTL in seconds; 0 if there is no checkpoint.
 	RemainingTtlS int64 `protobuf:"varint,3,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
-	// Lease sequence of the grant: it tells a lease from a later one of the same id. 0: granted before that was recorded; every
-	// grant since then has one.
+	// Lease sequence of the grant, which distinguishes the lease from a later one with the same
+	// ID. It is 0 only for leases granted before grant sequences were recorded.
 	GrantedSequence uint64 `protobuf:"varint,4,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	// With a checkpoint: lower bound on how much of remaining_ttl_s has elapsed, in milliseconds. It is negative if the countdown has yet to
 	// start. Older nodes omit it.
@@ -1904,7 +1913,7 @@ func (x *LeaseEntry) GetCheckpointAgeMs() int64 {
 type LeaseHeartbeatRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Instance *v1.Instance           `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"`
-	// The instance gives its leases up and leaves; it acknowledges nothing from here on.
+	// The instance gives up its leases and leaves the view. It acknowledges no more keepalives.
 	Leave         bool `protobuf:"varint,2,opt,name=leave,proto3" json:"leave,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1958,7 +1967,7 @@ type LeaseHeartbeatResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	// How long after a heartbeat's sending an instance may be removed at the earliest, in milliseconds.
+	// Minimum time between sending a heartbeat and the instance's removal, in milliseconds.
 	RemovalMs     uint32 `protobuf:"varint,3,opt,name=removal_ms,json=removalMs,proto3" json:"removal_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2018,12 +2027,12 @@ func (x *LeaseHeartbeatResponse) GetRemovalMs() uint32 {
 type ExpireLeasesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ids   []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
-	// Epoch at the decision, and who decided.
+	// Epoch of the decision, and the instance that made it.
 	Epoch       uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Name        string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Lease sequence of the table that the decision was taken by: it says nothing about leases granted later, so those are
-	// rejected. 0: not told, nothing is rejected for it.
+	// Lease sequence of the table that the decision was based on. Leases granted later are
+	// rejected. 0 disables this check.
 	DecidedSequence uint64 `protobuf:"varint,5,opt,name=decided_sequence,json=decidedSequence,proto3" json:"decided_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2153,8 +2162,9 @@ type CheckpointLeasesRequest struct {
 	Epoch       uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Name        string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Lease sequence of the table by which the rests were reckoned: leases that were granted, or whose rest was recorded or
-	// cleared, after it are passed over. Rests of 0, which clear, need none.
+	// Lease sequence of the table from which the checkpoints were computed. Leases that were
+	// granted, checkpointed or cleared after it are skipped. Clearing a checkpoint does not
+	// need it.
 	DecidedSequence uint64 `protobuf:"varint,5,opt,name=decided_sequence,json=decidedSequence,proto3" json:"decided_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

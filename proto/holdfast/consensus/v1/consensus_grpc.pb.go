@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: holdfast/consensus/v1/consensus.proto
 
-// What a consensus node offers to the services around it.
+// The API that a consensus node offers to the other services.
 
 package consensusv1
 
@@ -41,49 +41,55 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Consensus is served on a node's peer URL (and directly in one process). Its callers are proxies, watch-hubs and
+// Consensus is served on a node's peer URL, or in process. Its callers are proxies, watch-hubs and
 // lease-services, never clients.
 type ConsensusClient interface {
-	// Calls carries the client calls of one proxy in batches, both ways by credit: at most two batches await the
-	// receiver's taken mark, so an idle stream sends at once and load fills a batch over one round trip. Answers
-	// come one by one as they are ready, in any order.
+	// Calls carries one proxy's client calls in batches, with credit-based flow control both
+	// ways. At most two batches are unacknowledged, so an idle stream sends at once and a
+	// loaded one fills a batch per round trip. Answers are sent as they complete, in any order.
 	Calls(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CallBatch, AnswerBatch], error)
-	// Stream carries one client call whose answer is a stream (Snapshot, RangeStream). It has a stream of its own, so that it
-	// holds up no other call: the node sends as fast as its caller takes, and stops when the caller's context ends. An error
-	// is the client's, as in Answer; one that comes before the first part may be got round by asking another node.
+	// Stream carries one client call with a streamed response (Snapshot, RangeStream), on its
+	// own stream so that it delays no other call. The node sends as fast as the caller reads,
+	// and stops when the caller's context ends. Errors are meant for the client, as in Answer.
+	// After an error that precedes the first part, the caller may retry at another node.
 	Stream(ctx context.Context, in *StreamCall, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StreamPart], error)
-	// Join announces the caller for as long as the stream lives and streams what the caller must know to find its way:
-	// members, leader, hubs, the lease view. The first Topology comes at once, then one at each change, and every second one
-	// though nothing has changed: what a node said that has gone silent must not count for long.
+	// Join registers the caller for the life of the stream and streams the topology: members,
+	// leader, hubs and the lease view. A Topology is sent at once, on every change, and every
+	// second, so that the caller can detect an unresponsive node and discard its information.
 	Join(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Announcement, Topology], error)
-	// Feed streams what this node applies, from now on, with heartbeats: the lane beside the bus. The first message is
-	// a heartbeat that tells the position it starts from.
+	// Feed streams the changes that this node applies from now on, with heartbeats. It is the
+	// alternative to the bus. The first message is a heartbeat with the starting position.
 	Feed(ctx context.Context, in *FeedRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[v1.Message], error)
-	// History streams the changes of (after_revision, up_to_revision], in order, whole revisions, a long one in parts that
-	// follow each other. Those of few keys come by the index, others from memory first and from the MVCC history second.
-	// It waits (bounded by the deadline) until the node has applied that far. Fails with OutOfRange and etcd's "compacted"
-	// text if after_revision lies below the compact revision and memory no longer holds what follows it.
+	// History streams the changes in (after_revision, up_to_revision] in order, as whole
+	// revisions; a large one is split into consecutive parts. Requests for few keys use the
+	// index. Others are served from memory if possible, and otherwise from the MVCC history. It
+	// waits, up to the deadline, until the node has applied that far. It fails with OutOfRange
+	// and etcd's "compacted" text if after_revision is below the compact revision and the
+	// changes are no longer in memory.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[v1.Message], error)
-	// PreviousValues looks up key-values by exactly (key, mod revision). Missing ones are compacted. Where the values are large it answers
-	// for the first keys alone, and at least for one.
+	// PreviousValues looks up key-values by exact (key, mod revision). Missing ones were
+	// compacted. If the values are large it returns only a prefix of the list, with at least
+	// one entry.
 	PreviousValues(ctx context.Context, in *PreviousValuesRequest, opts ...grpc.CallOption) (*PreviousValuesResponse, error)
 	// LeaseTable reads the lease table and the view in pages, at one lease sequence per page.
 	LeaseTable(ctx context.Context, in *LeaseTableRequest, opts ...grpc.CallOption) (*LeaseTableResponse, error)
-	// LeaseHeartbeat confirms an instance: it is answered only after a read-index round that began after the heartbeat
-	// arrived, with the view applied at that index. Only a leader answers; others fail with FailedPrecondition.
+	// LeaseHeartbeat confirms an instance. The leader responds only after a read-index round
+	// that began after the heartbeat arrived, with the view applied at that index. Other
+	// members fail with FailedPrecondition.
 	LeaseHeartbeat(ctx context.Context, in *LeaseHeartbeatRequest, opts ...grpc.CallOption) (*LeaseHeartbeatResponse, error)
-	// ExpireLeases proposes revokes that an owner decided on. Apply computes the owner of each and rejects those that
-	// the caller does not own under the epoch it decided by, and leases that were granted after the decision.
+	// ExpireLeases proposes the expiries that an owner decided on. Apply rejects leases that
+	// the caller does not own in the decision's epoch, and leases granted after the decision.
 	ExpireLeases(ctx context.Context, in *ExpireLeasesRequest, opts ...grpc.CallOption) (*ExpireLeasesResponse, error)
-	// CheckpointLeases records or clears the rest of long leases.
+	// CheckpointLeases records or clears the remaining TTL of leases.
 	CheckpointLeases(ctx context.Context, in *CheckpointLeasesRequest, opts ...grpc.CallOption) (*CheckpointLeasesResponse, error)
-	// SetMember records a member's name and client URLs; a member that is no leader tells the leader at its start. Others than
-	// the leader fail with FailedPrecondition.
+	// SetMember records a member's name and client URLs. A follower calls it on the leader at
+	// startup. Members other than the leader fail with FailedPrecondition.
 	SetMember(ctx context.Context, in *Member, opts ...grpc.CallOption) (*SetMemberResponse, error)
-	// ReadLeases says which of the given leases exist, at a read index taken after the call arrived.
+	// ReadLeases returns which of the given leases exist, at a read index taken after the call
+	// arrived.
 	ReadLeases(ctx context.Context, in *ReadLeasesRequest, opts ...grpc.CallOption) (*ReadLeasesResponse, error)
-	// Single carries one call of a client of another member's admin address: that member does not lead, and this one should. What
-	// the call's answer is stands in the Answer, as on a Calls stream.
+	// Single carries one client call that another member received on its admin address and
+	// forwards to the leader. The result is in the Answer, as on a Calls stream.
 	Single(ctx context.Context, in *Call, opts ...grpc.CallOption) (*Answer, error)
 }
 
@@ -262,49 +268,55 @@ func (c *consensusClient) Single(ctx context.Context, in *Call, opts ...grpc.Cal
 // All implementations must embed UnimplementedConsensusServer
 // for forward compatibility.
 //
-// Consensus is served on a node's peer URL (and directly in one process). Its callers are proxies, watch-hubs and
+// Consensus is served on a node's peer URL, or in process. Its callers are proxies, watch-hubs and
 // lease-services, never clients.
 type ConsensusServer interface {
-	// Calls carries the client calls of one proxy in batches, both ways by credit: at most two batches await the
-	// receiver's taken mark, so an idle stream sends at once and load fills a batch over one round trip. Answers
-	// come one by one as they are ready, in any order.
+	// Calls carries one proxy's client calls in batches, with credit-based flow control both
+	// ways. At most two batches are unacknowledged, so an idle stream sends at once and a
+	// loaded one fills a batch per round trip. Answers are sent as they complete, in any order.
 	Calls(grpc.BidiStreamingServer[CallBatch, AnswerBatch]) error
-	// Stream carries one client call whose answer is a stream (Snapshot, RangeStream). It has a stream of its own, so that it
-	// holds up no other call: the node sends as fast as its caller takes, and stops when the caller's context ends. An error
-	// is the client's, as in Answer; one that comes before the first part may be got round by asking another node.
+	// Stream carries one client call with a streamed response (Snapshot, RangeStream), on its
+	// own stream so that it delays no other call. The node sends as fast as the caller reads,
+	// and stops when the caller's context ends. Errors are meant for the client, as in Answer.
+	// After an error that precedes the first part, the caller may retry at another node.
 	Stream(*StreamCall, grpc.ServerStreamingServer[StreamPart]) error
-	// Join announces the caller for as long as the stream lives and streams what the caller must know to find its way:
-	// members, leader, hubs, the lease view. The first Topology comes at once, then one at each change, and every second one
-	// though nothing has changed: what a node said that has gone silent must not count for long.
+	// Join registers the caller for the life of the stream and streams the topology: members,
+	// leader, hubs and the lease view. A Topology is sent at once, on every change, and every
+	// second, so that the caller can detect an unresponsive node and discard its information.
 	Join(grpc.BidiStreamingServer[Announcement, Topology]) error
-	// Feed streams what this node applies, from now on, with heartbeats: the lane beside the bus. The first message is
-	// a heartbeat that tells the position it starts from.
+	// Feed streams the changes that this node applies from now on, with heartbeats. It is the
+	// alternative to the bus. The first message is a heartbeat with the starting position.
 	Feed(*FeedRequest, grpc.ServerStreamingServer[v1.Message]) error
-	// History streams the changes of (after_revision, up_to_revision], in order, whole revisions, a long one in parts that
-	// follow each other. Those of few keys come by the index, others from memory first and from the MVCC history second.
-	// It waits (bounded by the deadline) until the node has applied that far. Fails with OutOfRange and etcd's "compacted"
-	// text if after_revision lies below the compact revision and memory no longer holds what follows it.
+	// History streams the changes in (after_revision, up_to_revision] in order, as whole
+	// revisions; a large one is split into consecutive parts. Requests for few keys use the
+	// index. Others are served from memory if possible, and otherwise from the MVCC history. It
+	// waits, up to the deadline, until the node has applied that far. It fails with OutOfRange
+	// and etcd's "compacted" text if after_revision is below the compact revision and the
+	// changes are no longer in memory.
 	History(*HistoryRequest, grpc.ServerStreamingServer[v1.Message]) error
-	// PreviousValues looks up key-values by exactly (key, mod revision). Missing ones are compacted. Where the values are large it answers
-	// for the first keys alone, and at least for one.
+	// PreviousValues looks up key-values by exact (key, mod revision). Missing ones were
+	// compacted. If the values are large it returns only a prefix of the list, with at least
+	// one entry.
 	PreviousValues(context.Context, *PreviousValuesRequest) (*PreviousValuesResponse, error)
 	// LeaseTable reads the lease table and the view in pages, at one lease sequence per page.
 	LeaseTable(context.Context, *LeaseTableRequest) (*LeaseTableResponse, error)
-	// LeaseHeartbeat confirms an instance: it is answered only after a read-index round that began after the heartbeat
-	// arrived, with the view applied at that index. Only a leader answers; others fail with FailedPrecondition.
+	// LeaseHeartbeat confirms an instance. The leader responds only after a read-index round
+	// that began after the heartbeat arrived, with the view applied at that index. Other
+	// members fail with FailedPrecondition.
 	LeaseHeartbeat(context.Context, *LeaseHeartbeatRequest) (*LeaseHeartbeatResponse, error)
-	// ExpireLeases proposes revokes that an owner decided on. Apply computes the owner of each and rejects those that
-	// the caller does not own under the epoch it decided by, and leases that were granted after the decision.
+	// ExpireLeases proposes the expiries that an owner decided on. Apply rejects leases that
+	// the caller does not own in the decision's epoch, and leases granted after the decision.
 	ExpireLeases(context.Context, *ExpireLeasesRequest) (*ExpireLeasesResponse, error)
-	// CheckpointLeases records or clears the rest of long leases.
+	// CheckpointLeases records or clears the remaining TTL of leases.
 	CheckpointLeases(context.Context, *CheckpointLeasesRequest) (*CheckpointLeasesResponse, error)
-	// SetMember records a member's name and client URLs; a member that is no leader tells the leader at its start. Others than
-	// the leader fail with FailedPrecondition.
+	// SetMember records a member's name and client URLs. A follower calls it on the leader at
+	// startup. Members other than the leader fail with FailedPrecondition.
 	SetMember(context.Context, *Member) (*SetMemberResponse, error)
-	// ReadLeases says which of the given leases exist, at a read index taken after the call arrived.
+	// ReadLeases returns which of the given leases exist, at a read index taken after the call
+	// arrived.
 	ReadLeases(context.Context, *ReadLeasesRequest) (*ReadLeasesResponse, error)
-	// Single carries one call of a client of another member's admin address: that member does not lead, and this one should. What
-	// the call's answer is stands in the Answer, as on a Calls stream.
+	// Single carries one client call that another member received on its admin address and
+	// forwards to the leader. The result is in the Answer, as on a Calls stream.
 	Single(context.Context, *Call) (*Answer, error)
 	mustEmbedUnimplementedConsensusServer()
 }

@@ -4,12 +4,14 @@
 // 	protoc        (unknown)
 // source: holdfast/feed/v1/feed.proto
 
-// What a consensus node tells the world about the changes it applied: the payload of the bus subject
-// "holdfast.<cluster-id>.changes" (and, with the changes of leases alone, of "holdfast.<cluster-id>.leases"), of a direct Feed stream, and of history answers.
+// The changes that a consensus node has applied. They are the payload of the bus subjects
+// "holdfast.<cluster-id>.changes" and "holdfast.<cluster-id>.leases" (lease changes only), of a
+// direct Feed stream, and of History responses.
 //
-// A message covers a half-open interval of revisions, (previous_revision, last_revision]. A follower at position P accepts
-// it exactly if previous_revision <= P < last_revision, and drops the revisions at or below P: two publishers may cut
-// the same revisions differently. Anything that starts beyond P is a gap, to be filled from a node's history.
+// A message covers the revisions in (previous_revision, last_revision]. A follower at position P
+// accepts it if and only if previous_revision <= P < last_revision, and drops the revisions up to
+// P, because two publishers may split the same revisions differently. A message that starts beyond
+// P reveals a gap, which the follower fills from a node's history.
 
 package feedv1
 
@@ -34,20 +36,20 @@ type Message struct {
 	// Format version of this message; 1.
 	Version   uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The member that speaks and the run of its process (changes at each start), so that parts of two publishers or of
-	// two runs never join.
+	// The publishing member and its process run, which changes at each start. They prevent
+	// joining parts from different publishers or runs.
 	Publisher    uint64 `protobuf:"varint,3,opt,name=publisher,proto3" json:"publisher,omitempty"`
 	PublisherRun uint64 `protobuf:"varint,4,opt,name=publisher_run,json=publisherRun,proto3" json:"publisher_run,omitempty"`
-	// Raft term known to the speaker. Information, never a filter.
+	// The publisher's Raft term. It is informational and must not be used to filter messages.
 	Term uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
-	// State of the speaker after everything in this message; followers take maxima, whoever says them.
+	// The publisher's state after this message. Followers keep the maximum over all publishers.
 	HeadRevision    int64  `protobuf:"varint,6,opt,name=head_revision,json=headRevision,proto3" json:"head_revision,omitempty"`
 	CompactRevision int64  `protobuf:"varint,7,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
 	LeaseSequence   uint64 `protobuf:"varint,8,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
-	// Whether the speaker knows a leader now, and which.
+	// Whether the publisher knows a leader, and its ID.
 	HasLeader bool   `protobuf:"varint,9,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
 	Leader    uint64 `protobuf:"varint,10,opt,name=leader,proto3" json:"leader,omitempty"`
-	// Reset says that the speaker's state jumped (a snapshot was installed): history below head may be missing here.
+	// The publisher installed a snapshot, so it may lack history below the head revision.
 	Reset_ bool `protobuf:"varint,11,opt,name=reset,proto3" json:"reset,omitempty"`
 	// Interval of revisions covered: (previous_revision, last_revision]. Equal values mean none.
 	PreviousRevision int64 `protobuf:"varint,12,opt,name=previous_revision,json=previousRevision,proto3" json:"previous_revision,omitempty"`
@@ -56,7 +58,7 @@ type Message struct {
 	// 0 parts means that it is whole.
 	Part  uint32 `protobuf:"varint,14,opt,name=part,proto3" json:"part,omitempty"`
 	Parts uint32 `protobuf:"varint,15,opt,name=parts,proto3" json:"parts,omitempty"`
-	// Without body the interval is only announced and must be fetched from history.
+	// The message only announces the interval. Its revisions must be fetched from history.
 	BodyLess  bool        `protobuf:"varint,16,opt,name=body_less,json=bodyLess,proto3" json:"body_less,omitempty"`
 	Revisions []*Revision `protobuf:"bytes,17,rep,name=revisions,proto3" json:"revisions,omitempty"`
 	// Interval of the lease sequence covered: (previous_lease_sequence, lease_sequence]. Equal values mean none.
@@ -236,7 +238,8 @@ type Revision struct {
 	Events   []*Event               `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	// Span context of the write that made it (16 bytes trace id, 8 bytes span id, 1 byte flags); empty if not sampled.
 	SpanContext []byte `protobuf:"bytes,3,opt,name=span_context,json=spanContext,proto3" json:"span_context,omitempty"`
-	// When the node that proposed it began to apply it, Unix nanoseconds; 0 if not measured. For lag figures alone.
+	// When the proposing node began to apply it, in Unix nanoseconds; 0 if not measured. Used
+	// only for lag metrics.
 	AppliedUnixNs int64 `protobuf:"varint,4,opt,name=applied_unix_ns,json=appliedUnixNs,proto3" json:"applied_unix_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -306,11 +309,13 @@ type Event struct {
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// True for a deletion.
 	Deleted bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	// Encoded mvccpb.KeyValue as etcd's watch events carry it (for a deletion: key and mod_revision alone).
+	// Encoded mvccpb.KeyValue as in etcd's watch events. A deletion has only key and
+	// mod_revision.
 	Kv []byte `protobuf:"bytes,3,opt,name=kv,proto3" json:"kv,omitempty"`
 	// Mod revision that the key had before; 0 if it did not exist.
 	PreviousModRevision int64 `protobuf:"varint,4,opt,name=previous_mod_revision,json=previousModRevision,proto3" json:"previous_mod_revision,omitempty"`
-	// Encoded mvccpb.KeyValue before the change. Empty with previous_mod_revision set: not at hand, to be looked up.
+	// Encoded mvccpb.KeyValue before the change. If it is empty and previous_mod_revision is
+	// set, it must be looked up.
 	PreviousKv    []byte `protobuf:"bytes,5,opt,name=previous_kv,json=previousKv,proto3" json:"previous_kv,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -392,7 +397,7 @@ type LeaseChange struct {
 	//	*LeaseChange_View
 	//	*LeaseChange_Checkpoint
 	Change isLeaseChange_Change `protobuf_oneof:"change"`
-	// Span context of the write that made it, as that of a revision; empty if not sampled.
+	// Span context of the write, in the same format as in Revision; empty if not sampled.
 	SpanContext   []byte `protobuf:"bytes,6,opt,name=span_context,json=spanContext,proto3" json:"span_context,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -568,7 +573,7 @@ func (x *LeaseGranted) GetTtlS() int64 {
 type LeaseRevoked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ids   []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
-	// True if an owner revoked because the time ran out.
+	// True if the leases expired, false if a client revoked them.
 	Expired bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
 	// Revision that deleted the keys; 0 if none was attached.
 	Revision      int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -630,7 +635,7 @@ func (x *LeaseRevoked) GetRevision() int64 {
 type LeaseCheckpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Rest of the lease in seconds; 0 clears an earlier checkpoint.
+	// Remaining TTL in seconds; 0 clears an earlier checkpoint.
 	RemainingTtlS int64 `protobuf:"varint,2,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -680,16 +685,17 @@ func (x *LeaseCheckpoint) GetRemainingTtlS() int64 {
 	return 0
 }
 
-// View says which lease-service instances are alive by agreement, and so who owns which lease (rendezvous hashing over
-// the instances).
+// View is the agreed set of live lease-service instances. Rendezvous hashing over it determines the
+// owner of each lease.
 type View struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Epoch     uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Instances []*Instance            `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
-	// Instances of the previous epoch that left, with how: it decides whether the new owner must wait out the old one's
-	// right to acknowledge.
+	// Instances that left since the previous epoch. How they left determines whether a new
+	// owner must wait for their ownership lease to run out.
 	Departed []*Departed `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
-	// Rises each time that the cluster is forced anew, and is 0 until then. What is known of an earlier lineage may have been lost.
+	// Cluster generation: 0 at first, and raised by each --force-new-cluster. State from an
+	// earlier generation may have been lost.
 	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -756,7 +762,7 @@ func (x *View) GetLineage() uint64 {
 type Instance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// One start of an instance's process: never used again.
+	// Identifies one run of the instance's process; never reused.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Where proxies and other instances reach it, host:port.
 	Address       string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
@@ -819,7 +825,8 @@ type Departed struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// True if the instance gave its leases up itself, or was removed after its right to acknowledge had run out.
+	// True if the instance left gracefully, or was removed after its ownership lease had run
+	// out.
 	Released      bool `protobuf:"varint,3,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: holdfast/journal/v1/journal.proto
 
-// What the raft log's entries hold. These bytes are replicated and kept on disk.
+// The contents of Raft log entries. These bytes are replicated and stored on disk.
 
 package journalv1
 
@@ -24,8 +24,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Entry is the data of one normal raft entry: writes that were packed together. Each succeeds or fails alone and has its own
-// revision.
+// Entry is the data of one normal Raft entry: a batch of writes. Each succeeds or fails
+// independently and has its own revision.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Highest feature level of the commands, at least 1. A node that does not support it stops.
@@ -85,8 +85,8 @@ type Command struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Auth revision that was checked at the proposal; apply refuses an older one. 0 while auth is off.
 	AuthRevision uint64 `protobuf:"varint,2,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
-	// Span context of a sampled proposal, so that every node that feeds followers can name the write; empty for all others.
-	// Apply does not look at it and nothing of it is stored in the database.
+	// Span context of a sampled proposal, so that any publishing node can link the change to
+	// the write; otherwise empty. It does not affect apply and is not stored in the database.
 	SpanContext []byte `protobuf:"bytes,15,opt,name=span_context,json=spanContext,proto3" json:"span_context,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//
@@ -326,7 +326,7 @@ type Command_MemberAttributes struct {
 }
 
 type Command_ClusterVersion struct {
-	// Major.minor version that every member speaks, as etcd's cluster version.
+	// Major.minor version that every member supports, like etcd's cluster version.
 	ClusterVersion string `protobuf:"bytes,14,opt,name=cluster_version,json=clusterVersion,proto3,oneof"`
 }
 
@@ -360,7 +360,8 @@ type LeaseExpire struct {
 	Epoch       uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Name        string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Lease sequence of the table that the decision was taken by; apply refuses leases granted later. 0: not told.
+	// Lease sequence of the table that the decision was based on. Apply rejects leases granted
+	// later. 0 disables this check.
 	DecidedSequence uint64 `protobuf:"varint,5,opt,name=decided_sequence,json=decidedSequence,proto3" json:"decided_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -437,8 +438,9 @@ type LeaseCheckpoints struct {
 	Epoch       uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Name        string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Lease sequence of the table by which the rests were reckoned: a rest says nothing of a lease that was granted, or whose
-	// rest was recorded or cleared, after it. What clears a rest needs none.
+	// Lease sequence of the table from which the checkpoints were computed. Apply skips leases
+	// that were granted, checkpointed or cleared after it. Clearing a checkpoint does not need
+	// it.
 	DecidedSequence uint64 `protobuf:"varint,5,opt,name=decided_sequence,json=decidedSequence,proto3" json:"decided_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -515,7 +517,7 @@ type ViewChange struct {
 	FromEpoch uint64                 `protobuf:"varint,1,opt,name=from_epoch,json=fromEpoch,proto3" json:"from_epoch,omitempty"`
 	Instances []*v1.Instance         `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
 	Departed  []*v1.Departed         `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
-	// Raises the view's lineage to this, if that is more.
+	// Raises the view's cluster generation to this value if it is higher.
 	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: holdfast/lease/v1/lease.proto
 
-// What a lease-service instance offers to proxies and to its peers, and what it announces on the bus.
+// The API that a lease-service instance offers to proxies and peers, and the events that it
+// publishes on the bus.
 
 package leasev1
 
@@ -24,16 +25,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Ask is what a proxy wants of the owner of a lease.
+// Ask is the kind of request that a proxy sends to a lease's owner.
 type Ask int32
 
 const (
-	// Renew it.
+	// Renew the lease.
 	Ask_ASK_UNSPECIFIED Ask = 0
-	// A client revokes it: acknowledge no keepalive until the revoke has happened or has come to nothing. Saying so again is harmless.
-	// OUTCOME_NOT_FOUND: there is no such lease, nothing is stopped, and the revoke must not be proposed.
+	// Block renewals until a client's revoke has succeeded or failed. It is idempotent.
+	// OUTCOME_NOT_FOUND means that the lease does not exist, nothing is blocked, and the revoke
+	// must not be proposed.
 	Ask_ASK_STOP Ask = 1
-	// Nothing of the revoke is under way any more, and it did not happen or found nothing: a read tells what became of the lease.
+	// The revoke failed or found no lease, and is no longer in flight. The owner ends the block
+	// after a read has established the lease's state.
 	Ask_ASK_RESUME Ask = 2
 )
 
@@ -83,13 +86,15 @@ type Outcome int32
 const (
 	Outcome_OUTCOME_UNSPECIFIED Outcome = 0
 	Outcome_OUTCOME_RENEWED     Outcome = 1
-	// Proved by a read at a read index taken after the keepalive arrived: the lease does not exist.
+	// The lease does not exist, according to a linearizable read that began after the keepalive
+	// arrived.
 	Outcome_OUTCOME_NOT_FOUND Outcome = 2
-	// Another instance owns it; ask there.
+	// Another instance owns the lease. Retry there.
 	Outcome_OUTCOME_NOT_OWNER Outcome = 3
-	// The instance may not acknowledge now (no confirmed heartbeat, or an expiry under way): ask again.
+	// The instance cannot acknowledge now (no confirmed heartbeat, or an expiry in flight).
+	// Retry.
 	Outcome_OUTCOME_UNAVAILABLE Outcome = 4
-	// The stop holds, or its end is noted.
+	// The renewal block is in place, or ASK_RESUME was recorded.
 	Outcome_OUTCOME_DONE Outcome = 5
 )
 
@@ -278,10 +283,10 @@ func (*PrepareResponse) Descriptor() ([]byte, []int) {
 
 type KeepAliveBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many answers the caller has taken so far.
+	// Number of answer batches that the caller has received.
 	Taken      uint64       `protobuf:"varint,1,opt,name=taken,proto3" json:"taken,omitempty"`
 	KeepAlives []*KeepAlive `protobuf:"bytes,2,rep,name=keep_alives,json=keepAlives,proto3" json:"keep_alives,omitempty"`
-	// With the first batch of PassKeepAlives: the name of the instance that the stream is for.
+	// In the first batch of PassKeepAlives: the name of the target instance.
 	Instance      string `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -340,15 +345,15 @@ func (x *KeepAliveBatch) GetInstance() string {
 
 type KeepAlive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the caller, never used again on a stream.
+	// Chosen by the caller; never reused on a stream.
 	Id          uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Lease       int64  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
 	SpanContext []byte `protobuf:"bytes,3,opt,name=span_context,json=spanContext,proto3" json:"span_context,omitempty"`
 	Ask         Ask    `protobuf:"varint,4,opt,name=ask,proto3,enum=holdfast.lease.v1.Ask" json:"ask,omitempty"`
-	// With ASK_STOP and ASK_RESUME: the revoke that it is about, a number that no other has.
+	// With ASK_STOP and ASK_RESUME: a unique number that identifies the revoke.
 	Ticket uint64 `protobuf:"varint,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
-	// With ASK_STOP: how long the revoke may still succeed, in milliseconds. The stop lasts for that at least, and for ten seconds, if nothing
-	// more is heard of it.
+	// With ASK_STOP: how long the revoke may still succeed, in milliseconds. If no outcome is
+	// reported, the renewal block lasts this long, and at least ten seconds.
 	RevokeMs      uint32 `protobuf:"varint,6,opt,name=revoke_ms,json=revokeMs,proto3" json:"revoke_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -484,14 +489,15 @@ type KeepAliveAnswer struct {
 	Outcome Outcome                `protobuf:"varint,2,opt,name=outcome,proto3,enum=holdfast.lease.v1.Outcome" json:"outcome,omitempty"`
 	// Granted TTL in seconds, with OUTCOME_RENEWED.
 	TtlS int64 `protobuf:"varint,3,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
-	// With OUTCOME_NOT_OWNER: the view that says so.
+	// With OUTCOME_NOT_OWNER: the instance's current view.
 	View *v1.View `protobuf:"bytes,4,opt,name=view,proto3" json:"view,omitempty"`
 	// Head revision that the instance knows, for the response header.
 	Revision int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
-	// With OUTCOME_DONE to a stop: the epoch under which it holds. A lease that is revoked under a later one may have another owner.
+	// With OUTCOME_DONE for ASK_STOP: the epoch in which the block holds. If the revoke is
+	// applied in a later epoch, the lease may have another owner.
 	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// With OUTCOME_DONE to a stop: the lease sequence of the grant of the lease that is stopped. The revoke must be of that one: the stop ends
-	// with it. 0: not known.
+	// With OUTCOME_DONE for ASK_STOP: the grant sequence of the blocked lease, or 0 if unknown.
+	// The revoke must name it, because the block ends with that lease.
 	GrantedSequence uint64 `protobuf:"varint,7,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -579,7 +585,7 @@ func (x *KeepAliveAnswer) GetGrantedSequence() uint64 {
 type RemainingRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Leases []int64                `protobuf:"varint,1,rep,packed,name=leases,proto3" json:"leases,omitempty"`
-	// With PassRemaining: the name of the instance that is asked.
+	// With PassRemaining: the name of the target instance.
 	Instance      string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -677,7 +683,7 @@ type Remaining struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Lease   int64                  `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	Outcome Outcome                `protobuf:"varint,2,opt,name=outcome,proto3,enum=holdfast.lease.v1.Outcome" json:"outcome,omitempty"`
-	// Rest in whole seconds, cut off as etcd does.
+	// Remaining TTL in whole seconds, rounded down as in etcd.
 	RemainingTtlS int64 `protobuf:"varint,3,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -734,13 +740,15 @@ func (x *Remaining) GetRemainingTtlS() int64 {
 	return 0
 }
 
-// Event is announced on "holdfast.<cluster-id>.lease.events" by the owner, at least once, for outside subscribers.
+// Event is published at least once by a lease's owner on "holdfast.<cluster-id>.lease.events", for
+// external subscribers.
 type Event struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	ClusterId uint64                 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Instance  string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	// Lease sequence of the change (granted, revoked) or known at the announcement (expiring).
+	// Lease sequence of the change (granted, revoked), or the latest one at publication
+	// (expiring).
 	Sequence      uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Kind          Kind   `protobuf:"varint,5,opt,name=kind,proto3,enum=holdfast.lease.v1.Kind" json:"kind,omitempty"`
 	Lease         int64  `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`

@@ -4,7 +4,8 @@
 // - protoc             (unknown)
 // source: holdfast/lease/v1/lease.proto
 
-// What a lease-service instance offers to proxies and to its peers, and what it announces on the bus.
+// The API that a lease-service instance offers to proxies and peers, and the events that it
+// publishes on the bus.
 
 package leasev1
 
@@ -31,13 +32,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type KeeperClient interface {
-	// KeepAlives renews leases in batches, one stream per proxy and instance, by credit as consensus calls. What clients revoke is
-	// told on it too.
+	// KeepAlives renews leases in batches, on one stream per proxy and instance, with the same
+	// flow control as Consensus.Calls. It also carries the renewal blocks for client revokes.
 	KeepAlives(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveBatch, KeepAliveAnswers], error)
-	// Remaining tells the rest of leases that the instance owns.
+	// Remaining returns the remaining TTL of leases that the instance owns.
 	Remaining(ctx context.Context, in *RemainingRequest, opts ...grpc.CallOption) (*RemainingResponse, error)
-	// PassKeepAlives and PassRemaining are the same calls of another instance, which the caller names and does not reach. They go on to it as
-	// KeepAlives and Remaining, so nothing is passed on twice, and its answers come back as they are.
+	// PassKeepAlives and PassRemaining forward to a named instance that the caller cannot
+	// reach, and return its responses unchanged. They arrive there as KeepAlives and Remaining,
+	// so nothing is forwarded twice.
 	PassKeepAlives(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveBatch, KeepAliveAnswers], error)
 	PassRemaining(ctx context.Context, in *RemainingRequest, opts ...grpc.CallOption) (*RemainingResponse, error)
 }
@@ -100,13 +102,14 @@ func (c *keeperClient) PassRemaining(ctx context.Context, in *RemainingRequest, 
 // All implementations must embed UnimplementedKeeperServer
 // for forward compatibility.
 type KeeperServer interface {
-	// KeepAlives renews leases in batches, one stream per proxy and instance, by credit as consensus calls. What clients revoke is
-	// told on it too.
+	// KeepAlives renews leases in batches, on one stream per proxy and instance, with the same
+	// flow control as Consensus.Calls. It also carries the renewal blocks for client revokes.
 	KeepAlives(grpc.BidiStreamingServer[KeepAliveBatch, KeepAliveAnswers]) error
-	// Remaining tells the rest of leases that the instance owns.
+	// Remaining returns the remaining TTL of leases that the instance owns.
 	Remaining(context.Context, *RemainingRequest) (*RemainingResponse, error)
-	// PassKeepAlives and PassRemaining are the same calls of another instance, which the caller names and does not reach. They go on to it as
-	// KeepAlives and Remaining, so nothing is passed on twice, and its answers come back as they are.
+	// PassKeepAlives and PassRemaining forward to a named instance that the caller cannot
+	// reach, and return its responses unchanged. They arrive there as KeepAlives and Remaining,
+	// so nothing is forwarded twice.
 	PassKeepAlives(grpc.BidiStreamingServer[KeepAliveBatch, KeepAliveAnswers]) error
 	PassRemaining(context.Context, *RemainingRequest) (*RemainingResponse, error)
 	mustEmbedUnimplementedKeeperServer()

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: holdfast/peer/v1/peer.proto
 
-// What consensus nodes say to each other.
+// The protocol between consensus nodes.
 
 package peerv1
 
@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Hello is checked before anything else: another cluster or another receiver ends the stream with FailedPrecondition.
+// Hello is checked first. A wrong cluster or receiver ends the stream with FailedPrecondition.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Protocol version; 1.
@@ -31,7 +31,8 @@ type Hello struct {
 	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	From      uint64 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
 	To        uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
-	// Where the sender listens. A receiver that lags may not know the sender yet, or not at this address, and could not answer.
+	// The sender's peer URLs. A lagging receiver may not know them yet and could not respond
+	// otherwise.
 	PeerUrls      []string `protobuf:"bytes,5,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -202,14 +203,14 @@ func (x *MessageAck) GetTaken() uint64 {
 type SnapshotChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
-	// First chunk: the encoded raftpb.Message (MsgSnap) whose data names the image.
+	// In the first chunk: the encoded raftpb.Message (MsgSnap) that describes the snapshot.
 	Message []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// Size of the image in bytes, in the first chunk.
+	// Size of the snapshot in bytes, in the first chunk.
 	Size uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	// CRC-32C of all data so far, in each chunk.
 	Crc uint32 `protobuf:"varint,5,opt,name=crc,proto3" json:"crc,omitempty"`
-	// SHA-256 of the image, in the last chunk.
+	// SHA-256 of the snapshot, in the last chunk.
 	Sha256        []byte `protobuf:"bytes,6,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -507,7 +508,7 @@ func (x *SilenceRequest) GetTerm() uint64 {
 
 type SilenceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// On the member's clock, up to its answer.
+	// Measured on the member's clock, up to this response.
 	SilentUs      uint64 `protobuf:"varint,1,opt,name=silent_us,json=silentUs,proto3" json:"silent_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: holdfast/peer/v1/peer.proto
 
-// What consensus nodes say to each other.
+// The protocol between consensus nodes.
 
 package peerv1
 
@@ -31,14 +31,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type PeerClient interface {
-	// Messages carries raft messages from one member to another, in order; the receiver says how many batches it took.
+	// Messages carries Raft messages from one member to another, in order. The receiver
+	// acknowledges the number of batches received.
 	Messages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MessageBatch, MessageAck], error)
-	// Snapshot carries one database image; the reply comes after it is installed or refused.
+	// Snapshot carries one database snapshot. The reply follows its installation or refusal.
 	Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, SnapshotReply], error)
-	// Identify tells who answers at this address, so that a new member learns the cluster.
+	// Identify returns the identity of the member at this address, so that a new member can
+	// learn the cluster ID.
 	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error)
-	// Silence tells a new leader since how long the member has answered no heartbeat of an earlier one: nothing that such a leader
-	// confirmed with this member's help began later. FailedPrecondition: the member is not in the term that was named, or not who was meant.
+	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
+	// earlier leader. No confirmation that such a leader obtained with this member's help began
+	// later. It fails with FailedPrecondition if the member is in another term or is not the
+	// intended receiver.
 	Silence(ctx context.Context, in *SilenceRequest, opts ...grpc.CallOption) (*SilenceResponse, error)
 }
 
@@ -100,14 +104,18 @@ func (c *peerClient) Silence(ctx context.Context, in *SilenceRequest, opts ...gr
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
 type PeerServer interface {
-	// Messages carries raft messages from one member to another, in order; the receiver says how many batches it took.
+	// Messages carries Raft messages from one member to another, in order. The receiver
+	// acknowledges the number of batches received.
 	Messages(grpc.BidiStreamingServer[MessageBatch, MessageAck]) error
-	// Snapshot carries one database image; the reply comes after it is installed or refused.
+	// Snapshot carries one database snapshot. The reply follows its installation or refusal.
 	Snapshot(grpc.ClientStreamingServer[SnapshotChunk, SnapshotReply]) error
-	// Identify tells who answers at this address, so that a new member learns the cluster.
+	// Identify returns the identity of the member at this address, so that a new member can
+	// learn the cluster ID.
 	Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error)
-	// Silence tells a new leader since how long the member has answered no heartbeat of an earlier one: nothing that such a leader
-	// confirmed with this member's help began later. FailedPrecondition: the member is not in the term that was named, or not who was meant.
+	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
+	// earlier leader. No confirmation that such a leader obtained with this member's help began
+	// later. It fails with FailedPrecondition if the member is in another term or is not the
+	// intended receiver.
 	Silence(context.Context, *SilenceRequest) (*SilenceResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }

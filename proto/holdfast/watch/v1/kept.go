@@ -1,5 +1,5 @@
-// Package watchv1 is what watch-hubs and proxies say to each other.
+// Package watchv1 is the protocol between watch-hubs and proxies.
 package watchv1
 
-// Kept tells the codec that a hub keeps the keys of registrations, and not the request.
+// Kept marks the message for the codec: a hub retains registration keys beyond the request.
 func (*HubRequest) Kept() {}

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: holdfast/watch/v1/watch.proto
 
-// What a watch-hub offers to proxies.
+// The API that a watch-hub offers to proxies.
 
 package watchv1
 
@@ -26,15 +26,17 @@ const (
 
 type HubRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// First message of a stream: who speaks; later messages leave it empty.
+	// Name of the proxy, in the first message of a stream only.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// How many responses the proxy has taken from this stream so far: at most a few await it.
+	// Number of responses that the proxy has received on this stream. Only a few may be
+	// unacknowledged.
 	Taken    uint64          `protobuf:"varint,2,opt,name=taken,proto3" json:"taken,omitempty"`
 	Register []*Registration `protobuf:"bytes,3,rep,name=register,proto3" json:"register,omitempty"`
-	// Registration ids that end.
+	// IDs of the registrations to cancel.
 	Cancel []uint64 `protobuf:"varint,4,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
-	// Somebody waits for the stream-wide interval to reach this revision. Otherwise one that has no deliveries to go with is sent ten times a
-	// second at most. It needs no credit and is not counted.
+	// A client is waiting for the stream-wide interval to reach this revision. Otherwise an
+	// interval without deliveries is sent at most ten times a second. This field needs no
+	// credit and is not counted.
 	WantedRevision int64 `protobuf:"varint,5,opt,name=wanted_revision,json=wantedRevision,proto3" json:"wanted_revision,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -201,7 +203,7 @@ func (x *Registration) GetPreviousKv() bool {
 
 type HubResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many requests the hub has taken from this stream so far.
+	// Number of requests that the hub has received on this stream.
 	Taken uint64 `protobuf:"varint,1,opt,name=taken,proto3" json:"taken,omitempty"`
 	// Deliveries, in order. Those of one registration have increasing intervals.
 	Deliveries []*Delivery `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
@@ -212,13 +214,15 @@ type HubResponse struct {
 	LiveFrom int64    `protobuf:"varint,4,opt,name=live_from,json=liveFrom,proto3" json:"live_from,omitempty"`
 	LiveTo   int64    `protobuf:"varint,5,opt,name=live_to,json=liveTo,proto3" json:"live_to,omitempty"`
 	Ended    []*Ended `protobuf:"bytes,6,rep,name=ended,proto3" json:"ended,omitempty"`
-	// Whether the consensus tier has a leader, as far as the hub hears.
+	// Whether the consensus tier has a leader, as far as the hub knows.
 	HasLeader bool `protobuf:"varint,7,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
-	// The hub drains: the proxy moves its registrations to another hub.
+	// The hub is draining. The proxy moves its registrations to another hub.
 	Leaving bool `protobuf:"varint,8,opt,name=leaving,proto3" json:"leaving,omitempty"`
-	// The response carries the taken mark and nothing else: the proxy's own mark does not count it, and it needs no credit.
+	// The response carries only the acknowledgement in taken. It needs no credit and is not
+	// acknowledged.
 	MarkAlone bool `protobuf:"varint,9,opt,name=mark_alone,json=markAlone,proto3" json:"mark_alone,omitempty"`
-	// The hub lags, or reaches no node that could tell it the past: while it says so the proxy prefers any other.
+	// The hub is unhealthy: it lags, or reaches no node that serves history. The proxy prefers
+	// any other hub while this is set.
 	Unfit         bool `protobuf:"varint,10,opt,name=unfit,proto3" json:"unfit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -394,13 +398,13 @@ func (x *Delivery) GetRevisions() []*v1.Revision {
 	return nil
 }
 
-// Ended tells that the hub gave a registration up.
+// Ended reports that the hub dropped a registration.
 type Ended struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Set if the next revision is compacted: the client's watch ends with it.
 	CompactRevision int64 `protobuf:"varint,2,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
-	// Otherwise why; the proxy registers anew from its covered position.
+	// Otherwise the reason. The proxy registers again from its covered position.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

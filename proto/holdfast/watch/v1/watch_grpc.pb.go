@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: holdfast/watch/v1/watch.proto
 
-// What a watch-hub offers to proxies.
+// The API that a watch-hub offers to proxies.
 
 package watchv1
 
@@ -30,13 +30,14 @@ const (
 //
 // Hub matches changes against registrations.
 //
-// A registration is one client watch. Its id is chosen by the proxy and never used again; the proxy drops whatever bears an
-// id that it no longer holds. The hub states for each registration which interval of revisions it covers; the proxy
-// keeps the covered position c of each and accepts an interval (from, to] exactly if from <= c < to, dropping events at
-// or below c. An interval with from > c is a hole: the proxy cancels the registration and makes a new one from c+1.
+// A registration is one client watch. The proxy chooses its ID, never reuses it, and drops messages
+// for IDs that it no longer holds. The hub reports the interval of revisions covered for each
+// registration. The proxy keeps each one's covered position c and accepts an interval (from, to] if
+// and only if from <= c < to, dropping events up to c. An interval with from > c is a gap: the
+// proxy cancels the registration and registers again from c+1.
 //
-// The hub says something at least every second, an empty response if there is nothing to tell: a proxy moves its registrations
-// away from a hub that it no longer hears.
+// The hub sends a response at least every second, even if it is empty. A proxy moves its
+// registrations away from an unresponsive hub.
 type HubClient interface {
 	Watch(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[HubRequest, HubResponse], error)
 }
@@ -68,13 +69,14 @@ type Hub_WatchClient = grpc.BidiStreamingClient[HubRequest, HubResponse]
 //
 // Hub matches changes against registrations.
 //
-// A registration is one client watch. Its id is chosen by the proxy and never used again; the proxy drops whatever bears an
-// id that it no longer holds. The hub states for each registration which interval of revisions it covers; the proxy
-// keeps the covered position c of each and accepts an interval (from, to] exactly if from <= c < to, dropping events at
-// or below c. An interval with from > c is a hole: the proxy cancels the registration and makes a new one from c+1.
+// A registration is one client watch. The proxy chooses its ID, never reuses it, and drops messages
+// for IDs that it no longer holds. The hub reports the interval of revisions covered for each
+// registration. The proxy keeps each one's covered position c and accepts an interval (from, to] if
+// and only if from <= c < to, dropping events up to c. An interval with from > c is a gap: the
+// proxy cancels the registration and registers again from c+1.
 //
-// The hub says something at least every second, an empty response if there is nothing to tell: a proxy moves its registrations
-// away from a hub that it no longer hears.
+// The hub sends a response at least every second, even if it is empty. A proxy moves its
+// registrations away from an unresponsive hub.
 type HubServer interface {
 	Watch(grpc.BidiStreamingServer[HubRequest, HubResponse]) error
 	mustEmbedUnimplementedHubServer()
