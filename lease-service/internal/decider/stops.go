@@ -14,7 +14,7 @@ const (
 )
 
 // ErrStops is returned when too many leases are being revoked at once.
-var ErrStops = errors.New("decider: too many leases are being revoked")
+var ErrStops = errors.New("decider: too many concurrent lease revokes; retry later")
 
 // stop is the renewal block for a client's revoke that may be in flight.
 type stop struct {

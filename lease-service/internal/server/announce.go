@@ -36,7 +36,7 @@ func (s *Service) announceLocked(events []decider.Event) {
 		}
 		data, err := message.MarshalVT()
 		if err != nil {
-			s.cfg.Logger.Error("a lease event cannot be encoded", "lease", event.Lease, "error", err)
+			s.cfg.Logger.Error("failed to encode a lease event", "lease", event.Lease, "error", err)
 			continue
 		}
 		// Delivery is best effort, and the bus counts dropped messages.

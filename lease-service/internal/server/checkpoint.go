@@ -49,7 +49,7 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	sequence, err := s.checkpointOnce(ctx, request)
 	if err != nil {
 		what = "failed"
-		s.cfg.Logger.DebugContext(ctx, "checkpoints not recorded or cleared", "leases", len(request.GetCheckpoints()), "error", err)
+		s.cfg.Logger.DebugContext(ctx, "failed to record or clear lease checkpoints", "leases", len(request.GetCheckpoints()), "error", err)
 	}
 	s.cfg.Metrics.checkpoints.WithLabelValues(what).Add(float64(len(request.GetCheckpoints())))
 	now := s.cfg.Clock.Now()

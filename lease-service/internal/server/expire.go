@@ -54,7 +54,7 @@ func (s *Service) tick(ctx context.Context) {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	if s.core.Tick(now) {
-		s.cfg.Logger.Warn("this process was not running for a while, so a new heartbeat must confirm it first")
+		s.cfg.Logger.Warn("process was paused; keepalives are suspended until a new heartbeat is confirmed")
 		signal(s.beatNow)
 	}
 	var events []decider.Event
@@ -194,7 +194,7 @@ func (s *Service) expireOnce(ctx context.Context, decision decider.Decision) (*c
 		DecidedSequence: decision.Sequence,
 	})
 	if err == nil && len(response.GetOutcomes()) != len(decision.IDs) {
-		err = fmt.Errorf("server: %d outcomes of %d expiries", len(response.GetOutcomes()), len(decision.IDs))
+		err = fmt.Errorf("server: got %d outcomes for %d expiries", len(response.GetOutcomes()), len(decision.IDs))
 	}
 	if err != nil {
 		s.blame(ctx, node)

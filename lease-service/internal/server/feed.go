@@ -118,7 +118,7 @@ func decode(message bus.Message) (*feedv1.Message, error) {
 func (s *Service) fromBus(message bus.Message) {
 	decoded, err := decode(message)
 	if err != nil {
-		s.cfg.Logger.Warn("a message on the bus was not understood", "error", err)
+		s.cfg.Logger.Warn("failed to decode a bus message", "error", err)
 		return
 	}
 	if s.follow(decoded) {

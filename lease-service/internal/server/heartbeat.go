@@ -144,7 +144,7 @@ func (s *Service) leave(ctx context.Context) error {
 		}
 		s.pause(ctx, beatRetry)
 	}
-	s.cfg.Logger.Warn("left without being heard: others take the leases over after the removal time")
+	s.cfg.Logger.Warn("shutdown was not acknowledged by the leader; other instances take over these leases after the removal timeout")
 	return nil
 }
 

@@ -33,7 +33,7 @@ func laneLimits() credit.Limits {
 }
 
 // errSlow ends a stream whose proxy does not read its responses.
-var errSlow = status.Error(codes.ResourceExhausted, "lease-service: too many answers wait for this stream")
+var errSlow = status.Error(codes.ResourceExhausted, "lease-service: too many unread responses on this stream")
 
 // stream is one proxy's KeepAlives stream.
 type stream struct {
@@ -175,7 +175,7 @@ func (s *Service) askLocked(now time.Duration, q *question) (decider.Verdict, le
 		verdict, err := s.core.Stop(now, q.lease, q.ticket, q.revoke)
 		if err != nil {
 			// Logging is enough: the proxy retries, and eventually revokes without a block.
-			s.cfg.Logger.Warn("a revoke has to wait", "lease", q.lease, "error", err)
+			s.cfg.Logger.Warn("lease revoke delayed", "lease", q.lease, "error", err)
 		}
 		lease, _ := s.core.Lease(q.lease)
 		q.answer.Epoch, q.answer.GrantedSequence = s.core.Epoch(), lease.Granted

@@ -38,19 +38,19 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		registerer: registerer,
 		heartbeats: vector("holdfast_lease_heartbeats_total", "Heartbeats to the consensus tier by outcome.", "outcome"),
-		expiries:   vector("holdfast_lease_expiries_total", "Decisions to expire a lease by what the consensus tier made of them.", "outcome"),
-		events:     vector("holdfast_lease_events_total", "What happened to leases owned by this instance.", "kind"),
-		tables:     vector("holdfast_lease_table_reads_total", "Reads of the lease table by outcome: at start, and where a gap in the feed could not be filled.", "outcome"),
+		expiries:   vector("holdfast_lease_expiries_total", "Proposed lease expiries by outcome.", "outcome"),
+		events:     vector("holdfast_lease_events_total", "Events of leases owned by this instance, by kind.", "kind"),
+		tables:     vector("holdfast_lease_table_reads_total", "Lease table reads by outcome. The table is read at startup and when a feed gap cannot be filled.", "outcome"),
 		checkpoints: vector("holdfast_lease_checkpoints_total",
-			"Leases whose rest was recorded, or cleared for a keepalive, in the consensus tier.", "what"),
-		expired: prometheus.NewCounter(prometheus.CounterOpts{Name: "holdfast_lease_expired_total", Help: "Leases that this instance had expired."}),
+			"Checkpoints of a lease's remaining TTL that were recorded, cleared for a keepalive, or failed.", "what"),
+		expired: prometheus.NewCounter(prometheus.CounterOpts{Name: "holdfast_lease_expired_total", Help: "Leases expired by this instance."}),
 	}
 	m.renewed = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_debugging_lease_renewed_total", Help: "Keepalives that renewed a lease."})
 	m.lapsed = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "etcd_debugging_server_lease_expired_total", Help: "Leases that this instance had expired.",
+		Name: "etcd_debugging_server_lease_expired_total", Help: "Leases expired by this instance.",
 	})
 	registerer.MustRegister(m.expired, m.renewed, m.lapsed)
-	answers := vector("holdfast_lease_keepalives_total", "Keepalives answered, by outcome; done: stops of leases that clients revoke.", "outcome")
+	answers := vector("holdfast_lease_keepalives_total", "Keepalive responses by outcome. The outcome done counts renewal block requests for client revokes.", "outcome")
 	for i, label := range outcomeLabels {
 		if i > 0 {
 			m.keepAlives[i] = answers.WithLabelValues(label)
@@ -69,15 +69,15 @@ func (m *Metrics) observe(s *Service) {
 		}))
 	}
 	gauge("holdfast_lease_owned", "Leases that this instance owns.", func() float64 { return float64(s.core.Owned()) })
-	gauge("holdfast_lease_known", "Leases that exist, whoever owns them.", func() float64 { return float64(s.core.Known()) })
-	gauge("holdfast_lease_memory_bytes", "Memory that all known leases take here, by estimate; what the most of them took at a time is kept.",
+	gauge("holdfast_lease_known", "Leases in the cluster, regardless of owner.", func() float64 { return float64(s.core.Known()) })
+	gauge("holdfast_lease_memory_bytes", "Estimated memory used for all known leases. It does not shrink below its peak.",
 		func() float64 { return float64(s.core.Bytes()) })
 	gauge("holdfast_lease_epoch", "Epoch of the newest view known.", func() float64 { return float64(s.core.Epoch()) })
 	gauge("holdfast_lease_sequence", "Lease sequence up to which the table is known.", func() float64 {
 		sequence, _ := s.core.Sequence()
 		return float64(sequence)
 	})
-	gauge("holdfast_lease_heartbeat_age_seconds", "Time since the last confirmed heartbeat was sent; -1 if none counts.", func() float64 {
+	gauge("holdfast_lease_heartbeat_age_seconds", "Time since the last confirmed heartbeat was sent; -1 if there is no valid confirmation.", func() float64 {
 		if age, ok := s.core.HeartbeatAge(s.cfg.Clock.Now()); ok {
 			return age.Seconds()
 		}

@@ -84,7 +84,7 @@ func (s *Service) passage(name string) (_ leasev1.KeeperClient, done func(), err
 	instances := s.View().GetInstances()
 	at := slices.IndexFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name })
 	if at < 0 {
-		return nil, nil, status.Errorf(codes.Unavailable, "lease-service: no instance %q is known here", name)
+		return nil, nil, status.Errorf(codes.Unavailable, "lease-service: instance %q is not in the current view", name)
 	}
 	address, p := instances[at].GetAddress(), &s.passages
 	p.mu.Lock()

@@ -85,7 +85,7 @@ func (s *Service) read(ctx context.Context, ids []int64) (*consensusv1.ReadLease
 	defer cancel()
 	response, err := node.ReadLeases(bounded, &consensusv1.ReadLeasesRequest{Ids: ids})
 	if err == nil && len(response.GetTtlS()) != len(ids) {
-		err = fmt.Errorf("server: %d answers to %d leases", len(response.GetTtlS()), len(ids))
+		err = fmt.Errorf("server: got %d results for %d leases", len(response.GetTtlS()), len(ids))
 	}
 	if err != nil {
 		s.blame(ctx, node)

@@ -46,14 +46,14 @@ func (s *Service) repair(ctx context.Context) {
 		if reached := s.position(); ctx.Err() != nil || reached != nil && *reached >= head {
 			return
 		}
-		s.cfg.Logger.DebugContext(ctx, "missing lease changes not fetched", "error", err)
+		s.cfg.Logger.DebugContext(ctx, "failed to fetch missing lease changes", "error", err)
 	}
 	err := s.readTable(ctx)
 	if err == nil {
 		s.cfg.Metrics.tables.WithLabelValues("read").Inc()
 	} else if ctx.Err() == nil {
 		s.cfg.Metrics.tables.WithLabelValues("failed").Inc()
-		s.cfg.Logger.DebugContext(ctx, "lease table not read", "error", err)
+		s.cfg.Logger.DebugContext(ctx, "failed to read the lease table", "error", err)
 	}
 }
 
@@ -94,7 +94,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	}
 	if from, to := build.Span(); from < to { // the feed may be a moment behind the last page
 		if err := s.fetch(ctx, from, to); err != nil {
-			s.cfg.Logger.DebugContext(ctx, "lease changes between pages not fetched", "error", err)
+			s.cfg.Logger.DebugContext(ctx, "failed to fetch lease changes between table pages", "error", err)
 		}
 	}
 	s.mu.Lock()
@@ -107,7 +107,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	s.applyLocked(now, changes)
 	s.followedLocked(now)
 	if !ok {
-		return fmt.Errorf("server: the changes between the pages of the table are not at hand")
+		return fmt.Errorf("server: lease changes between table pages are missing")
 	}
 	return nil
 }
