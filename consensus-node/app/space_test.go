@@ -266,8 +266,8 @@ func TestDowngradeCall(t *testing.T) {
 // Flags that make no sense are refused in one line.
 func TestSpaceFlags(t *testing.T) {
 	for arg, want := range map[string]string{
-		"--auto-compaction-retention=soon":  `--auto-compaction-retention: "soon" is no number and no duration such as 30m`,
-		"--auto-compaction-retention=-1":    `--auto-compaction-retention: "-1" is no number and no duration such as 30m`,
+		"--auto-compaction-retention=soon":  `--auto-compaction-retention: "soon" is neither a number nor a duration such as 30m`,
+		"--auto-compaction-retention=-1":    `--auto-compaction-retention: "-1" is neither a number nor a duration such as 30m`,
 		"--auto-compaction-mode=hourly":     "periodic, revision",
 		"--compaction-sleep-interval=-10ms": "--compaction-sleep-interval is -10ms: it must not be negative",
 		"--compaction-batch-limit=-1":       "compaction-batch-limit",

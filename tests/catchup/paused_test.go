@@ -30,7 +30,7 @@ func TestMemberThatStoodStill(t *testing.T) {
 	l := startLoad(t, client, 5*time.Millisecond)
 	require.Eventually(t, func() bool {
 		said := s.Output(t)
-		return strings.Contains(said, "the member takes no messages") || strings.Contains(said, "keepalive ping failed")
+		return strings.Contains(said, "the member has stopped reading messages") || strings.Contains(said, "keepalive ping failed")
 	}, patience, 100*time.Millisecond)
 	l.await(t, 2000)
 	require.Zero(t, s.installs(t, still))

@@ -70,7 +70,7 @@ func TestAMemberThatDiffersIsFound(t *testing.T) {
 	code, stderr := c.Exits(t, "s3", "--feature-gates", "InitialCorruptCheck=true")
 	require.Equal(t, 2, code, stderr)
 	lines := strings.Split(strings.TrimSpace(stderr), "\n")
-	require.Contains(t, lines[len(lines)-1], "holds other keys or values than member")
+	require.Contains(t, lines[len(lines)-1], "has different keys or values than member")
 
 	c.Start(t, "s3")
 	require.Eventually(t, func() bool {

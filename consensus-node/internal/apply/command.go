@@ -14,7 +14,7 @@ import (
 
 // ErrRequest is the outcome of a command whose request cannot be decoded. Every node produces the
 // same outcome, so a malformed request does not stop the cluster.
-var ErrRequest = status.Error(codes.Internal, "holdfast: the log holds a request that cannot be decoded")
+var ErrRequest = status.Error(codes.Internal, "holdfast: cannot decode a request in the raft log")
 
 // answer is a command's response or error.
 type answer struct {

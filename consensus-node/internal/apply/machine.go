@@ -22,10 +22,10 @@ const EntryVersion = uint32(feature.Base)
 
 var (
 	// ErrIndex is returned, wrapped, for an entry that is out of order. Nothing was applied.
-	ErrIndex = errors.New("apply: not the next entry of the log")
+	ErrIndex = errors.New("apply: log entry out of order")
 	// ErrEntry is returned, wrapped, for an entry or command that this release does not support.
 	// Nothing was applied.
-	ErrEntry = errors.New("apply: entry that is not understood")
+	ErrEntry = errors.New("apply: unsupported log entry")
 )
 
 // Machine is the replicated state of a node.

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrMembers is returned by Bootstrap for a state that has members or entries.
-var ErrMembers = errors.New("apply: the cluster has begun already")
+var ErrMembers = errors.New("apply: the cluster is already bootstrapped")
 
 // Bootstrap sets the initial members of a new cluster, as if by an entry at index, which must be
 // positive. Every initial member makes the same call.

@@ -33,14 +33,14 @@ func ParseRetention(mode Mode, text string) (int64, error) {
 			return int64(n), nil
 		}
 		if int64(n) > int64(1<<63-1)/int64(time.Hour) {
-			return 0, fmt.Errorf("%s hours are too many", text)
+			return 0, fmt.Errorf("retention of %s hours is too large", text)
 		}
 		return int64(n) * int64(time.Hour), nil
 	}
 	period, err := time.ParseDuration(text)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%q is no number and no duration such as 30m", text)
+		return 0, fmt.Errorf("%q is neither a number nor a duration such as 30m", text)
 	case period < 0:
 		return 0, fmt.Errorf("%q is negative", text)
 	}

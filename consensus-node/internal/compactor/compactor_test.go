@@ -80,10 +80,10 @@ func TestParseRetention(t *testing.T) {
 		{compactor.Periodic, "5m", int64(5 * time.Minute), ""},
 		{compactor.Revision, "1000", 1000, ""},
 		{compactor.Revision, "1s", int64(time.Second), ""},
-		{compactor.Periodic, "-1", 0, `"-1" is no number and no duration such as 30m`},
+		{compactor.Periodic, "-1", 0, `"-1" is neither a number nor a duration such as 30m`},
 		{compactor.Periodic, "-5m", 0, `"-5m" is negative`},
-		{compactor.Revision, "many", 0, `"many" is no number and no duration such as 30m`},
-		{compactor.Periodic, "9999999", 0, "9999999 hours are too many"},
+		{compactor.Revision, "many", 0, `"many" is neither a number nor a duration such as 30m`},
+		{compactor.Periodic, "9999999", 0, "retention of 9999999 hours is too large"},
 	} {
 		got, err := compactor.ParseRetention(tc.mode, tc.text)
 		if tc.err != "" {

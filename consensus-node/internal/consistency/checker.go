@@ -55,8 +55,8 @@ func (e *DifferenceError) Error() string {
 	for i, id := range e.Others {
 		ids[i] = fmt.Sprintf("%x", id)
 	}
-	return fmt.Sprintf("member %x holds other keys or values than member %s at revision %d (compact revision %d): "+
-		"remove the member that is wrong from the cluster, empty its data directory and add it again, or restore a snapshot on all members",
+	return fmt.Sprintf("member %x has different keys or values than member %s at revision %d (compact revision %d): "+
+		"remove the corrupt member from the cluster, empty its data directory and add it again, or restore a snapshot on all members",
 		e.Self, strings.Join(ids, ", "), e.Revision, e.Compact)
 }
 
@@ -144,7 +144,7 @@ func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error
 		if c.cluster.Raised(member) {
 			continue
 		}
-		c.log.Error("a member holds other keys or values than the others: the CORRUPT alarm is raised",
+		c.log.Error("a member's keys or values differ from the other members': raising the CORRUPT alarm",
 			"member", fmt.Sprintf("%x", member), "revision", own.Revision, "compact_revision", compact)
 		if err := c.cluster.Raise(ctx, member); err != nil {
 			return false, err
@@ -161,7 +161,7 @@ func (c *Checker) note(self, other Sample) {
 	case other.Err != nil:
 		log.Warn("a member's hash could not be compared", "error", status.Convert(other.Err).Message())
 	case !self.comparable(other):
-		log.Warn("a member's hash could not be compared: it is compacted elsewhere", "its_compact_revision", other.Hash.Compact)
+		log.Warn("a member's hash could not be compared: it has a different compact revision", "its_compact_revision", other.Hash.Compact)
 	case self.Hash.Sum != other.Hash.Sum:
 		log.Error("a member's hash differs", "own_hash", self.Hash.Sum, "its_hash", other.Hash.Sum)
 	}

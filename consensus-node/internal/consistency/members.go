@@ -125,7 +125,7 @@ func (c *Checker) Run(ctx context.Context, s Schedule) error {
 		const steps = 3 // confirm leadership twice and query the others once
 		bounded, cancel := context.WithTimeout(ctx, steps*s.Timeout)
 		if err := check(bounded); err != nil && ctx.Err() == nil {
-			c.log.Warn("the members could not be compared", "error", err)
+			c.log.Warn("failed to compare the members' hashes", "error", err)
 		}
 		cancel()
 	}

@@ -16,18 +16,18 @@ import (
 // These errors are returned to lease-services, never to clients of etcd's API.
 var (
 	// ErrEpoch means that the membership has changed. The caller should reload it and decide again.
-	ErrEpoch = status.Error(codes.FailedPrecondition, "holdfast: the lease view has another epoch")
+	ErrEpoch = status.Error(codes.FailedPrecondition, "holdfast: the lease view epoch has changed")
 	// ErrNotOwner means that the sender does not own the lease under the current membership.
-	ErrNotOwner = status.Error(codes.FailedPrecondition, "holdfast: not the owner of the lease under the present view")
+	ErrNotOwner = status.Error(codes.FailedPrecondition, "holdfast: the caller does not own the lease in the current view")
 	// ErrInstances rejects a membership with an invalid instance (see Named) or a duplicate name.
-	ErrInstances = status.Error(codes.InvalidArgument, "holdfast: the instances of a lease view need a name each, of text, and an incarnation")
+	ErrInstances = status.Error(codes.InvalidArgument, "holdfast: each instance in a lease view needs a unique UTF-8 name and an incarnation")
 	// ErrGranted rejects a revoke that was meant for an earlier lease with the same ID.
-	ErrGranted = status.Error(codes.Aborted, "holdfast: the lease was granted anew under its id")
+	ErrGranted = status.Error(codes.Aborted, "holdfast: the lease ID now belongs to a newer lease")
 	// ErrRemaining rejects a checkpoint whose remaining TTL is negative or above the granted TTL.
-	ErrRemaining = status.Error(codes.InvalidArgument, "holdfast: the rest of a lease must lie between 0 and its TTL")
+	ErrRemaining = status.Error(codes.InvalidArgument, "holdfast: the remaining TTL of a lease must be between 0 and its TTL")
 	// ErrLate rejects a checkpoint that was computed before the lease was granted, or before its
 	// remaining TTL was last recorded or cleared.
-	ErrLate = status.Error(codes.FailedPrecondition, "holdfast: the lease was granted or renewed after its rest was reckoned")
+	ErrLate = status.Error(codes.FailedPrecondition, "holdfast: the lease was granted or renewed after its checkpoint was computed")
 )
 
 // ChangeView advances the lease-service membership to the next epoch, with the instances in the

@@ -23,7 +23,7 @@ const ContextVersion = 1
 
 // ErrConfChange is returned, wrapped, for a configuration change that this build would never
 // propose. The log is corrupt or was written by a newer version.
-var ErrConfChange = errors.New("member: configuration change that is not understood")
+var ErrConfChange = errors.New("member: unsupported configuration change")
 
 // ErrNotEnoughStarted rejects a change that would leave fewer started members than a quorum. It
 // has etcd's text, and code Unknown because etcd's server returns this error without a status.
@@ -93,7 +93,7 @@ func Parse(cc *raftpb.ConfChangeV2) (Kind, *journalv1.MemberContext, error) {
 		return 0, nil, nil
 	}
 	if len(cc.GetChanges()) > 1 {
-		return 0, nil, fmt.Errorf("%w: %d changes in one", ErrConfChange, len(cc.GetChanges()))
+		return 0, nil, fmt.Errorf("%w: %d changes in one entry", ErrConfChange, len(cc.GetChanges()))
 	}
 	mc := &journalv1.MemberContext{}
 	if err := proto.Unmarshal(cc.GetContext(), mc); err != nil {
@@ -101,7 +101,7 @@ func Parse(cc *raftpb.ConfChangeV2) (Kind, *journalv1.MemberContext, error) {
 	}
 	change := cc.GetChanges()[0]
 	if mc.GetVersion() != ContextVersion || mc.GetMemberId() != change.GetNodeId() {
-		return 0, nil, fmt.Errorf("%w: context of version %d for member %x in a change of %x",
+		return 0, nil, fmt.Errorf("%w: context has version %d and member %x, but the change is for member %x",
 			ErrConfChange, mc.GetVersion(), mc.GetMemberId(), change.GetNodeId())
 	}
 	kind, learner := Kind(0), false
@@ -174,7 +174,7 @@ func (l *List) Apply(kind Kind, mc *journalv1.MemberContext) (*List, Member, err
 func (l *List) add(mc *journalv1.MemberContext, exists bool) (*List, Member, error) {
 	switch {
 	case mc.GetMemberId() == 0:
-		return nil, Member{}, fmt.Errorf("%w: a member without an id", ErrConfChange)
+		return nil, Member{}, fmt.Errorf("%w: member ID is missing", ErrConfChange)
 	case exists:
 		return nil, Member{}, rpctypes.ErrGRPCMemberExist
 	case l.urlTaken(mc.GetPeerUrls(), 0):

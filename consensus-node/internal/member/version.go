@@ -11,9 +11,9 @@ import (
 
 var (
 	// ErrVersion is returned, wrapped, for a malformed version string.
-	ErrVersion = status.Error(codes.InvalidArgument, "holdfast: a cluster version looks like 3.7.0")
+	ErrVersion = status.Error(codes.InvalidArgument, "holdfast: invalid cluster version (expected a form like 3.7.0)")
 	// ErrDowngrade is returned for an attempt to lower the cluster version.
-	ErrDowngrade = status.Error(codes.FailedPrecondition, "holdfast: the cluster version cannot go down")
+	ErrDowngrade = status.Error(codes.FailedPrecondition, "holdfast: the cluster version cannot be lowered")
 )
 
 // Version is a cluster version; its patch level is always 0. The zero value

@@ -33,7 +33,7 @@ const (
 var ErrBucketOrder = errors.New("mvcc: revision bucket is damaged")
 
 // ErrBucketKey is returned for bytes that are not a valid key of etcd's "key" bucket.
-var ErrBucketKey = errors.New("mvcc: malformed key of the revision bucket")
+var ErrBucketKey = errors.New("mvcc: malformed key in the revision bucket")
 
 // AppendBucketKey appends the bytes under which a change is stored in etcd's
 // "key" bucket: 17 bytes, and a trailing 't' for a tombstone. Their byte order

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrTxnWrites is returned by Encoder.Txn for a transaction that may write.
-var ErrTxnWrites = errors.New("mvcc: a view cannot run a transaction with writes")
+var ErrTxnWrites = errors.New("mvcc: cannot run a transaction with writes on a read snapshot")
 
 // IsTxnReadOnly reports whether every operation in both branches is a range, as Encoder.Txn
 // requires. As in etcd, a transaction that nests another always counts as a write and is subject

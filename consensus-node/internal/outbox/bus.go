@@ -46,7 +46,7 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	hubs, err := p.Bus.Subscribe(
 		bus.WatchedSubject(p.Speaker.ClusterID), func(bus.Message) { p.Interest.Heard() }, func(bus.Cause) { p.Interest.Heard() })
 	if err != nil {
-		return fmt.Errorf("the bus: %w", err)
+		return fmt.Errorf("bus: %w", err)
 	}
 	defer func() { _ = hubs.Unsubscribe() }() // no message can be lost any more
 	publishes := func() bool { return p.Always || p.Raft.Status().Leader == p.Speaker.MemberID }

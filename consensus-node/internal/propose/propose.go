@@ -106,15 +106,15 @@ type Position struct{ Index, Term uint64 }
 var (
 	// ErrLost means that Raft accepted a write and lost it in a leader change. It implies
 	// NotProposed.
-	ErrLost = errors.New("propose: lost to the log of another leader")
+	ErrLost = errors.New("propose: proposal lost in a leader change")
 	// ErrTerm means that Write.Term is not the current term. It implies NotProposed.
-	ErrTerm = errors.New("propose: the term that the write was decided in is over")
+	ErrTerm = errors.New("propose: the term required by the write has ended")
 	// ErrFeatureLevel refuses a command that some member may not understand; it comes with NotProposed.
 	ErrFeatureLevel = status.Error(codes.FailedPrecondition,
 		"holdfast: this request needs every member to be connected and to run a release that supports it")
 	// ErrElsewhere marks a Raft error that means "not the leader". The caller may retry at another
 	// node, and the write does not count as failed.
-	ErrElsewhere = errors.New("propose: another node leads")
+	ErrElsewhere = errors.New("propose: this node is not the leader")
 )
 
 // Raft accepts proposals.

@@ -251,7 +251,7 @@ func (n *Node) updateRestriction() {
 	n.condition.restrictedIfLow.Store(n.lacksSpace(true))
 	switch was := n.condition.restricted.Swap(restricted); {
 	case restricted && !was:
-		n.cfg.Logger.Warn("no quorum of members has disk space: writes that need space are refused until it has")
+		n.cfg.Logger.Warn("no quorum of members has disk space: writes that need space are refused until space is freed")
 	case was && !restricted:
 		n.cfg.Logger.Info("writes are no longer refused for lack of disk space")
 	}

@@ -127,11 +127,11 @@ func (c *Config) check() error {
 	case c.ID == 0 || raft.IsLocalMsgTarget(c.ID):
 		return fmt.Errorf("member id %x is reserved", c.ID)
 	case c.ElectionTicks < 2:
-		return fmt.Errorf("election after %d ticks: must be at least 2", c.ElectionTicks)
+		return fmt.Errorf("election timeout is %d ticks: must be at least 2", c.ElectionTicks)
 	case c.Tick < 0 || c.ConfirmAfter < 0 || c.CommitHold < 0:
-		return errors.New("a negative interval")
+		return errors.New("intervals must not be negative")
 	case c.Log == nil:
-		return errors.New("a log must be given")
+		return errors.New("a log is required")
 	}
 	return c.checkStart()
 }
@@ -146,25 +146,25 @@ func (c *Config) checkStart() error {
 	}
 	for i, e := range c.Entries {
 		if e.GetIndex() != first+uint64(i) {
-			return refuse("the log has entry %d where %d belongs", e.GetIndex(), first+uint64(i))
+			return refuse("the log has entry %d where entry %d was expected", e.GetIndex(), first+uint64(i))
 		}
 	}
 	switch {
 	case c.Applied > last:
-		return refuse("the database is ahead of the log, which has no snapshot mark for it")
+		return refuse("the database is ahead of the log, which has no snapshot record for it")
 	case c.Applied < c.Mark.Index:
-		return refuse("the database ends before the log begins, and no received image fills the gap")
+		return refuse("the database ends before the log begins, and no received snapshot fills the gap")
 	case c.HardState.GetCommit() > last:
-		return refuse("the log says that entry %d is committed and does not hold it", c.HardState.GetCommit())
+		return refuse("committed entry %d is missing from the log", c.HardState.GetCommit())
 	case len(c.Bootstrap) > 0 && (last > 0 || !raft.IsEmptyHardState(c.HardState)):
-		return refuse("a new cluster cannot begin with a log that is not empty")
+		return refuse("cannot bootstrap a new cluster with a non-empty log")
 	}
 	term := c.Mark.Term
 	if c.Applied > c.Mark.Index {
 		term = c.Entries[c.Applied-first].GetTerm()
 	}
 	if c.AppliedTerm != 0 && term != c.AppliedTerm {
-		return refuse("the database's entry %d is of term %d, the log's of term %d", c.Applied, c.AppliedTerm, term)
+		return refuse("entry %d has term %d in the database but term %d in the log", c.Applied, c.AppliedTerm, term)
 	}
 	return nil
 }

@@ -13,24 +13,24 @@ var (
 	ErrDropped = errors.New("raft: not proposed")
 	// ErrTooManyUncommitted is an ErrDropped returned when the limit on uncommitted entries is
 	// reached. Retry later.
-	ErrTooManyUncommitted = fmt.Errorf("%w: too much of the log is not committed yet", ErrDropped)
+	ErrTooManyUncommitted = fmt.Errorf("%w: too many uncommitted entries", ErrDropped)
 	// ErrTransferring is an ErrDropped returned during a leadership transfer.
-	ErrTransferring = fmt.Errorf("%w: leadership is being handed over", ErrDropped)
+	ErrTransferring = fmt.Errorf("%w: leadership transfer in progress", ErrDropped)
 	// ErrConfChangeRefused is an ErrDropped for a membership change that was proposed before an
 	// earlier one was applied, or that is invalid for the current configuration. An empty entry
 	// replaces it in the log.
-	ErrConfChangeRefused = fmt.Errorf("%w: another membership change is not applied yet, or this one does not fit", ErrDropped)
+	ErrConfChangeRefused = fmt.Errorf("%w: another membership change is pending, or this one is invalid", ErrDropped)
 	// ErrSnapshotRefused is wrapped by every error after which the caller still owns the snapshot
 	// file.
 	ErrSnapshotRefused = errors.New("raft: snapshot refused")
 	// ErrSnapshotIgnored is an ErrSnapshotRefused for a snapshot that Raft did not need.
-	ErrSnapshotIgnored = fmt.Errorf("%w: it is not newer than the log, or its leader is deposed", ErrSnapshotRefused)
+	ErrSnapshotIgnored = fmt.Errorf("%w: it is not newer than the log, or its sender is no longer the leader", ErrSnapshotRefused)
 	// ErrSnapshotBusy is an ErrSnapshotRefused returned while another snapshot is being installed.
 	ErrSnapshotBusy = fmt.Errorf("%w: another one is being installed", ErrSnapshotRefused)
 	// ErrFaultyTransferee is returned for a transfer to a member that has reported a fault.
 	ErrFaultyTransferee = errors.New("raft: the member is unhealthy and must not lead")
 	// ErrTransferFailed is returned if leadership did not move within one election timeout.
-	ErrTransferFailed = errors.New("raft: leadership was not handed over within the election timeout")
+	ErrTransferFailed = errors.New("raft: leadership transfer did not finish within the election timeout")
 )
 
 // NotLeaderError reports that a proposal was not made because this node is not the leader.
@@ -43,7 +43,7 @@ func (e *NotLeaderError) Error() string {
 	if e.Leader == 0 {
 		return "raft: not proposed: there is no leader"
 	}
-	return fmt.Sprintf("raft: not proposed: member %x leads", e.Leader)
+	return fmt.Sprintf("raft: not proposed: the leader is member %x", e.Leader)
 }
 
 // Cause identifies the component whose failure stopped a node.
@@ -81,7 +81,7 @@ type StartError struct {
 }
 
 func (e *StartError) Error() string {
-	return fmt.Sprintf("%s (database at index %d, log holds %d to %d): log and database do not belong together; "+
+	return fmt.Sprintf("%s (database at index %d, log holds %d to %d): the log and the database do not match; "+
 		"remove this member and add it again with an empty data directory, or restore the cluster from a snapshot",
 		e.Reason, e.Applied, e.LogFirst, e.LogLast)
 }

@@ -27,7 +27,7 @@ func IncomingImage(dir string, index uint64) string {
 func RemoveIncoming(dir string) error {
 	names, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove received images: %w", err)
+		return fmt.Errorf("remove received snapshots: %w", err)
 	}
 	for _, e := range names {
 		name := e.Name()
@@ -36,7 +36,7 @@ func RemoveIncoming(dir string) error {
 			continue
 		}
 		if err := os.Remove(filepath.Join(dir, name)); err != nil {
-			return fmt.Errorf("remove received images: %w", err)
+			return fmt.Errorf("remove received snapshots: %w", err)
 		}
 	}
 	return nil

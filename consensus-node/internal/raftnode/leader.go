@@ -60,7 +60,7 @@ func (n *Node) startTransfer(t *transfer, to uint64) {
 	case to == n.cfg.ID:
 		t.done <- nil
 	case !slices.Contains(l.voters, to):
-		t.done <- fmt.Errorf("raft: member %x does not vote here", to)
+		t.done <- fmt.Errorf("raft: member %x is not a voter", to)
 	case l.conditions.has(to, flagFaulty):
 		t.done <- ErrFaultyTransferee
 	default:

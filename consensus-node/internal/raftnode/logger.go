@@ -52,7 +52,7 @@ func (l *raftLogger) admit(format string) bool {
 		}
 		clear(l.lines)
 		if left > 0 {
-			l.out.Info("raft lines left out", "count", left)
+			l.out.Info("raft log messages suppressed", "count", left)
 		}
 	}
 	l.lines[format]++

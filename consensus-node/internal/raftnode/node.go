@@ -185,7 +185,7 @@ func (n *Node) bootstrap() error {
 		cs.Voters = append(cs.Voters, p.ID)
 	}
 	if !slices.Contains(cs.Voters, n.cfg.ID) {
-		return fmt.Errorf("member %x is not among the first members", n.cfg.ID)
+		return fmt.Errorf("member %x is not in the initial cluster", n.cfg.ID)
 	}
 	n.setMembers(cs)
 	return n.raw.Bootstrap(peers)

@@ -46,7 +46,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (Position, error) {
 
 func normalEntry(data []byte) (*raftpb.Entry, error) {
 	if len(data) == 0 {
-		return nil, fmt.Errorf("%w: an empty entry", ErrDropped)
+		return nil, fmt.Errorf("%w: the entry is empty", ErrDropped)
 	}
 	return &raftpb.Entry{Data: data}, nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrOtherTerm means that the node is not in the requested term.
-var ErrOtherTerm = errors.New("raft: the node is in another term")
+var ErrOtherTerm = errors.New("raft: the node is in a different term")
 
 // obeyed records when this node last supported a leader, that is, counted toward a quorum with
 // which the leader could confirm its leadership. It is initialized at startup, because the previous
@@ -76,7 +76,7 @@ func (n *Node) silentSince(term uint64) (at time.Duration, voters []uint64, err 
 		return 0, nil, ErrOtherTerm
 	}
 	if n.loop.joint {
-		return 0, nil, errors.New("raft: the members are changing")
+		return 0, nil, errors.New("raft: a membership change is in progress")
 	}
 	return n.loop.obeyed.by(term), slices.Clone(n.loop.voters), nil
 }
@@ -96,7 +96,7 @@ func (n *Node) Inherited(
 		return 0, errors.Join(done, err)
 	}
 	if !slices.Contains(voters, n.cfg.ID) {
-		return 0, fmt.Errorf("raft: member %x does not vote", n.cfg.ID)
+		return 0, fmt.Errorf("raft: member %x is not a voter", n.cfg.ID)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

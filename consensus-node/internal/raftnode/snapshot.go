@@ -131,7 +131,7 @@ func (n *Node) snapshotDone() {
 // installed.
 func (n *Node) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSnapshot) (*installWork, error) {
 	if s == nil {
-		return nil, errors.New("raft accepted a snapshot without an image")
+		return nil, errors.New("raft accepted a snapshot without a database file")
 	}
 	began := time.Now()
 	if err := n.cfg.Log.MarkSnapshot(snapshotMark(meta)); err != nil {
@@ -251,7 +251,7 @@ func (n *Node) pauseSending(leading context.Context, to uint64, failure error) {
 		n.loop.sending[to] = nothingHeld
 		regained = n.loop.conditions.spaceRegained()
 	})
-	n.cfg.Logger.Warn("snapshot not sent", "member", fmt.Sprintf("%x", to), "error", failure, "again_after", pause.String())
+	n.cfg.Logger.Warn("failed to send a snapshot", "member", fmt.Sprintf("%x", to), "error", failure, "again_after", pause.String())
 	select {
 	case <-time.After(pause):
 	case <-regained:
@@ -315,7 +315,7 @@ func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
 func (n *Node) openImage(ctx context.Context, m *raftpb.Message) (*raftpb.Message, Image, error) {
 	img, err := n.applier.Image(ctx)
 	if err != nil {
-		return nil, nil, fmt.Errorf("open an image of the database: %w", err)
+		return nil, nil, fmt.Errorf("open a database snapshot: %w", err)
 	}
 	meta := img.Metadata()
 	if err := n.do(ctx, func() { n.loop.sending[m.GetTo()] = meta.GetIndex() }); err != nil {

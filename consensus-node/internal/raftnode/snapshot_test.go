@@ -108,20 +108,20 @@ func TestStartRefusesWhatDoesNotBelongTogether(t *testing.T) {
 	}{
 		"database ahead": {
 			Config{Applied: 9, Entries: entries(1, 8)},
-			"the database is ahead of the log, which has no snapshot mark for it (database at index 9, log holds 1 to 8)",
+			"the database is ahead of the log, which has no snapshot record for it (database at index 9, log holds 1 to 8)",
 		},
 		"database behind": {
 			Config{Applied: 4, Mark: wal.SnapshotMark{Index: 5, Term: 2}},
 			"the database ends before the log begins",
 		},
-		"gap": {Config{Entries: append(entries(1, 3), entries(5, 6)...)}, "the log has entry 5 where 4 belongs"},
+		"gap": {Config{Entries: append(entries(1, 3), entries(5, 6)...)}, "the log has entry 5 where entry 4 was expected"},
 		"commit beyond": {
 			Config{Entries: entries(1, 3), HardState: &raftpb.HardState{Commit: new(uint64(4))}},
-			"entry 4 is committed and does not hold it",
+			"committed entry 4 is missing from the log",
 		},
 		"other history": {
 			Config{Applied: 3, AppliedTerm: 1, Entries: entries(1, 3)},
-			"the database's entry 3 is of term 1, the log's of term 2",
+			"entry 3 has term 1 in the database but term 2 in the log",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -51,7 +51,7 @@ func (n *Node) leaveSlowLog() {
 		return
 	}
 	if to, _ := n.successor(); to != 0 {
-		n.cfg.Logger.Warn("the disk of the raft log is slower than the others': handing leadership over", "member", fmt.Sprintf("%x", to))
+		n.cfg.Logger.Warn("the raft log's disk is slower than on other members: transferring leadership", "member", fmt.Sprintf("%x", to))
 		n.raw.TransferLeader(to)
 	}
 }

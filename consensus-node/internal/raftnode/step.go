@@ -29,7 +29,7 @@ type Stepper struct {
 // the capacity of each work queue and is raised to at least 4.
 func NewStepper(n *Node, transport Transport, applier Applier, queue int) (*Stepper, error) {
 	if !n.started.CompareAndSwap(false, true) {
-		return nil, errors.New("raft: the node runs")
+		return nil, errors.New("raft: the node is already running")
 	}
 	n.transport, n.applier = transport, applier
 	queue = max(queue, 4)

@@ -65,7 +65,7 @@ func (n *Node) succeed() {
 		return
 	}
 	if l.leader == s.gone {
-		n.cfg.Logger.Info("the leader's process is gone", "leader", fmt.Sprintf("%x", s.gone))
+		n.cfg.Logger.Info("the leader's process has exited", "leader", fmt.Sprintf("%x", s.gone))
 		_ = n.raw.ForgetLeader()
 	}
 	if (s.quiet-quietTicks)%turns == turn {

@@ -37,11 +37,11 @@ func checkHash(path string, skip bool) error {
 	case err != nil:
 		return unreadable(path, err)
 	case !info.Mode().IsRegular():
-		return refuse("snapshot %s is no file: name the file that \"etcdctl snapshot save\" wrote", path)
+		return refuse("snapshot %s is not a regular file: pass the file written by \"etcdctl snapshot save\"", path)
 	case skip:
 		return nil
 	case !hasHash(info.Size()):
-		return refuse("snapshot %s has no hash at its end: it was cut short, save it again; "+
+		return refuse("snapshot %s has no hash at its end: it is truncated, save it again; "+
 			"if it is a copy of a member's database, --skip-hash-check restores it but LOSES the writes that are only in that member's log", path)
 	}
 	sum := sha256.New()
@@ -65,7 +65,7 @@ func unreadable(path string, err error) error {
 	case errors.Is(err, store.ErrInUse):
 		return refuse("snapshot %s is in use by a running member: save a snapshot with \"etcdctl snapshot save FILE\" and restore that", path)
 	case errors.Is(err, fs.ErrNotExist):
-		return refuse("snapshot %s does not exist: mend the name", path)
+		return refuse("snapshot %s does not exist: check the path", path)
 	}
 	return failure.Wrap(failure.Config, "snapshot "+path+" cannot be read", err)
 }
@@ -84,14 +84,14 @@ func checkContent(path string, source *store.Foreign) error {
 	case err != nil:
 		return unreadable(path, err)
 	case !known:
-		return refuse("snapshot %s is no database of etcd or Holdfast: it has no bucket %q", path, store.BucketKey)
+		return refuse("snapshot %s is not an etcd or Holdfast database: it has no bucket %q", path, store.BucketKey)
 	}
 	enabled, err := source.Get(store.BucketAuth, authEnabledKey)
 	switch {
 	case err != nil:
 		return unreadable(path, err)
 	case len(enabled) == 1 && enabled[0] == 1:
-		return refuse("snapshot %s has authentication enabled, which Holdfast does not enforce yet, so that its keys would lie open: "+
+		return refuse("snapshot %s has authentication enabled, which Holdfast does not enforce yet, so its keys would be unprotected: "+
 			"disable it (\"etcdctl auth disable\") and save the snapshot again", path)
 	}
 	level, err := source.Get(feature.Bucket, feature.Key) // etcd's snapshots have none
@@ -106,7 +106,7 @@ func checkContent(path string, source *store.Foreign) error {
 		return unreadable(path, err)
 	}
 	if !knownVersion(string(version)) {
-		return refuse("snapshot %s has storage version %s, and up to 3.%d is known: restore it with a later Holdfast", path, version, minorMax)
+		return refuse("snapshot %s has storage version %s, but only versions up to 3.%d are supported: restore it with a newer Holdfast", path, version, minorMax)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func CheckNotInterrupted(dir string) error {
 	if _, err := os.Lstat(half); err != nil {
 		return nil //nolint:nilerr // no partial restore exists
 	}
-	return refuse("data directory %s holds what an interrupted restore left: remove %s and restore again", dir, half)
+	return refuse("data directory %s contains files from an interrupted restore: remove %s and restore again", dir, half)
 }
 
 // Run executes the plan. Errors are a single line, of kind Config if the snapshot or directory is
@@ -112,11 +112,11 @@ func build(ctx context.Context, p Plan, source *store.Foreign) (result Result, e
 	const private = 0o700
 	_, statErr := os.Lstat(p.Dir)
 	if err := (vfs.OS{}).MkdirAll(p.Dir); err != nil {
-		return Result{}, failure.Wrap(failure.Config, fmt.Sprintf("data directory %s cannot be made: choose another --data-dir", p.Dir), err)
+		return Result{}, failure.Wrap(failure.Config, fmt.Sprintf("data directory %s cannot be created: choose another --data-dir", p.Dir), err)
 	}
 	half := filepath.Join(p.Dir, halfName)
 	if err := os.Mkdir(half, private); err != nil {
-		return Result{}, failure.Wrap(failure.Config, fmt.Sprintf("data directory %s cannot be written: mend its permissions or choose another --data-dir", p.Dir), err)
+		return Result{}, failure.Wrap(failure.Config, fmt.Sprintf("data directory %s cannot be written: fix its permissions or choose another --data-dir", p.Dir), err)
 	}
 	defer func() {
 		if err == nil {

@@ -48,7 +48,7 @@ func (b *Batch) check(applied uint64, last mvcc.Revision) error {
 	case b.Index < applied || b.Index == 0:
 		return fmt.Errorf("%w: index %d after %d", ErrBatch, b.Index, applied)
 	case again && (len(b.Writes) > 0 || b.ConfState != nil):
-		return fmt.Errorf("%w: index %d again, with more than drops and rows", ErrBatch, b.Index)
+		return fmt.Errorf("%w: index %d is repeated with changes other than drops and rows", ErrBatch, b.Index)
 	case b.Encoded != nil && len(b.Encoded) != len(b.Writes):
 		return fmt.Errorf("%w: %d writes, %d encoded", ErrBatch, len(b.Writes), len(b.Encoded))
 	}

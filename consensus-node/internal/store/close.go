@@ -68,7 +68,7 @@ func (s *Store) Close(ctx context.Context) error {
 	case <-f.closed:
 		return errors.Join(err, f.err)
 	case <-ctx.Done():
-		return errors.Join(err, fmt.Errorf("close: readers are open: %w", ctx.Err()))
+		return errors.Join(err, fmt.Errorf("close: readers are still open: %w", ctx.Err()))
 	}
 }
 

@@ -215,7 +215,7 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 	}
 	err = tx.Commit()
 	if errors.Is(err, berrors.ErrMaxSizeReached) {
-		err = fmt.Errorf("%w: the file has outgrown its memory map, which the next start makes larger", err)
+		err = fmt.Errorf("%w: the file has outgrown its memory map; restart the member to enlarge it", err)
 	}
 	stats := tx.Stats()
 	return CommitTimes{Rebalance: stats.GetRebalanceTime(), Spill: stats.GetSpillTime(), Write: stats.GetWriteTime()}, err

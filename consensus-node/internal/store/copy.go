@@ -47,7 +47,7 @@ func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 		}
 		return b.ForEach(func(k, v []byte) error {
 			if v == nil {
-				return fmt.Errorf("%w (bucket %q holds a bucket)", ErrCorrupt, name)
+				return fmt.Errorf("%w (bucket %q contains a nested bucket)", ErrCorrupt, name)
 			}
 			return w.put(string(name), k, v)
 		})

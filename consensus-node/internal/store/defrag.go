@@ -38,7 +38,7 @@ const (
 )
 
 // errReplaced means that Install replaced the file being copied.
-var errReplaced = errors.New("the database was replaced while it was copied")
+var errReplaced = errors.New("the database was replaced while it was being copied")
 
 // Defragment rewrites the database without its free pages while Apply, commits and Readers
 // continue. Commits, but not Apply, wait while the last changes are copied and the files are

@@ -15,7 +15,7 @@ var (
 	ErrForeign = errors.New("database was not written by holdfast: " +
 		"save a snapshot of it and run 'holdfast snapshot restore SNAPSHOT --data-dir NEW-DIRECTORY'")
 	// ErrFormat means that a later Holdfast release wrote the database.
-	ErrFormat = errors.New("database has a format that this version does not know")
+	ErrFormat = errors.New("database format is not supported by this version")
 	// ErrCorrupt means that the file is truncated or its pages or rows are invalid.
 	ErrCorrupt = errors.New("the database is damaged")
 	// ErrDiskFull is returned by Flush while a commit is waiting for disk space.
@@ -25,7 +25,7 @@ var (
 	// ErrNoRevision means that the revision was never stored or has been dropped.
 	ErrNoRevision = errors.New("no such revision in the database")
 	// ErrStale means that a snapshot is not ahead of the applied index.
-	ErrStale = errors.New("image is not ahead of the database")
+	ErrStale = errors.New("snapshot is not newer than the database")
 	// ErrBatch means that a Batch is invalid. None of it was applied.
 	ErrBatch = errors.New("malformed batch")
 )

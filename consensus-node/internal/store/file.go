@@ -168,7 +168,7 @@ func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error)
 	case info.Size() == 0: // bbolt would initialize it as a new database
 		return damaged(path, errors.New("the file is empty"))
 	case info.Size() < metaBytes:
-		return damaged(path, fmt.Errorf("pages 0 and 1, of which one must be whole: the file has %d bytes", info.Size()))
+		return damaged(path, fmt.Errorf("meta pages 0 and 1 are both invalid: the file has %d bytes", info.Size()))
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: opts.LockTimeout})
 	if err != nil {
@@ -196,7 +196,7 @@ func checkSize(tx *bbolt.Tx, size int64) error {
 	pageSize := int64(tx.DB().Info().PageSize)
 	missing := size / pageSize
 	return &PageError{
-		Page: uint64(missing), Offset: missing * pageSize, Err: fmt.Errorf("the file ends here, with %d bytes of %d", size, tx.Size()),
+		Page: uint64(missing), Offset: missing * pageSize, Err: fmt.Errorf("the file is truncated to %d of %d bytes", size, tx.Size()),
 	}
 }
 
@@ -225,7 +225,7 @@ func checkMark(path string, tx *bbolt.Tx) error {
 	}
 	for _, name := range etcdBuckets() {
 		if tx.Bucket([]byte(name)) == nil {
-			return damaged(path, fmt.Errorf("there is no bucket %q", name))
+			return damaged(path, fmt.Errorf("bucket %q is missing", name))
 		}
 	}
 	if isAuthEnabled(tx.Bucket([]byte(BucketAuth)).Get([]byte(keyAuthEnabled))) {
@@ -278,7 +278,7 @@ func openError(path string, err error) error {
 	case errors.Is(err, berrors.ErrTimeout):
 		return fmt.Errorf("%s: %w", path, ErrInUse)
 	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum), errors.Is(err, berrors.ErrVersionMismatch):
-		return damaged(path, fmt.Errorf("pages 0 and 1, of which one must be whole: %w", err))
+		return damaged(path, fmt.Errorf("meta pages 0 and 1 are both invalid: %w", err))
 	}
 	return fmt.Errorf("open database %s: %w", path, err)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrUnreadable is wrapped by errors for a file that is not an intact database.
-var ErrUnreadable = errors.New("the file is no database, or is damaged")
+var ErrUnreadable = errors.New("the file is not a database, or is damaged")
 
 // Foreign is a read-only database in etcd's schema: one written by etcd, or a saved Holdfast
 // snapshot. Data after its pages, such as a snapshot's hash, is ignored. It is not safe for
@@ -50,7 +50,7 @@ func OpenForeign(path string) (f *Foreign, err error) {
 	f = &Foreign{path: path, db: db}
 	err = db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > info.Size() {
-			return fmt.Errorf("%s: %w (it has %d bytes of %d)", path, ErrUnreadable, info.Size(), tx.Size())
+			return fmt.Errorf("%s: %w (truncated to %d bytes of %d)", path, ErrUnreadable, info.Size(), tx.Size())
 		}
 		if err := checkPagesOf(path, tx, nil); err != nil {
 			return fmt.Errorf("%s: %w (%w)", path, ErrUnreadable, err)
@@ -99,7 +99,7 @@ func forEachRow(tx *bbolt.Tx, begin func(bucket string) error, fn func(bucket st
 	return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		bucket := string(name)
 		if b == nil {
-			return fmt.Errorf("%w (%q is no bucket)", ErrUnreadable, bucket)
+			return fmt.Errorf("%w (%q is not a bucket)", ErrUnreadable, bucket)
 		}
 		if err := begin(bucket); err != nil {
 			return err

@@ -34,11 +34,11 @@ var _ io.WriterTo = (*Image)(nil)
 // errors are those of Flush.
 func (s *Store) Image(ctx context.Context) (*Image, error) {
 	if err := s.Flush(ctx); err != nil {
-		return nil, fmt.Errorf("image: %w", err)
+		return nil, fmt.Errorf("snapshot: %w", err)
 	}
 	r, err := s.Reader()
 	if err != nil {
-		return nil, fmt.Errorf("image: %w", err)
+		return nil, fmt.Errorf("snapshot: %w", err)
 	}
 	// The Image takes over the Reader's reference to the base, whose metadata was read in the same
 	// transaction.

@@ -18,12 +18,12 @@ import (
 func (s *Store) Install(path string) error {
 	f, err := openFile(path, s.opts)
 	if err != nil {
-		return fmt.Errorf("install image: %w", err)
+		return fmt.Errorf("install snapshot: %w", err)
 	}
 	f.path = s.path
 	if err := s.install(path, f); err != nil {
 		f.release()
-		return fmt.Errorf("install image: %w", err)
+		return fmt.Errorf("install snapshot: %w", err)
 	}
 	return nil
 }

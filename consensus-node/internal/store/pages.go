@@ -169,10 +169,10 @@ func (c *pageCheck) bucketTree(id uint64, name string, value []byte) error {
 		reason = inline.order(nil, nil)
 	}
 	if reason == "" && (!inline.leaf || inline.buckets) {
-		reason = "is no leaf"
+		reason = "not a leaf page"
 	}
 	if reason != "" {
-		return c.bad(id, "the bucket %q within it: %s", name, reason)
+		return c.bad(id, "inline bucket %q: %s", name, reason)
 	}
 	return c.rows(id, inline)
 }
@@ -228,7 +228,7 @@ func (b *base) damaged(bucket string, key []byte, wrong error) error {
 // page reads a page and its overflow pages. The bytes are valid until the next call.
 func (c *pageCheck) page(id uint64) ([]byte, error) {
 	if id < firstPage || id >= c.pages {
-		return nil, c.bad(id, "a page leads to it, and the database has the pages %d to %d", firstPage, c.pages-1)
+		return nil, c.bad(id, "referenced page is outside the valid range %d to %d", firstPage, c.pages-1)
 	}
 	head, err := c.bytes(id, 1)
 	if err != nil {
@@ -236,11 +236,11 @@ func (c *pageCheck) page(id uint64) ([]byte, error) {
 	}
 	pages := 1 + uint64(binary.NativeEndian.Uint32(head[12:]))
 	if id+pages > c.pages {
-		return nil, c.bad(id, "it says that it is %d pages long, and the database ends with page %d", pages, c.pages-1)
+		return nil, c.bad(id, "its length of %d pages extends beyond the last page, %d", pages, c.pages-1)
 	}
 	for n := id; n < id+pages; n++ {
 		if c.seen[n/64]&(1<<(n%64)) != 0 {
-			return nil, c.bad(n, "two pages lead to it")
+			return nil, c.bad(n, "it is referenced twice")
 		}
 		c.seen[n/64] |= 1 << (n % 64)
 	}
@@ -306,17 +306,17 @@ func parsePage(data []byte, id uint64) (p page, reason string) {
 	flags, count := binary.NativeEndian.Uint16(data[8:]), int(binary.NativeEndian.Uint16(data[10:]))
 	switch got := binary.NativeEndian.Uint64(data); {
 	case got != id:
-		return p, fmt.Sprintf("it says that it is page %d", got)
+		return p, fmt.Sprintf("its header has page ID %d", got)
 	case flags != branchFlag && flags != leafFlag:
 		return p, fmt.Sprintf("its type is %#x, neither a branch nor a leaf", flags)
 	case flags == branchFlag && count == 0:
-		return p, "it is a branch and leads nowhere"
+		return p, "it is a branch page without children"
 	}
 	p = page{data: data, count: count, leaf: flags == leafFlag}
 	end := pageHeader + count*pageElement
 	for i := range count {
 		if end > len(data) || p.start(i) != end || p.keyLen(i) == 0 {
-			return p, fmt.Sprintf("element %d of %d is not where it belongs", i, count)
+			return p, fmt.Sprintf("element %d of %d has an invalid offset or an empty key", i, count)
 		}
 		if kind := p.number(i, 0); p.leaf && kind&^bucketFlag != 0 {
 			return p, fmt.Sprintf("element %d of %d has the type %#x", i, count, kind)
@@ -336,7 +336,7 @@ func (p page) order(low, high []byte) (reason string) {
 	for i := range p.count {
 		key := p.key(i)
 		if c := bytes.Compare(before, key); c > 0 || c == 0 && i > 0 {
-			return fmt.Sprintf("key %d of %d, %x, is not above the one before it, %x", i, p.count, key, before)
+			return fmt.Sprintf("key %d of %d, %x, does not sort after the previous key, %x", i, p.count, key, before)
 		}
 		before = key
 	}

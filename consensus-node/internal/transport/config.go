@@ -134,13 +134,13 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	case h == nil:
 		return refuse("the stream does not begin with a hello")
 	case h.GetVersion() != Version:
-		return refuse("peer protocol version %d is not spoken here, only %d", h.GetVersion(), Version)
+		return refuse("unsupported peer protocol version %d, expected %d", h.GetVersion(), Version)
 	case h.GetClusterId() != c.ClusterID:
 		return refuse("this member belongs to cluster %016x, not to %016x", c.ClusterID, h.GetClusterId())
 	case h.GetTo() != c.ID:
 		return refuse("this is member %x, not %x", c.ID, h.GetTo())
 	case h.GetFrom() == 0 || h.GetFrom() == c.ID:
-		return refuse("member %x cannot be a peer of this one", h.GetFrom())
+		return refuse("invalid sender member ID %x", h.GetFrom())
 	}
 	return c.checkMember(h.GetFrom())
 }

@@ -45,10 +45,10 @@ func networkSeconds(name, help, label string, buckets []float64) *prometheus.His
 func newImageMetrics(verb, past, label string) imageMetrics {
 	prefix := "snapshot_" + verb + "_"
 	return imageMetrics{
-		success:  networkCounter(prefix+"success", "Images of the database "+past+" whole.", label),
-		failures: networkCounter(prefix+"failures", "Images of the database not "+past+" whole.", label),
-		inflight: networkGauge(prefix+"inflights_total", "Images of the database being "+past+".", label),
-		seconds: networkSeconds(prefix+"total_duration_seconds", "Time that an image of the database took to be "+past+", with its installation.",
+		success:  networkCounter(prefix+"success", "Database snapshots "+past+" successfully.", label),
+		failures: networkCounter(prefix+"failures", "Database snapshots that failed to be "+past+".", label),
+		inflight: networkGauge(prefix+"inflights_total", "Database snapshots being "+past+".", label),
+		seconds: networkSeconds(prefix+"total_duration_seconds", "Time for a database snapshot to be "+past+" and installed.",
 			label, prometheus.ExponentialBuckets(0.1, 2, 10)),
 	}
 }
@@ -62,18 +62,18 @@ func NewMetrics() *Metrics {
 	}
 	return &Metrics{
 		active:         networkGauge("active_peers", "1 while messages to the member can be delivered.", "Local", "Remote"),
-		known:          networkGauge("known_peers", "1 for each member that is known.", "Local", "Remote"),
-		disconnected:   networkCounter("disconnected_peers_total", "Times that the connection to a member ended.", "Local", "Remote"),
-		sentBytes:      networkCounter("peer_sent_bytes_total", "Bytes of messages and images sent to a member.", "To"),
-		receivedBytes:  networkCounter("peer_received_bytes_total", "Bytes of messages and images received from a member.", "From"),
-		sentFailures:   networkCounter("peer_sent_failures_total", "Messages and images that a member could not be sent.", "To"),
-		receivedFailed: networkCounter("peer_received_failures_total", "Messages and images of a member that could not be taken.", "From"),
-		roundTrip: networkSeconds("peer_round_trip_time_seconds", "Time from a question to a member to its answer.", "To",
+		known:          networkGauge("known_peers", "1 for each known member.", "Local", "Remote"),
+		disconnected:   networkCounter("disconnected_peers_total", "Disconnections from a member.", "Local", "Remote"),
+		sentBytes:      networkCounter("peer_sent_bytes_total", "Bytes of messages and snapshots sent to a member.", "To"),
+		receivedBytes:  networkCounter("peer_received_bytes_total", "Bytes of messages and snapshots received from a member.", "From"),
+		sentFailures:   networkCounter("peer_sent_failures_total", "Messages and snapshots that could not be sent to a member.", "To"),
+		receivedFailed: networkCounter("peer_received_failures_total", "Messages and snapshots from a member that could not be accepted.", "From"),
+		roundTrip: networkSeconds("peer_round_trip_time_seconds", "Round-trip time to a member.", "To",
 			prometheus.ExponentialBuckets(0.0001, 2, 16)),
 		sends:       newImageMetrics("send", "sent", "To"),
 		receives:    newImageMetrics("receive", "received", "From"),
-		imageSaved:  image("save_total_duration_seconds", "Time that a received image took to be on the disk, from its first bytes on."),
-		imageSynced: image("fsync_duration_seconds", "Time of the last fsync of a received image."),
+		imageSaved:  image("save_total_duration_seconds", "Time from the first bytes of a received snapshot until it is on disk."),
+		imageSynced: image("fsync_duration_seconds", "Duration of the final fsync of a received snapshot."),
 	}
 }
 

@@ -131,7 +131,7 @@ func (p *peer) session(ctx context.Context) error {
 	p.noteRefused(false)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(identifyTimeout, func() { cancel(errors.New("the member does not answer the hello")) })
+	late := time.AfterFunc(identifyTimeout, func() { cancel(errors.New("the member did not respond to the handshake")) })
 	var senders []*sender
 	for _, lane := range []*lane{p.urgent, p.appends} {
 		stream, err := open(ctx, client, p.cfg.hello(p.id))
@@ -195,11 +195,11 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 	case err != nil:
 		return err
 	case who.GetClusterId() != p.cfg.ClusterID:
-		return fmt.Errorf("%s answers for cluster %016x, not for %016x", to.url, who.GetClusterId(), p.cfg.ClusterID)
+		return fmt.Errorf("%s is in cluster %016x, not in %016x", to.url, who.GetClusterId(), p.cfg.ClusterID)
 	case who.GetMemberId() != p.id:
 		return fmt.Errorf("%s is member %x, not %x", to.url, who.GetMemberId(), p.id)
 	case who.GetVersion() != Version:
-		return fmt.Errorf("%s speaks peer protocol version %d, not %d", to.url, who.GetVersion(), Version)
+		return fmt.Errorf("%s uses peer protocol version %d, not %d", to.url, who.GetVersion(), Version)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -48,7 +48,7 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 		return err
 	}
 	if m.GetType() != raftpb.MsgSnap || m.GetSnapshot().GetMetadata().GetIndex() == 0 {
-		return status.Error(codes.InvalidArgument, "the first chunk names no snapshot")
+		return status.Error(codes.InvalidArgument, "the first chunk has no snapshot message")
 	}
 	ctx, received, release, err := s.reception.claim(stream.Context(), m.GetTerm())
 	if err != nil {
@@ -83,7 +83,7 @@ func (s *Server) install(ctx context.Context, m *raftpb.Message, path string) *p
 			s.cfg.Logger.Warn("snapshot refused", "member", label(m.GetFrom()), "error", err)
 		}
 		if rerr := os.Remove(path); rerr != nil {
-			s.cfg.Logger.Warn("refused snapshot not removed", "file", path, "error", rerr)
+			s.cfg.Logger.Warn("failed to remove a refused snapshot", "file", path, "error", rerr)
 		}
 	}
 	return &peerv1.SnapshotReply{Reason: err.Error()}
@@ -124,7 +124,7 @@ func (s *Server) nextChunk(ctx context.Context, chunks <-chan chunkOrError) (*pe
 	select {
 	case c, ok := <-chunks:
 		if !ok {
-			return nil, status.Error(codes.Canceled, "the sender has left")
+			return nil, status.Error(codes.Canceled, "the sender disconnected")
 		}
 		return c.chunk, c.err
 	case <-ctx.Done():
@@ -224,7 +224,7 @@ func (f *imageFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
 	case f.written < f.size:
 		return false, status.Errorf(codes.DataLoss, "the snapshot ends after %d of %d bytes", f.written, f.size)
 	case !bytes.Equal(f.sum.Sum(nil), c.GetSha256()):
-		return false, status.Error(codes.DataLoss, "the snapshot does not have the checksum announced")
+		return false, status.Error(codes.DataLoss, "the snapshot's checksum does not match")
 	}
 	return true, nil
 }

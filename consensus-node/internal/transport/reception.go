@@ -17,7 +17,7 @@ type reception struct {
 }
 
 // errSuperseded aborts a transfer because a later leader is also sending a snapshot.
-var errSuperseded = status.Error(codes.Aborted, "a later leader sends a snapshot")
+var errSuperseded = status.Error(codes.Aborted, "superseded by a snapshot from a newer leader")
 
 // claim acquires the slot for a snapshot from the leader of term. It aborts a transfer from an
 // earlier term, whose sender may be partitioned and would hold the slot until its stream stalls.

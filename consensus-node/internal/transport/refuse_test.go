@@ -81,7 +81,7 @@ func TestWrongVersionIsNotTalkedTo(t *testing.T) {
 		return nil
 	}})
 	out, from, log := sending(t, url)
-	const says = "speaks peer protocol version 2, not 1"
+	const says = "uses peer protocol version 2, not 1"
 	eventually(t, says, func() bool { return strings.Contains(log.String(), says) })
 	attempts(t)
 	require.Equal(t, 1, strings.Count(log.String(), "\n"), log.String())
@@ -93,8 +93,8 @@ func TestWrongVersionIsNotTalkedTo(t *testing.T) {
 // An image goes to nobody else than the member that it is for.
 func TestImageIsNotSentToAStranger(t *testing.T) {
 	for says, cfg := range map[string]Config{
-		"is member 3, not 2":                   {ID: 3, ClusterID: cluster},
-		"answers for cluster 00000000000000c2": {ID: 2, ClusterID: 0xc2},
+		"is member 3, not 2":             {ID: 3, ClusterID: cluster},
+		"is in cluster 00000000000000c2": {ID: 2, ClusterID: 0xc2},
 	} {
 		cfg.Dir = t.TempDir()
 		n := &fakeNode{}

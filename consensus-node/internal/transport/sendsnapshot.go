@@ -67,7 +67,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 }
 
 // errVanished aborts the wait for a member that has stopped responding.
-var errVanished = errors.New("the member does not answer while it installs the snapshot")
+var errVanished = errors.New("the member stopped responding while installing the snapshot")
 
 // awaitInstall waits for the reply to a sent snapshot. The connection is idle meanwhile, so TCP
 // would not detect that the member's machine is down, and the member would get no new snapshot

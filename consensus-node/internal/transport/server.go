@@ -117,7 +117,7 @@ func (s *Server) checkHello(h *peerv1.Hello) error {
 	if err != nil {
 		from, reason := fmt.Sprintf("%x", h.GetFrom()), status.Convert(err).Message()
 		if s.refusals.may(from+" "+reason, time.Now()) {
-			s.cfg.Logger.Warn("stream of a peer refused", "member", from, "reason", reason)
+			s.cfg.Logger.Warn("peer stream refused", "member", from, "reason", reason)
 		}
 	}
 	return err
@@ -130,7 +130,7 @@ func (s *Server) take(ctx context.Context, from uint64, batch *peerv1.MessageBat
 			return err
 		}
 		if err := s.node.Step(ctx, m); err != nil {
-			return status.Errorf(codes.Unavailable, "message not taken: %v", err)
+			return status.Errorf(codes.Unavailable, "message not accepted: %v", err)
 		}
 	}
 	return nil
@@ -144,7 +144,7 @@ func (s *Server) decode(from uint64, raw []byte) (*raftpb.Message, error) {
 	}
 	// Followers forward requests to the leader, so m.From may differ from the stream's sender.
 	if m.GetTo() != s.cfg.ID {
-		return nil, status.Errorf(codes.InvalidArgument, "a message from %x for member %x came to %x", from, m.GetTo(), s.cfg.ID)
+		return nil, status.Errorf(codes.InvalidArgument, "a message from %x for member %x was delivered to %x", from, m.GetTo(), s.cfg.ID)
 	}
 	return m, nil
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // errStalled aborts a stream whose receiver has stopped accepting data.
-var errStalled = errors.New("the member takes no messages")
+var errStalled = errors.New("the member has stopped reading messages")
 
 type messageStream = grpc.BidiStreamingClient[peerv1.MessageBatch, peerv1.MessageAck]
 
@@ -57,7 +57,7 @@ func open(ctx context.Context, client peerv1.PeerClient, hello *peerv1.Hello) (m
 	header, err := stream.Header()
 	if err == nil && len(header.Get(acceptedKey)) == 0 { // refused: the reason is in the trailer
 		if _, err = stream.Recv(); err == nil {
-			err = errors.New("the member did not answer the hello")
+			err = errors.New("the member did not respond to the handshake")
 		}
 	}
 	if err != nil {

@@ -26,7 +26,7 @@ type target struct {
 // parseTargets parses peer URLs of the form http://host:port or https://host:port.
 func parseTargets(urls []string) ([]target, error) {
 	if len(urls) == 0 {
-		return nil, errors.New("a member without a peer URL")
+		return nil, errors.New("the member has no peer URL")
 	}
 	targets := make([]target, 0, len(urls))
 	for _, raw := range urls {

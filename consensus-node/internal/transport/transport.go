@@ -125,7 +125,7 @@ func (t *Transport) peer(id uint64) (*peer, error) {
 	if p := t.peers[id]; p != nil {
 		return p, nil
 	}
-	return nil, fmt.Errorf("member %x is not known here", id)
+	return nil, fmt.Errorf("unknown member %x", id)
 }
 
 // Close closes all connections and waits for their goroutines. Send then drops all messages.

@@ -325,7 +325,7 @@ func (l *lines) String() string {
 
 func TestWrongMemberOrClusterIsNotTalkedTo(t *testing.T) {
 	for says, cfg := range map[string]Config{
-		"answers for cluster 00000000000000c2, not for 00000000000000c1": {ID: 2, ClusterID: 0xc2},
+		"is in cluster 00000000000000c2, not in 00000000000000c1": {ID: 2, ClusterID: 0xc2},
 		"is member 3, not 2": {ID: 3, ClusterID: cluster},
 	} {
 		n := &fakeNode{}
@@ -366,13 +366,13 @@ func TestHelloIsChecked(t *testing.T) {
 		says   string
 	}{
 		{func(*peerv1.Hello) *peerv1.Hello { return nil }, codes.FailedPrecondition, "does not begin with a hello"},
-		{func(h *peerv1.Hello) *peerv1.Hello { h.Version = 2; return h }, codes.FailedPrecondition, "version 2 is not spoken here"},
+		{func(h *peerv1.Hello) *peerv1.Hello { h.Version = 2; return h }, codes.FailedPrecondition, "unsupported peer protocol version 2"},
 		{
 			func(h *peerv1.Hello) *peerv1.Hello { h.ClusterId = 7; return h }, codes.FailedPrecondition,
 			"this member belongs to cluster 00000000000000c1, not to 0000000000000007",
 		},
 		{func(h *peerv1.Hello) *peerv1.Hello { h.To = 3; return h }, codes.FailedPrecondition, "this is member 2, not 3"},
-		{func(h *peerv1.Hello) *peerv1.Hello { h.From = 2; return h }, codes.FailedPrecondition, "cannot be a peer of this one"},
+		{func(h *peerv1.Hello) *peerv1.Hello { h.From = 2; return h }, codes.FailedPrecondition, "invalid sender member ID"},
 		{func(h *peerv1.Hello) *peerv1.Hello { h.From = 9; return h }, codes.PermissionDenied, "member 9 was removed"},
 	} {
 		hello := tc.change(good())

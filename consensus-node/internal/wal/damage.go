@@ -16,12 +16,12 @@ type DamageError struct {
 
 // Error returns a one-line description.
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("the raft log is damaged: %s at byte %d: %s; what precedes it is intact up to index %d; %s",
+	return fmt.Sprintf("the raft log is damaged: %s at byte %d: %s; the log is intact up to index %d; %s",
 		e.File, e.Offset, e.Reason, e.Survives, e.Hint)
 }
 
 // hint lists the recovery options. Truncating the log manually is not one, because it could undo a
 // vote or an acknowledged write.
-const hint = "choices: put the file back if it was moved; or remove this member from the cluster, empty its data directory and " +
-	"add it again, so that it takes the data from the others; or, if a majority is lost, restore a snapshot on all members, " +
+const hint = "to recover, put the file back if it was moved; or remove this member from the cluster, empty its data directory and " +
+	"add it again, so that it copies the data from the other members; or, if a majority is lost, restore a snapshot on all members, " +
 	"which loses the writes made after it"

@@ -32,7 +32,7 @@ var (
 )
 
 // ErrVersion means that the log has an unsupported format version, most likely from a newer build.
-var ErrVersion = errors.New("unknown version of the raft log's format")
+var ErrVersion = errors.New("unsupported raft log format version")
 
 // Metadata identifies the log's owner. Every segment header contains it, and a segment that
 // disagrees with the first is treated as corrupt.
@@ -82,14 +82,14 @@ func (h *segmentHeader) decode(b []byte) (chain uint32, err error) {
 		return 0, fmt.Errorf("the file has only %d bytes", len(b))
 	}
 	if [8]byte(b) != segmentMagic {
-		return 0, errors.New("the file does not start as a segment of the log does")
+		return 0, errors.New("the file is not a raft log segment")
 	}
 	chain = crc32.Checksum(b[:headerSize-4], castagnoli)
 	if chain != order.Uint32(b[headerSize-4:]) {
 		if v := order.Uint32(b[8:]); v != version && !intactAs(b, version) {
 			return 0, versionError(v)
 		}
-		return 0, errors.New("the checksum of the segment's header does not match")
+		return 0, errors.New("segment header checksum mismatch")
 	}
 	if v := order.Uint32(b[8:]); v != version {
 		return 0, versionError(v)
@@ -99,13 +99,13 @@ func (h *segmentHeader) decode(b []byte) (chain uint32, err error) {
 	h.size, h.openingEnd = int64(order.Uint64(b[56:])), int64(order.Uint64(b[64:]))
 	h.prevEnd, h.prevChain = int64(order.Uint64(b[72:])), order.Uint32(b[80:])
 	if h.size < MinSegmentBytes || h.size > maxSegmentBytes || h.openingEnd < headerSize || h.openingEnd > h.size-sealSize {
-		return 0, errors.New("the segment's header states impossible sizes")
+		return 0, errors.New("the segment header has invalid sizes")
 	}
 	return chain, nil
 }
 
 func versionError(v uint32) error {
-	return fmt.Errorf("%w: it is %d, where this program reads %d", ErrVersion, v, version)
+	return fmt.Errorf("%w: found %d, expected %d", ErrVersion, v, version)
 }
 
 // intactAs reports whether the header's checksum would match if its version were v, which means

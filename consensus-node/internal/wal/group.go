@@ -69,7 +69,7 @@ func (g *group) end(start int, t recordType) error {
 		g.buf = append(g.buf, 0)
 	}
 	if len(g.buf) > maxGroupBytes {
-		return fmt.Errorf("a group of more than %d bytes", maxGroupBytes)
+		return fmt.Errorf("record group exceeds %d bytes", maxGroupBytes)
 	}
 	order.PutUint32(g.buf[start+4:], uint32(length))
 	g.buf[start+8] = byte(t)

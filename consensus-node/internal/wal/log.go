@@ -133,7 +133,7 @@ func (l *Log) MarkSnapshot(m SnapshotMark) error {
 		return l.err
 	}
 	if err := l.checkMark(m); err != nil {
-		return fmt.Errorf("mark a snapshot in the raft log: %w", err)
+		return fmt.Errorf("record a snapshot in the raft log: %w", err)
 	}
 	reset, kind := l.conflicts(m), recordMark
 	if reset {

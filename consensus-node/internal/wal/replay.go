@@ -23,7 +23,7 @@ func (s *scan) apply(seg *segment, h groupHeader, records []byte) error {
 		payload := records[recordHeaderSize : recordHeaderSize+int(order.Uint32(records[4:]))]
 		r := Record{File: seg.path, Offset: off, Durable: h.durable}
 		if err := s.record(recordType(records[8]), payload, &r, h.off == headerSize); err != nil {
-			return s.damage(seg.path, off, "a record that cannot be right: "+err.Error())
+			return s.damage(seg.path, off, "invalid record: "+err.Error())
 		}
 		if err := s.show(r); err != nil {
 			return err
@@ -61,18 +61,18 @@ func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) err
 		r.Mark, r.Reset = SnapshotMark{m.GetIndex(), m.GetTerm(), m.GetConfState()}, t == recordReset
 		return s.setMark(r.Mark, r.Reset)
 	}
-	return fmt.Errorf("type %d is unknown to this program", t)
+	return fmt.Errorf("unknown record type %d", t)
 }
 
 // base initializes the last index from the first remaining segment, and verifies it for each later
 // one.
 func (s *scan) base(payload []byte, opening bool) error {
 	if !opening || len(payload) != 8 {
-		return errors.New("a base outside an opening group")
+		return errors.New("base record outside a segment's opening group")
 	}
 	last := order.Uint64(payload)
 	if len(s.infos) > 1 && last != s.last {
-		return fmt.Errorf("the segment begins after entry %d, and the one before it ends at %d", last, s.last)
+		return fmt.Errorf("the segment begins after entry %d, but the previous segment ends at %d", last, s.last)
 	}
 	s.last = last
 	return nil
@@ -102,7 +102,7 @@ func (s *scan) setMark(m SnapshotMark, reset bool) error {
 		return err
 	}
 	if !reset && m.Index > s.last {
-		return fmt.Errorf("a snapshot at %d, beyond the last entry %d, that does not replace the log", m.Index, s.last)
+		return fmt.Errorf("snapshot at %d is beyond the last entry %d but does not replace the log", m.Index, s.last)
 	}
 	if reset {
 		clear(s.entries)

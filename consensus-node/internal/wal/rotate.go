@@ -17,7 +17,7 @@ func (l *Log) create() error {
 		return err
 	}
 	if len(seqs) > 0 {
-		return fmt.Errorf("there is one already: %w", fs.ErrExist)
+		return fmt.Errorf("a log already exists: %w", fs.ErrExist)
 	}
 	if err := l.adopt(others); err != nil {
 		return err
@@ -64,7 +64,7 @@ func (l *Log) startSegment(h segmentHeader, need int64) error {
 	h.openingEnd = headerSize + opening.size()
 	h.size = max(l.nextSegmentBytes(), align(h.openingEnd+need+sealSize))
 	if h.size > maxSegmentBytes {
-		return fmt.Errorf("a segment of %d bytes", h.size)
+		return fmt.Errorf("segment of %d bytes is too large", h.size)
 	}
 	start := make([]byte, headerSize, h.openingEnd)
 	at := place{seq: h.seq, salt: h.salt, end: headerSize, chain: h.encode(start)}

@@ -118,7 +118,7 @@ func (s *scan) header(seq uint64, prev *segment) (*segment, error) {
 		return nil, s.damage(seg.path, 0, err.Error())
 	}
 	if seg.seq != seq || prev != nil && seg.md != prev.md {
-		return nil, s.damage(seg.path, 0, "the segment is of another log or another place in it")
+		return nil, s.damage(seg.path, 0, "the segment belongs to another log or another position in this log")
 	}
 	return seg, nil
 }
@@ -153,7 +153,7 @@ func (s *scan) sealedSegment(seg, next *segment) error {
 	for seg.off < next.prevEnd {
 		h, records, flaw := seg.next()
 		if flaw == nil && h.kind == kindSeal {
-			return s.damage(seg.path, h.off, "a seal before the end that the next segment states")
+			return s.damage(seg.path, h.off, "the segment is sealed before the end recorded in the next segment")
 		}
 		if flaw != nil {
 			return s.damage(seg.path, flaw.off, flaw.reason)
@@ -163,7 +163,7 @@ func (s *scan) sealedSegment(seg, next *segment) error {
 		}
 	}
 	if seg.off != next.prevEnd || seg.chain != next.prevChain {
-		return s.damage(seg.path, seg.off, "the segment ends otherwise than its successor says")
+		return s.damage(seg.path, seg.off, "the segment's end does not match the next segment's header")
 	}
 	prev := *seg
 	prev.data = nil // the buffer is reused
@@ -173,7 +173,7 @@ func (s *scan) sealedSegment(seg, next *segment) error {
 		return nil
 	}
 	if h.kind != kindSeal {
-		return s.damage(seg.path, h.off, "a group where the seal of the segment belongs")
+		return s.damage(seg.path, h.off, "found a record group where the segment's seal was expected")
 	}
 	return s.show(Record{File: seg.path, Offset: next.prevEnd, Kind: RecordSeal, Durable: next.prevEnd})
 }

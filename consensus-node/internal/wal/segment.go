@@ -114,14 +114,14 @@ type segment struct {
 func (s *segment) next() (groupHeader, []byte, *flaw) {
 	var h groupHeader
 	if s.off+groupHeaderSize > int64(len(s.data)) {
-		return h, nil, &flaw{s.off, "the file ends"}
+		return h, nil, &flaw{s.off, "unexpected end of file"}
 	}
 	if !h.decode(s.data[s.off:], &s.segmentHeader, s.off) {
 		return h, nil, &flaw{s.off, "no intact group header"}
 	}
 	start := s.off + groupHeaderSize
 	if h.chain != s.chain || h.kind != kindData && h.kind != kindSeal || start+h.length > int64(len(s.data)) {
-		return h, nil, &flaw{s.off, "a group header that does not belong here"}
+		return h, nil, &flaw{s.off, "unexpected group header"}
 	}
 	records := s.data[start : start+h.length]
 	chain := crc32.Update(s.chain, castagnoli, s.data[s.off:start])
@@ -129,7 +129,7 @@ func (s *segment) next() (groupHeader, []byte, *flaw) {
 	for pos := 0; pos < len(records); count++ {
 		n := recordExtent(records[pos:])
 		if n == 0 {
-			return h, nil, &flaw{start + int64(pos), "a record longer than its group"}
+			return h, nil, &flaw{start + int64(pos), "a record is longer than its group"}
 		}
 		chain = crc32.Update(chain, castagnoli, records[pos+4:pos+n])
 		if chain != order.Uint32(records[pos:]) {
@@ -138,7 +138,7 @@ func (s *segment) next() (groupHeader, []byte, *flaw) {
 		pos += n
 	}
 	if count != h.count {
-		return h, nil, &flaw{s.off, "a group with another number of records than it states"}
+		return h, nil, &flaw{s.off, "the group's record count does not match its header"}
 	}
 	s.off, s.chain = start+h.length, chain
 	return h, records, nil

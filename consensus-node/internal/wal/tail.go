@@ -89,7 +89,7 @@ func (t *tail) setMark(m SnapshotMark, reset bool) {
 // and a different term.
 func (t *tail) checkMark(m SnapshotMark) error {
 	if m.Index < t.mark.Index || m.Index == t.mark.Index && m.Index > 0 && m.Term != t.mark.Term {
-		return fmt.Errorf("snapshot mark (index %d, term %d) after (index %d, term %d)", m.Index, m.Term, t.mark.Index, t.mark.Term)
+		return fmt.Errorf("snapshot record (index %d, term %d) cannot follow (index %d, term %d)", m.Index, m.Term, t.mark.Index, t.mark.Term)
 	}
 	return nil
 }
