@@ -1,4 +1,4 @@
-# What to wake somebody for, and what to look at in the morning. alerts_test.yml holds an example of each (promtool test rules).
+# Critical alerts should page; warnings can wait for working hours. The tests are in alerts_test.yml (promtool test rules).
 groups:
   - name: holdfast
     rules:
@@ -15,40 +15,40 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader"
-          description: It is cut off from the others, or they are down.
+          description: The member is partitioned from the other members, or they are down.
       - alert: HoldfastMemberDown
         expr: up{job=~".*etcd.*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Consensus node {{ $labels.instance }} does not answer"
-          description: The cluster goes on as long as a majority is up.
+          summary: "Consensus node {{ $labels.instance }} is unreachable"
+          description: The cluster stays available while a majority of the members is up.
       - alert: HoldfastManyLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m]) > 4
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} saw {{ $value }} changes of leader in 15 minutes"
-          description: Look at the disks' sync times and at the network between the nodes.
+          summary: "{{ $labels.instance }} saw {{ $value }} leader changes in 15 minutes"
+          description: Check disk sync latency and the network between the nodes.
       - alert: HoldfastSlowLog
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The log of {{ $labels.instance }} takes {{ $value }} s to sync at the 99th percentile"
-          description: Every write waits for a majority of the logs.
+          summary: "The Raft log of {{ $labels.instance }} takes {{ $value }} s to sync at the 99th percentile"
+          description: Every write waits for a majority of the members to sync their logs. Check the disk.
       - alert: HoldfastDatabaseNearlyFull
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The database of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
-          description: At the quota writes end with NOSPACE. Compact, or raise --quota-backend-bytes.
+          description: Writes fail with NOSPACE at the quota. Compact the history, or raise --quota-backend-bytes.
       - alert: HoldfastAlarm
         expr: max by (job, alarm_type) (etcd_debugging_server_alarms) > 0
         labels: {severity: critical}
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised"
-          description: Puts are refused until the cause is gone and somebody has ended it with etcdctl alarm disarm.
+          description: Puts are refused. Fix the cause, then run etcdctl alarm disarm.
       - alert: HoldfastDiskSpaceLow
         expr: holdfast_disk_space_low > 0
         labels: {severity: warning}
@@ -79,27 +79,27 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach member {{ $labels.To }}"
-          description: It is down, or the network between the two is.
+          description: The member is down, or the network between the two members has failed.
       - alert: HoldfastPeerSlow
         expr: histogram_quantile(0.99, sum by (instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m]))) > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "From {{ $labels.instance }} to member {{ $labels.To }} and back takes {{ $value | humanizeDuration }}"
-          description: Every write waits for the faster half of the members.
+          summary: "The round trip from {{ $labels.instance }} to member {{ $labels.To }} takes {{ $value | humanizeDuration }}"
+          description: Every write waits for a round trip to a majority of the members. Check the network.
       - alert: HoldfastFailedWrites
         expr: rate(etcd_server_proposals_failed_total[5m]) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} fails {{ $value }} writes a second"
-          description: Raft refused or lost them, or said nothing of them in time.
+          summary: "{{ $labels.instance }} fails {{ $value }} writes per second"
+          description: Raft refused or lost the proposals, or they timed out.
       - alert: HoldfastLateHeartbeats
         expr: increase(etcd_server_heartbeat_send_failures_total[5m]) > 10
         labels: {severity: warning}
         annotations:
           summary: "The leader {{ $labels.instance }} sends its heartbeats late"
-          description: Its processor or its disk is overloaded. Past ten intervals the others elect another.
+          description: Its CPU or disk is overloaded. After ten missed intervals the other members elect a new leader.
       - alert: HoldfastManyErrors
         expr: |
           sum by (grpc_service, grpc_method) (rate(grpc_server_handled_total{grpc_code=~"Unavailable|Internal|Unknown|DataLoss|DeadlineExceeded",grpc_type="unary"}[5m]))
@@ -114,45 +114,45 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Watch-hub {{ $labels.instance }} is {{ $value }} revisions behind"
-          description: Watchers see changes late. They miss none.
+          description: Watch events are delayed but not lost.
       - alert: HoldfastBusGaps
         expr: sum by (instance) (increase(holdfast_watch_gaps_total[5m])) > 30
         labels: {severity: warning}
         annotations:
           summary: "Watch-hub {{ $labels.instance }} missed changes on the bus {{ $value }} times in 5 minutes"
-          description: It fetched them from a node. NATS is overloaded.
+          description: The hub fetched the changes from a node instead. Check whether NATS is overloaded.
       - alert: HoldfastBusLost
         expr: holdfast_bus_connected == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no connection to NATS"
-          description: Watches go on over direct streams. Subscribers to lease events hear nothing.
+          description: Watches continue over direct streams. Lease events are not delivered.
       - alert: HoldfastLeaseServiceLate
         expr: holdfast_lease_heartbeat_age_seconds > 2 or holdfast_lease_heartbeat_age_seconds < 0
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "Lease-service {{ $labels.instance }} has no heartbeat confirmed"
-          description: It acknowledges no keepalive until then. If no instance does, nothing expires either.
+          summary: "Lease-service {{ $labels.instance }} has no confirmed heartbeat"
+          description: It acknowledges no keepalives until a heartbeat is confirmed. If this affects all instances, no lease expires either.
       - alert: HoldfastNoLeaseService
         expr: absent(holdfast_lease_heartbeat_age_seconds)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No lease-service is there
-          description: No keepalive is answered, and no lease expires.
+          summary: No lease-service is running
+          description: Keepalives are not answered and leases do not expire.
       - alert: HoldfastNoWatchHub
         expr: absent(holdfast_watch_hub_position_revision)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No watch-hub is there
-          description: Watches hear nothing. They will miss nothing.
+          summary: No watch-hub is running
+          description: Watches receive no events. They catch up when a hub returns.
       - alert: HoldfastNoProxy
         expr: absent(etcd_debugging_mvcc_watcher_total)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No proxy is there
-          description: No client is served.
+          summary: No proxy is running
+          description: Clients cannot be served.

@@ -26,12 +26,12 @@ tests:
         alertname: HoldfastMemberWithoutLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast-etcd, instance: a}
-            exp_annotations: {summary: a has no leader, description: "It is cut off from the others, or they are down."}
+            exp_annotations: {summary: a has no leader, description: "The member is partitioned from the other members, or they are down."}
       - eval_time: 2m
         alertname: HoldfastMemberDown
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast-etcd, instance: b}
-            exp_annotations: {summary: Consensus node b does not answer, description: The cluster goes on as long as a majority is up.}
+            exp_annotations: {summary: Consensus node b is unreachable, description: The cluster stays available while a majority of the members is up.}
   - interval: 1m
     input_series:
       - {series: 'etcd_server_leader_changes_seen_total{job="holdfast-etcd",instance="a"}', values: "0+1x20"}
@@ -52,15 +52,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-etcd, instance: a}
             exp_annotations:
-              summary: a saw 15 changes of leader in 15 minutes
-              description: Look at the disks' sync times and at the network between the nodes.
+              summary: a saw 15 leader changes in 15 minutes
+              description: Check disk sync latency and the network between the nodes.
       - eval_time: 16m
         alertname: HoldfastDatabaseNearlyFull
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-etcd, instance: a}
             exp_annotations:
               summary: The database of a uses 90% of its quota
-              description: At the quota writes end with NOSPACE. Compact, or raise --quota-backend-bytes.
+              description: Writes fail with NOSPACE at the quota. Compact the history, or raise --quota-backend-bytes.
       - eval_time: 16m
         alertname: HoldfastPeerBehind
         exp_alerts:
@@ -71,8 +71,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: The log of a takes 1.01888 s to sync at the 99th percentile
-              description: Every write waits for a majority of the logs.
+              summary: The Raft log of a takes 1.01888 s to sync at the 99th percentile
+              description: Every write waits for a majority of the members to sync their logs. Check the disk.
   - interval: 15s
     input_series:
       - {series: 'grpc_server_handled_total{job="holdfast-etcd",instance="p",grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put",grpc_code="OK"}', values: "0+90x80"}
@@ -93,21 +93,21 @@ tests:
         alertname: HoldfastWatchHubBehind
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-watch-hub, instance: h}
-            exp_annotations: {summary: Watch-hub h is 5000 revisions behind, description: Watchers see changes late. They miss none.}
+            exp_annotations: {summary: Watch-hub h is 5000 revisions behind, description: Watch events are delayed but not lost.}
       - eval_time: 12m
         alertname: HoldfastBusGaps
         exp_alerts:
           - exp_labels: {severity: warning, instance: h}
             exp_annotations:
               summary: Watch-hub h missed changes on the bus 100 times in 5 minutes
-              description: It fetched them from a node. NATS is overloaded.
+              description: The hub fetched the changes from a node instead. Check whether NATS is overloaded.
       - eval_time: 12m
         alertname: HoldfastLeaseServiceLate
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast-lease-service, instance: l}
             exp_annotations:
-              summary: Lease-service l has no heartbeat confirmed
-              description: It acknowledges no keepalive until then. If no instance does, nothing expires either.
+              summary: Lease-service l has no confirmed heartbeat
+              description: It acknowledges no keepalives until a heartbeat is confirmed. If this affects all instances, no lease expires either.
   - interval: 1m
     input_series:
       - {series: 'etcd_network_peer_sent_failures_total{job="holdfast-etcd",instance="a",To="b1"}', values: "0+600x20"}
@@ -126,28 +126,28 @@ tests:
         alertname: HoldfastPeerUnreachable
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, To: b1}
-            exp_annotations: {summary: a cannot reach member b1, description: "It is down, or the network between the two is."}
+            exp_annotations: {summary: a cannot reach member b1, description: "The member is down, or the network between the two members has failed."}
       - eval_time: 20m
         alertname: HoldfastPeerSlow
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, To: b1}
             exp_annotations:
-              summary: From a to member b1 and back takes 407.6ms
-              description: Every write waits for the faster half of the members.
+              summary: The round trip from a to member b1 takes 407.6ms
+              description: Every write waits for a round trip to a majority of the members. Check the network.
       - eval_time: 20m
         alertname: HoldfastFailedWrites
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-etcd, instance: a}
             exp_annotations:
-              summary: a fails 2 writes a second
-              description: "Raft refused or lost them, or said nothing of them in time."
+              summary: a fails 2 writes per second
+              description: "Raft refused or lost the proposals, or they timed out."
       - eval_time: 20m
         alertname: HoldfastLateHeartbeats
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-etcd, instance: a}
             exp_annotations:
               summary: The leader a sends its heartbeats late
-              description: Its processor or its disk is overloaded. Past ten intervals the others elect another.
+              description: Its CPU or disk is overloaded. After ten missed intervals the other members elect a new leader.
   - interval: 15s
     input_series:
       - {series: 'etcd_debugging_server_alarms{job="holdfast-etcd",instance="a",server_id="a1",alarm_type="NOSPACE"}', values: "1x20"}
@@ -162,28 +162,28 @@ tests:
           - exp_labels: {severity: critical, job: holdfast-etcd, alarm_type: NOSPACE}
             exp_annotations:
               summary: The alarm NOSPACE is raised
-              description: Puts are refused until the cause is gone and somebody has ended it with etcdctl alarm disarm.
+              description: Puts are refused. Fix the cause, then run etcdctl alarm disarm.
       - eval_time: 2m
         alertname: HoldfastBusLost
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-watch-hub, instance: h}
             exp_annotations:
               summary: h has no connection to NATS
-              description: Watches go on over direct streams. Subscribers to lease events hear nothing.
+              description: Watches continue over direct streams. Lease events are not delivered.
       - eval_time: 2m
         alertname: HoldfastLeaseServiceLate
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast-lease-service, instance: l}
             exp_annotations:
-              summary: Lease-service l has no heartbeat confirmed
-              description: It acknowledges no keepalive until then. If no instance does, nothing expires either.
+              summary: Lease-service l has no confirmed heartbeat
+              description: It acknowledges no keepalives until a heartbeat is confirmed. If this affects all instances, no lease expires either.
       - {eval_time: 2m, alertname: HoldfastNoLeaseService, exp_alerts: []}
       - {eval_time: 2m, alertname: HoldfastNoWatchHub, exp_alerts: []}
       - eval_time: 2m
         alertname: HoldfastNoProxy
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: No proxy is there, description: No client is served.}
+            exp_annotations: {summary: No proxy is running, description: Clients cannot be served.}
   - interval: 15s
     input_series:
       - {series: 'holdfast_disk_space_low{job="holdfast-etcd",instance="a"}', values: "0 1x20"}
