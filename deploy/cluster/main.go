@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	case "standalone":
 		return runStandalone(ctx, args, stdout, stderr)
 	default:
-		return fmt.Errorf("unknown command %q: it is `cluster`, `cluster start NAME` or `cluster standalone`", command)
+		return fmt.Errorf("unknown command %q: use `cluster`, `cluster start NAME` or `cluster standalone`", command)
 	}
 }
 

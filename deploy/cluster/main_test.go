@@ -143,7 +143,7 @@ func TestSplitRunsReportsAndStartsAgain(t *testing.T) {
 
 	var stdout bytes.Buffer
 	err := run(t.Context(), []string{"start", "--data-dir", data, "hub2"}, &stdout, io.Discard)
-	require.ErrorContains(t, err, "hub2 is running")
+	require.ErrorContains(t, err, "hub2 is already running")
 
 	for _, p := range pids {
 		if p[1] == "hub2" {
@@ -153,17 +153,17 @@ func TestSplitRunsReportsAndStartsAgain(t *testing.T) {
 			require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		}
 	}
-	c.until(t, "ended: signal: killed; start it again with `make cluster-start P=hub2`\n")
+	c.until(t, "exited: signal: killed; restart it with `make cluster-start P=hub2`\n")
 	go func() { _, _ = io.Copy(io.Discard, c.out) }()
 	require.NoError(t, run(t.Context(), []string{"start", "--data-dir", data, "hub2"}, &stdout, io.Discard))
 	require.Regexp(t, `^hub2 pid \d+\n$`, stdout.String())
 
 	require.ErrorContains(t, run(t.Context(), []string{"--data-dir", data, "--bin", bin}, io.Discard, io.Discard),
-		"a cluster is running already")
+		"a cluster is already running")
 	c.stop()
 	require.NoError(t, <-c.err)
 	require.ErrorContains(t, run(t.Context(), []string{"start", "--data-dir", data, "hub2"}, io.Discard, io.Discard),
-		"no cluster is running there")
+		"no cluster is running in this data directory")
 }
 
 func TestStandaloneSaysWhatToTry(t *testing.T) {
@@ -186,7 +186,7 @@ func TestStandaloneEndsWithTheProgramsCode(t *testing.T) {
 func TestBadArguments(t *testing.T) {
 	for want, args := range map[string][]string{
 		"unknown command":           {"fly"},
-		"name one process":          {"start"},
+		"expected one process name":          {"start"},
 		"unexpected argument":       {"--bin", "bin", "n1"},
 		"flag provided but not":     {"--no-such-flag"},
 		"not between 1 and 65535":   {"--port-shift", "65000"},

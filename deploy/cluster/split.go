@@ -28,14 +28,14 @@ type splitFlags struct {
 func (f *splitFlags) parse(args []string, stderr io.Writer) error {
 	set := flag.NewFlagSet("cluster", flag.ContinueOnError)
 	set.SetOutput(stderr)
-	set.StringVar(&f.bin, "bin", "bin", "folder of the programs")
-	set.StringVar(&f.data, "data-dir", "cluster.holdfast", "folder of the data, one folder in it per process")
-	set.StringVar(&f.host, "host", "127.0.0.1", "IP address that everything listens on")
-	set.IntVar(&f.shift, "port-shift", 0, "added to every port")
-	set.BoolVar(&f.free, "free-ports", false, "take ports that are free instead of the fixed ones")
-	set.StringVar(&f.otlp, "otlp-endpoint", "", "host:port to which every service sends its traces; empty: nowhere")
-	set.DurationVar(&f.startup, "startup-timeout", time.Minute, "how long all processes together have to become ready")
-	set.DurationVar(&f.grace, "stop-timeout", 5*time.Second, "how long the processes of one tier have to end before they are killed")
+	set.StringVar(&f.bin, "bin", "bin", "Directory that contains the programs.")
+	set.StringVar(&f.data, "data-dir", "cluster.holdfast", "Data directory, with one subdirectory per process.")
+	set.StringVar(&f.host, "host", "127.0.0.1", "IP address that all processes listen on.")
+	set.IntVar(&f.shift, "port-shift", 0, "Offset to add to every default port.")
+	set.BoolVar(&f.free, "free-ports", false, "Use free ports instead of the default ports.")
+	set.StringVar(&f.otlp, "otlp-endpoint", "", "host:port of an OTLP/gRPC trace receiver. Tracing is off without it.")
+	set.DurationVar(&f.startup, "startup-timeout", time.Minute, "Time to wait for all processes to become ready.")
+	set.DurationVar(&f.grace, "stop-timeout", 5*time.Second, "Time to wait for each tier of processes to exit before killing it.")
 	if err := set.Parse(args); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 		return err
 	}
 	if err := os.MkdirAll(f.data, 0o700); err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("create the data directory: %w", err)
 	}
 	socket, err := control.Listen(ctx, socketIn(f.data))
 	if err != nil {
@@ -73,7 +73,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	}
 	layout := runner.Split(runner.Config{Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp})
 	return serve(ctx, layout, runner.Options{
-		Output: stdout, Grace: f.grace, Hint: "start it again with `make cluster-start P=%s`",
+		Output: stdout, Grace: f.grace, Hint: "restart it with `make cluster-start P=%s`",
 	}, f.startup, socket)
 }
 
@@ -82,7 +82,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 func serve(ctx context.Context, layout runner.Layout, options runner.Options, startup time.Duration, socket net.Listener) error {
 	defer func() { _ = socket.Close() }()
 	cluster := runner.New(layout, options)
-	starting, cancel := context.WithTimeoutCause(ctx, startup, fmt.Errorf("not within %s", startup))
+	starting, cancel := context.WithTimeoutCause(ctx, startup, fmt.Errorf("timed out after %s", startup))
 	err := cluster.Start(starting)
 	cancel()
 	if err != nil && ctx.Err() != nil {
@@ -109,17 +109,17 @@ func serve(ctx context.Context, layout runner.Layout, options runner.Options, st
 func runStart(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	set := flag.NewFlagSet("cluster start", flag.ContinueOnError)
 	set.SetOutput(stderr)
-	data := set.String("data-dir", "cluster.holdfast", "folder of the running cluster's data")
+	data := set.String("data-dir", "cluster.holdfast", "Data directory of the running cluster.")
 	if err := set.Parse(args); err != nil {
 		return err
 	}
 	if set.NArg() != 1 {
-		return errors.New("name one process: n1 n2 n3 hub1 hub2 lease1 lease2 proxy1 proxy2 nats (make cluster-start P=NAME)")
+		return errors.New("expected one process name: n1 n2 n3 hub1 hub2 lease1 lease2 proxy1 proxy2 nats (make cluster-start P=NAME)")
 	}
-	said, err := control.Ask(ctx, socketIn(*data), set.Arg(0))
+	reply, err := control.Ask(ctx, socketIn(*data), set.Arg(0))
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(stdout, said)
+	_, err = fmt.Fprintln(stdout, reply)
 	return err
 }

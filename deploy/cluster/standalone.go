@@ -26,8 +26,8 @@ const readyPrefix = "holdfast: ready, clients at "
 func runStandalone(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	set := flag.NewFlagSet("cluster standalone", flag.ContinueOnError)
 	set.SetOutput(stderr)
-	bin := set.String("bin", "bin", "folder of the programs")
-	grace := set.Duration("stop-timeout", 15*time.Second, "how long the program has to end before it is killed")
+	bin := set.String("bin", "bin", "Directory that contains the programs.")
+	grace := set.Duration("stop-timeout", 15*time.Second, "Time to wait for the process to exit before killing it.")
 	if err := set.Parse(args); err != nil {
 		return err
 	}

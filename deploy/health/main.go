@@ -15,7 +15,7 @@ import (
 func main() {
 	os.Exit(lifecycle.Main(health.Command, os.Stderr, func(ctx context.Context) error {
 		if len(os.Args) != 2 {
-			return errors.New("give the URL to ask, for example http://127.0.0.1:8222/healthz")
+			return errors.New("expected one argument, the URL to check, for example http://127.0.0.1:8222/healthz")
 		}
 		return health.Ask(ctx, os.Stdout, os.Args[1])
 	}))

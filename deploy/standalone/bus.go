@@ -32,7 +32,7 @@ func newLane(listen string, logger *slog.Logger) (*lane, error) {
 	host, portText, err := net.SplitHostPort(listen)
 	port, portErr := strconv.Atoi(portText)
 	if err = errors.Join(err, portErr); err != nil {
-		return nil, failure.Wrap(failure.Config, fmt.Sprintf("--bus-listen %q is not host:port", listen), err)
+		return nil, failure.Wrap(failure.Config, fmt.Sprintf("--bus-listen %q must be host:port", listen), err)
 	}
 	if port == 0 {
 		port = server.RANDOM_PORT
@@ -49,13 +49,13 @@ func newLane(listen string, logger *slog.Logger) (*lane, error) {
 		NoFastProducerStall: true,
 	})
 	if err != nil {
-		return nil, failure.Wrap(failure.Config, fmt.Sprintf("--bus-listen %s cannot be used", listen), err)
+		return nil, failure.Wrap(failure.Config, fmt.Sprintf("cannot start the NATS server for --bus-listen %s", listen), err)
 	}
 	go nats.Start()
 	const patience = 5 * time.Second
 	if !nats.ReadyForConnections(patience) {
 		nats.Shutdown()
-		return nil, failure.New(failure.Config, fmt.Sprintf("--bus-listen %s cannot be listened on: stop what uses it or choose another port", listen))
+		return nil, failure.New(failure.Config, fmt.Sprintf("cannot listen on --bus-listen %s: free the port or choose another", listen))
 	}
 	address := url.URL{Scheme: "nats", User: url.UserPassword(speaker.Username, speaker.Password), Host: nats.Addr().String()}
 	return &lane{nats: nats, url: address.String(), logger: logger}, nil

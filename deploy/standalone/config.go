@@ -43,20 +43,19 @@ func (s *settings) processFlags() process.Flags {
 }
 
 func (s *settings) declare(set *config.Set) {
-	set.Command("status", "lists the members and service instances of a cluster")
 	s.node.DeclareMember(set)
 	s.proxy.DeclareClients(set)
 	set.Group("Leases", s.lease.DeclareClock)
 	set.Group("Bus", func(f *pflag.FlagSet) {
-		f.StringVar(&s.busListen, "bus-listen", "", "host:port of an embedded NATS server for outside subscribers (none: off)")
+		f.StringVar(&s.busListen, "bus-listen", "", "host:port on which an embedded NATS server accepts external subscribers. Off if empty.")
 	})
 	s.processFlags().Declare(set)
 }
 
 // finish makes one whole of the parts' configurations and checks it.
 func (s *settings) finish(outcome config.Outcome) error {
-	if !outcome.File && outcome.Has("listen-client-urls") && !outcome.Has("advertise-client-urls") { // etcd asks no file for both either
-		return failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: say where clients reach this node")
+	if !outcome.File && outcome.Has("listen-client-urls") && !outcome.Has("advertise-client-urls") { // as in etcd, a file is exempt
+		return failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: set it to the URLs that clients use")
 	}
 	if err := s.node.Finish(); err != nil {
 		return err
@@ -82,7 +81,7 @@ func (s *settings) introduce() error {
 	}
 	own := s.node.AdvertisePeerURLs.HostPorts()
 	if len(own) == 0 {
-		return failure.New(failure.Config, fmt.Sprintf("--initial-advertise-peer-urls is empty: say where others reach %s", s.node.Name))
+		return failure.New(failure.Config, fmt.Sprintf("--initial-advertise-peer-urls is empty: set it to the URLs at which other members reach %s", s.node.Name))
 	}
 	s.proxy.Own, s.proxy.ConsensusEndpoints, s.lease.ConsensusEndpoints = own[0], endpoints, endpoints
 	return nil

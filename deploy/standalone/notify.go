@@ -15,11 +15,11 @@ func notifySystemd(ctx context.Context) error {
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "unixgram", socket)
 	if err != nil {
-		return fmt.Errorf("tell systemd that the process is ready: %w", err)
+		return fmt.Errorf("notify systemd of readiness: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	if _, err := conn.Write([]byte("READY=1")); err != nil {
-		return fmt.Errorf("tell systemd that the process is ready: %w", err)
+		return fmt.Errorf("notify systemd of readiness: %w", err)
 	}
 	return nil
 }

@@ -54,16 +54,17 @@ func NewConfig() *Config {
 // DeclareClock declares what an instance is told of clocks, as a process of its own or as a part of one.
 func (c *Config) DeclareClock(f *pflag.FlagSet) {
 	f.UintVar(&c.DriftPercent, "lease-clock-drift-percent", c.DriftPercent,
-		"how far the rates of two clocks of the cluster may differ, 1 to 50; need not be equal everywhere: each process's own holds for the keepalives it answers")
+		"Maximum difference between the clock rates of any two hosts, in percent (1 to 50). "+
+			"Applies to the keepalives that this process answers, and may differ between processes.")
 }
 
 // DeclareProcess declares the flags of an instance that is a process of its own.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Lease service", func(f *pflag.FlagSet) {
-		f.StringVar(&c.Name, "name", "", "name of this instance, which no other has (default: the host's name)")
-		f.Var(c.endpoints, "consensus-endpoints", "peer URLs of consensus nodes, http://host:port,...; others are learned from them")
-		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for proxies")
-		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL to tell to proxies (default: what --listen-peer-urls says)")
+		f.StringVar(&c.Name, "name", "", "Unique name of this lease-service. Defaults to the host name.")
+		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http://host:port,... The other nodes are discovered from them.")
+		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for requests from proxies.")
+		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL at which proxies reach this instance. Defaults to the first of --listen-peer-urls.")
 		c.DeclareClock(f)
 	})
 	c.processFlags().Declare(set)
@@ -93,7 +94,7 @@ func (c *Config) Finish() error {
 			assignment.DriftLeast, assignment.DriftMost))
 	}
 	if len(c.ConsensusEndpoints) == 0 {
-		return failure.New(failure.Config, "--consensus-endpoints is missing: name the peer URL of at least one consensus node")
+		return failure.New(failure.Config, "--consensus-endpoints is missing: set it to the peer URL of at least one consensus node")
 	}
 	if len(c.AdvertisePeerURLs.List()) == 0 {
 		return c.advertiseListened()
@@ -106,7 +107,7 @@ func (c *Config) Finish() error {
 func (c *Config) advertiseListened() error {
 	listened := c.ListenPeerURLs.HostPorts()
 	if len(listened) == 0 {
-		return failure.New(failure.Config, "--listen-peer-urls is empty: proxies could not reach this instance")
+		return failure.New(failure.Config, "--listen-peer-urls is empty: set it to a URL on which proxies can connect")
 	}
 	host, port, err := net.SplitHostPort(listened[0])
 	if err != nil {
@@ -114,7 +115,7 @@ func (c *Config) advertiseListened() error {
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		if host, err = os.Hostname(); err != nil {
-			return failure.Wrap(failure.Config, "--advertise-peer-urls is missing and the host has no name: say where proxies reach this instance", err)
+			return failure.Wrap(failure.Config, "--advertise-peer-urls is required because the host name is unavailable", err)
 		}
 	}
 	return c.AdvertisePeerURLs.Set("http://" + net.JoinHostPort(host, port))

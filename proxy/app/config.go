@@ -99,32 +99,32 @@ func NewConfig() *Config {
 // DeclareClients declares the flags of the client side, which standalone has too.
 func (c *Config) DeclareClients(set *config.Set) {
 	set.Group("Clients", func(f *pflag.FlagSet) {
-		f.Var(c.ListenClientURLs, "listen-client-urls", "URLs to listen on for clients")
+		f.Var(c.ListenClientURLs, "listen-client-urls", "URLs to listen on for client requests.")
 		f.Uint32Var(&c.StreamsMax, "max-concurrent-streams", math.MaxUint32,
-			"calls and streams that one connection may have at a time; their answers are what a client that does not read has this process hold")
+			"Maximum concurrent calls and streams per client connection. Limits the responses buffered for a slow client.")
 		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer,
-			"events in bytes that wait for one watch stream; past it a slow client's watches catch up later")
+			"Maximum bytes of events queued per watch stream. Above it, a slow client's watches pause and catch up later.")
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
-			"time between progress notices to idle watches that asked for them")
+			"Interval between progress notifications for idle watches that request them.")
 	})
 }
 
 // DeclareProcess declares the flags of a proxy that is a process of its own.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Proxy", func(f *pflag.FlagSet) {
-		f.StringVar(&c.Name, "name", "", "human-readable name of this proxy (default: the host's name)")
-		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "client URLs to tell when ready")
-		f.Var(c.endpoints, "consensus-endpoints", "peer URLs of consensus nodes, http://host:port,...; others are learned from them")
-		f.UintVar(&c.ElectionMs, "election-timeout", defaultElectionMs, "the cluster's election timeout in milliseconds")
-		f.UintVar(&c.RequestBytesMax, "max-request-bytes", defaultRequestBytes, "largest request in bytes")
+		f.StringVar(&c.Name, "name", "", "Name of this proxy. Defaults to the host name.")
+		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "URLs at which clients reach this proxy, as reported when it is ready.")
+		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http://host:port,... The other nodes are discovered from them.")
+		f.UintVar(&c.ElectionMs, "election-timeout", defaultElectionMs, "Election timeout of the consensus nodes, in milliseconds. Request timeouts are derived from it.")
+		f.UintVar(&c.RequestBytesMax, "max-request-bytes", defaultRequestBytes, "Maximum size of a client request, in bytes.")
 		f.DurationVar(&c.DrainDelay, "drain-delay", 0,
-			"after SIGTERM, how long /health says no before connections are asked to go: until a load balancer has noticed")
+			"Time to keep serving after SIGTERM while /health fails, so that load balancers stop sending new connections.")
 		f.DurationVar(&c.DrainTimeout, "drain-timeout", defaultDrain,
-			"how long calls and streams may go on after that; watch streams are ended then, and go on elsewhere")
+			"Time that calls and streams get to finish after --drain-delay. Remaining streams are then closed, and clients resume them on another proxy.")
 		f.DurationVar(&c.ConnectionAgeMax, "max-connection-age", 0,
-			"when a client is asked to connect again, so that clients behind one address spread over the proxies (0: never)")
+			"Age at which a client connection is asked to reconnect, which rebalances clients across proxies. 0 means never.")
 		f.DurationVar(&c.ConnectionGrace, "max-connection-age-grace", 0,
-			"how long its streams may stay on the old connection (0: until they end)")
+			"Time that streams may stay on a connection after --max-connection-age. 0 means no limit.")
 	})
 	c.processFlags().Declare(set)
 }
@@ -152,12 +152,12 @@ func (c *Config) Finish() error {
 	case c.DrainDelay < 0 || c.DrainTimeout < 0 || c.ConnectionAgeMax < 0 || c.ConnectionGrace < 0:
 		return failure.New(failure.Config, "--drain-delay, --drain-timeout, --max-connection-age and --max-connection-age-grace must not be negative")
 	case len(c.ConsensusEndpoints) == 0:
-		return failure.New(failure.Config, "--consensus-endpoints is missing: name the peer URL of at least one consensus node")
+		return failure.New(failure.Config, "--consensus-endpoints is missing: set it to the peer URL of at least one consensus node")
 	case c.RequestBytesMax == 0:
 		return failure.New(failure.Config, "--max-request-bytes must be at least 1")
 	case c.RequestBytesMax > requestBytesMost:
 		return failure.New(failure.Config, fmt.Sprintf(
-			"--max-request-bytes=%d is more than consensus nodes take: give at most %d", c.RequestBytesMax, requestBytesMost))
+			"--max-request-bytes=%d exceeds the message limit of consensus nodes: it must be at most %d", c.RequestBytesMax, requestBytesMost))
 	case c.WatchBufferBytes < watchBufferMin:
 		return failure.New(failure.Config, fmt.Sprintf("--watch-buffer-bytes must be at least %d", watchBufferMin))
 	}

@@ -30,12 +30,12 @@ func TestBadInputIsOneLine(t *testing.T) {
 		want string
 	}{
 		{nil, "--consensus-endpoints is missing"},
-		{[]string{"--consensus-endpoints=127.0.0.1:1"}, "write http://host:port"},
+		{[]string{"--consensus-endpoints=127.0.0.1:1"}, "use http://host:port"},
 		{[]string{endpoints, "--drain-timeout=-1s"}, "must not be negative"},
 		{[]string{endpoints, "--watch-buffer-bytes=1"}, "must be at least 1048576"},
 		{[]string{endpoints, "--election-timeout=60000"}, "must be at most 50000"},
 		{[]string{endpoints, "--max-request-bytes=0"}, "must be at least 1"},
-		{[]string{endpoints, "--max-request-bytes=67108864"}, "give at most 65011712"},
+		{[]string{endpoints, "--max-request-bytes=67108864"}, "must be at most 65011712"},
 		{[]string{endpoints, "--client-cert-auth"}, "does not support yet"},
 		{[]string{endpoints, "--listen-client-urls=http://" + taken.Addr().String()}, "the port is in use"},
 		{[]string{endpoints, "--listen-client-urls=http://127.0.0.1:0", "--otlp-endpoint=nonsense"}, "must be host:port"},

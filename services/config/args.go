@@ -32,7 +32,7 @@ func (s *Set) parseArgs(args []string) ([]setting, error) {
 		return nil, bad("%s (see --help)", err)
 	}
 	if rest := s.all.Args(); len(rest) > 0 {
-		return nil, bad("unexpected argument %q: flags start with --, and lists have no spaces (see --help)", redactValue(rest[0]))
+		return nil, bad("unexpected argument %q: flags start with --, and lists must not contain spaces (see --help)", redactValue(rest[0]))
 	}
 	return settings, nil
 }

@@ -16,7 +16,7 @@ type Cluster map[string][]url.URL
 func ParseCluster(text string) (Cluster, error) {
 	cluster := Cluster{}
 	if strings.Trim(text, ", ") == "" {
-		return nil, bad("--initial-cluster is empty: write name=http://host:port for each member, joined by commas")
+		return nil, bad("--initial-cluster is empty: use name=http://host:port for each member, separated by commas")
 	}
 	for entry := range strings.SplitSeq(text, ",") {
 		entry = strings.TrimSpace(entry)
@@ -25,7 +25,7 @@ func ParseCluster(text string) (Cluster, error) {
 		}
 		name, peer, ok := strings.Cut(entry, "=")
 		if !ok || name == "" {
-			return nil, bad("--initial-cluster has the entry %q: write name=http://host:port for each member", entry)
+			return nil, bad("--initial-cluster has the invalid entry %q: use name=http://host:port for each member", entry)
 		}
 		one, err := parseURL(peer)
 		if err == nil {
@@ -84,11 +84,11 @@ func (c Cluster) CheckNew(name string, advertised *URLs) error {
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()
 	if peer, err := unmatched(ctx, c.Strings(name), advertised.Strings()); peer != "" {
-		return bad("--initial-cluster has %s=%s, which --initial-advertise-peer-urls=%s lacks: make the two the same%s",
+		return bad("--initial-cluster has %s=%s, which is not in --initial-advertise-peer-urls=%s: the two must match%s",
 			name, peer, advertised, because(err))
 	}
 	if peer, err := unmatched(ctx, advertised.Strings(), c.Strings(name)); peer != "" {
-		return bad("--initial-advertise-peer-urls has %s, which --initial-cluster lacks for %s: make the two the same%s",
+		return bad("--initial-advertise-peer-urls has %s, which --initial-cluster does not list for %s: the two must match%s",
 			peer, name, because(err))
 	}
 	return nil
@@ -112,7 +112,7 @@ func (c Cluster) CheckExisting(name string) error {
 	for _, member := range slices.Sorted(maps.Keys(c)) {
 		for _, peer := range c[member] {
 			if other, ok := owner[peer.String()]; ok {
-				return bad("--initial-cluster gives %s to %s and to %s: each member needs a URL of its own",
+				return bad("--initial-cluster assigns %s to both %s and %s: peer URLs must be unique",
 					peer.String(), other, member)
 			}
 			owner[peer.String()] = member

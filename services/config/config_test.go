@@ -136,7 +136,7 @@ func TestEtcdsDefaults(t *testing.T) {
 func TestBadInput(t *testing.T) {
 	file := func(text string) map[string]string { return map[string]string{"c.yml": text} }
 	withFile := []string{"--config-file", "c.yml"}
-	const refused = "these etcd settings ask for what Holdfast does not support yet: "
+	const refused = "these etcd settings need features that Holdfast does not support yet: "
 	cases := []struct {
 		name  string
 		args  []string
@@ -149,7 +149,7 @@ func TestBadInput(t *testing.T) {
 		{"unknown flag", []string{"--nope", "1"}, nil, nil, "unknown flag: --nope (see --help)"},
 		{"unknown short flag", []string{"-x"}, nil, nil, "unknown flag: -x (see --help)"},
 		{"no value", []string{"--name"}, nil, nil, "flag --name needs a value (see --help)"},
-		{"stray", []string{"--name", "a", "b"}, nil, nil, `unexpected argument "b": flags start with --, and lists have no spaces (see --help)`},
+		{"stray", []string{"--name", "a", "b"}, nil, nil, `unexpected argument "b": flags start with --, and lists must not contain spaces (see --help)`},
 		{"number", []string{"--heartbeat-interval=soon"}, nil, nil, `invalid value "soon" for --heartbeat-interval: must be a non-negative integer`},
 		{"negative", []string{"--heartbeat-interval=-1"}, nil, nil, `invalid value "-1" for --heartbeat-interval: must be a non-negative integer`},
 		{"choice", []string{"--metrics=all"}, nil, nil, `invalid value "all" for --metrics: it must be one of basic, extensive`},
@@ -167,7 +167,7 @@ func TestBadInput(t *testing.T) {
 		{"no file", withFile, nil, nil, "cannot read the configuration file c.yml: file does not exist"},
 		{"etcd's key", withFile, nil, file("wal-dir: /w"), refused + "key wal-dir in c.yml"},
 		{"etcd's group", withFile, nil, file("peer-transport-security: {auto-tls: true}"), refused + "key peer-transport-security.auto-tls in c.yml"},
-		{"unknown key", withFile, nil, file("nope:"), "unknown key nope in the configuration file c.yml (the keys are the flags' names, see --help)"},
+		{"unknown key", withFile, nil, file("nope:"), "unknown key nope in the configuration file c.yml (keys are flag names; see --help)"},
 		{"a list", withFile, nil, file("name: [a, b]"), "key name in c.yml must be one value, not a list or a mapping"},
 		{"bad key", withFile, nil, file("heartbeat-interval: soon"), `invalid value "soon" for key heartbeat-interval in c.yml: must be a non-negative integer`},
 		{"no mapping", withFile, nil, file("- a"), "the configuration file c.yml is not valid YAML: the top level must be a mapping from keys to values"},
@@ -259,7 +259,7 @@ func TestURLRules(t *testing.T) {
 		{config.Listen, "http://0.0.0.0:2379", ""},
 		{config.Listen, "http://[::1]:2379, http://localhost:0", ""},
 		{config.Listen, "", ""},
-		{config.Listen, "http://example.com:2379", "must be an IP address, for example http://0.0.0.0:2379"},
+		{config.Listen, "http://example.com:2379", "must be an IP address or localhost, for example http://0.0.0.0:2379"},
 		{config.Listen, "http://:2379", "must be an IP address"},
 		{config.Advertise, "http://example.com:2379", ""},
 		{config.Advertise, "http://:2379", "has no host"},
@@ -274,10 +274,10 @@ func TestURLRules(t *testing.T) {
 		{config.Listen, "http://127.0.0.1:http", "is not a URL"},
 		{config.Listen, "http://fd00::5", "is not a URL"},
 		{config.Listen, "http://127.0.0.1:70000", "the port must be a number from 0 to 65535"},
-		{config.Listen, "http://127.0.0.1:2379/", "has no path"},
-		{config.Listen, "http://127.0.0.1:2379?x", "has no path"},
-		{config.Listen, "http://u@127.0.0.1:2379", "has no path"},
-		{config.Listen, "http://127.0.0.1:1,,http://127.0.0.1:2", "an entry of the list is empty"},
+		{config.Listen, "http://127.0.0.1:2379/", "must not have a path"},
+		{config.Listen, "http://127.0.0.1:2379?x", "must not have a path"},
+		{config.Listen, "http://u@127.0.0.1:2379", "must not contain a path, user or password"},
+		{config.Listen, "http://127.0.0.1:1,,http://127.0.0.1:2", "the list has an empty entry"},
 	}
 	for _, c := range cases {
 		u := config.NewURLs(c.role)
@@ -312,13 +312,13 @@ func TestCluster(t *testing.T) {
 
 	for text, want := range map[string]string{
 		"":                    "--initial-cluster is empty",
-		"n1":                  `has the entry "n1"`,
-		"=http://h:1":         `has the entry "=http://h:1"`,
+		"n1":                  `has the invalid entry "n1"`,
+		"=http://h:1":         `has the invalid entry "=http://h:1"`,
 		"n1=h:1":              "--initial-cluster, member n1: h:1: the scheme must be http",
 		"n1=https://h:1":      "TLS is not supported yet",
-		"n1=http://h:1,n2=":   "an entry of the list is empty",
+		"n1=http://h:1,n2=":   "the list has an empty entry",
 		"n1=http://:1":        "has no host",
-		"n1=http://h:1/peers": "has no path",
+		"n1=http://h:1/peers": "must not have a path",
 	} {
 		_, err := config.ParseCluster(text)
 		require.ErrorContains(t, err, want, text)
@@ -334,15 +334,15 @@ func TestClusterChecks(t *testing.T) {
 		},
 		{
 			"n1=http://h1:1,n2=http://h1:1", "n1", "http://h1:1",
-			"--initial-cluster gives http://h1:1 to n1 and to n2: each member needs a URL of its own",
+			"--initial-cluster assigns http://h1:1 to both n1 and n2: peer URLs must be unique",
 		},
 		{
 			"n1=http://h1:1,n1=http://h1:2", "n1", "http://h1:1",
-			"--initial-cluster has n1=http://h1:2, which --initial-advertise-peer-urls=http://h1:1 lacks: make the two the same",
+			"--initial-cluster has n1=http://h1:2, which is not in --initial-advertise-peer-urls=http://h1:1: the two must match",
 		},
 		{
 			"n1=http://h1:1", "n1", "http://h1:1,http://h1:2",
-			"--initial-advertise-peer-urls has http://h1:2, which --initial-cluster lacks for n1: make the two the same",
+			"--initial-advertise-peer-urls has http://h1:2, which --initial-cluster does not list for n1: the two must match",
 		},
 	}
 	for _, c := range cases {

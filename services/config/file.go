@@ -36,7 +36,7 @@ func (s *Set) fromFile(name string, read func(string) ([]byte, error)) ([]settin
 	for _, key := range keys {
 		flag := s.all.Lookup(key)
 		if flag == nil || key == flagConfigFile || askedFor(key) {
-			return nil, bad("unknown key %s in the configuration file %s (the keys are the flags' names, see --help)", key, name)
+			return nil, bad("unknown key %s in the configuration file %s (keys are flag names; see --help)", key, name)
 		}
 		if values[key] == nil {
 			continue

@@ -47,13 +47,13 @@ func (g *FeatureGates) Set(text string) error {
 		stands, known := etcdGates()[name]
 		switch {
 		case !known:
-			return fmt.Errorf("%q is no feature gate: there are %s", name, strings.Join(g.supported, ", "))
+			return fmt.Errorf("unknown feature gate %q: the supported gates are %s", name, strings.Join(g.supported, ", "))
 		case err != nil:
 			return fmt.Errorf("%q must be %s=true or %s=false", entry, name, name)
 		case slices.Contains(g.supported, name):
 			on[name] = open
 		case open != stands:
-			return fmt.Errorf("%s is a feature gate of etcd that is always %t in Holdfast", name, stands)
+			return fmt.Errorf("the etcd feature gate %s is always %t in Holdfast", name, stands)
 		}
 	}
 	g.on = on

@@ -17,9 +17,9 @@ func TestFeatureGates(t *testing.T) {
 	for text, want := range map[string]string{
 		"InitialCorruptCheck":       `"InitialCorruptCheck" must be InitialCorruptCheck=true or InitialCorruptCheck=false`,
 		"InitialCorruptCheck=maybe": `"InitialCorruptCheck=maybe" must be InitialCorruptCheck=true or InitialCorruptCheck=false`,
-		"LeaseCheckpoint=false":     "LeaseCheckpoint is a feature gate of etcd that is always true in Holdfast",
-		"SetMemberLocalAddr=true":   "SetMemberLocalAddr is a feature gate of etcd that is always false in Holdfast",
-		"Nope=true":                 `"Nope" is no feature gate: there are InitialCorruptCheck, CompactHashCheck`,
+		"LeaseCheckpoint=false":     "the etcd feature gate LeaseCheckpoint is always true in Holdfast",
+		"SetMemberLocalAddr=true":   "the etcd feature gate SetMemberLocalAddr is always false in Holdfast",
+		"Nope=true":                 `unknown feature gate "Nope": the supported gates are InitialCorruptCheck, CompactHashCheck`,
 	} {
 		require.EqualError(t, gates.Set(text), want)
 		require.True(t, gates.Enabled("InitialCorruptCheck"), "a failed Set changes nothing")

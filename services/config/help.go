@@ -6,19 +6,31 @@ import (
 	"strings"
 )
 
-// Command lists a subcommand in the help text. The program dispatches it before parsing flags.
-func (s *Set) Command(name, summary string) {
-	s.commands = append(s.commands, fmt.Sprintf("       %s %s [flags]   %s\n", s.program, name, summary))
-}
+// command is an entry in the help text's list of subcommands.
+type command struct{ name, summary string }
 
-// WriteHelp writes the usage line and all flags by group.
+// Summary sets the sentence that follows the usage lines in the help text.
+func (s *Set) Summary(text string) { s.summary = text }
+
+// Command lists a subcommand in the help text. The program dispatches it before parsing flags.
+func (s *Set) Command(name, summary string) { s.commands = append(s.commands, command{name, summary}) }
+
+// WriteHelp writes the usage lines, the subcommands and all flags by group.
 func (s *Set) WriteHelp(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Usage: %s [flags]\n", s.program)
-	if !strings.Contains(s.program, " ") { // not a subcommand
-		fmt.Fprintf(&b, "       %s health [flags]   asks a running one for its health: exit code 0 or 1\n", s.program)
+	if len(s.commands) > 0 {
+		fmt.Fprintf(&b, "       %s COMMAND [flags]\n", s.program)
 	}
-	b.WriteString(strings.Join(s.commands, ""))
+	if s.summary != "" {
+		fmt.Fprintf(&b, "\n%s\n", s.summary)
+	}
+	if len(s.commands) > 0 {
+		b.WriteString("\nCommands:\n")
+	}
+	for _, c := range s.commands {
+		fmt.Fprintf(&b, "  %-18s %s\n", c.name, c.summary)
+	}
 	for _, g := range s.groups {
 		// The general flags are declared first but printed last.
 		if g != s.groups[0] {
@@ -26,12 +38,19 @@ func (s *Set) WriteHelp(w io.Writer) error {
 		}
 	}
 	fmt.Fprintf(&b, "\n%s:\n%s", s.groups[0].title, s.groups[0].flags.FlagUsagesWrapped(helpColumns))
-	b.WriteString("\nA flag that etcd has is also read from ETCD_NAME, any other from HOLDFAST_NAME (the flag's name in capitals,\n" +
-		"with _ for -). A flag goes before its variable. With --config-file the file alone counts.\n" +
-		"Other settings of etcd are taken where they ask for what is so anyway, such as --pre-vote=true.\n")
+	if !strings.Contains(s.program, " ") { // subcommands ignore the environment
+		b.WriteString(sourcesHelp)
+	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
+
+const sourcesHelp = `
+Each flag can also be set by an environment variable: ETCD_NAME if etcd has the flag, and HOLDFAST_NAME otherwise,
+where NAME is the flag's name in upper case with _ for -. A flag overrides its variable. With --config-file, all other
+flags and variables are ignored. Other etcd flags are accepted if their value matches Holdfast's fixed behaviour, such
+as --pre-vote=true.
+`
 
 // helpColumns is the width of the help text.
 const helpColumns = 120

@@ -12,7 +12,7 @@ import (
 func HostName(flag string) (string, error) {
 	host, err := os.Hostname()
 	if err != nil {
-		return "", failure.Wrap(failure.Config, flag+" is empty and the host has no name: give it", err)
+		return "", failure.Wrap(failure.Config, flag+" is required because the host name is unavailable", err)
 	}
 	return strings.ToValidUTF8(host, "?"), nil
 }

@@ -26,7 +26,8 @@ type Set struct {
 	program  string
 	all      *pflag.FlagSet
 	groups   []*group
-	commands []string       // usage lines
+	summary  string
+	commands []command
 	etcds    *pflag.FlagSet // see standing; the service's own flags take precedence
 
 	configFile    string
@@ -44,9 +45,9 @@ func NewSet(program string) *Set {
 	s := &Set{program: program, all: newFlagSet(program), etcds: standing()}
 	s.Group("General", func(f *pflag.FlagSet) {
 		f.StringVar(&s.configFile, flagConfigFile, "",
-			"YAML `file` to read instead of flags and environment variables; the keys are the flags' names")
-		f.BoolVar(&s.version, flagVersion, false, "print the versions and exit")
-		f.BoolVarP(&s.help, flagHelp, "h", false, "print this help and exit")
+			"Read all settings from this YAML `file` and ignore other flags and environment variables. Its keys are the flag names.")
+		f.BoolVar(&s.version, flagVersion, false, "Print version information and exit.")
+		f.BoolVarP(&s.help, flagHelp, "h", false, "Print this help and exit.")
 	})
 	return s
 }
@@ -65,6 +66,15 @@ func (s *Set) Group(title string, declare func(flags *pflag.FlagSet)) {
 	declare(g.flags)
 	s.groups = append(s.groups, g)
 	s.all.AddFlagSet(g.flags)
+}
+
+// Flags returns the flags declared with Group, without the etcd flags that are merely accepted.
+func (s *Set) Flags() *pflag.FlagSet {
+	flags := newFlagSet(s.program)
+	for _, g := range s.groups {
+		flags.AddFlagSet(g.flags)
+	}
+	return flags
 }
 
 // Source supplies the settings to parse.
@@ -146,7 +156,7 @@ func (s *Set) Parse(src Source) (Outcome, error) {
 		out.Given = append(out.Given, set.flag.Name)
 	}
 	if len(refused) > 0 {
-		problems = append(problems, "these etcd settings ask for what Holdfast does not support yet: "+strings.Join(refused, ", "))
+		problems = append(problems, "these etcd settings need features that Holdfast does not support yet: "+strings.Join(refused, ", "))
 	}
 	if len(problems) > 0 {
 		return Outcome{}, bad("%s", strings.Join(problems, "; "))

@@ -45,7 +45,7 @@ func standing() *pflag.FlagSet {
 	f.String("proxy", "off", "")
 	f.Func("log-outputs", "", func(text string) error {
 		if text != "default" && text != "stderr" {
-			return fmt.Errorf("the log goes to stderr, not to %s", text)
+			return fmt.Errorf("cannot log to %s: only stderr is supported", text)
 		}
 		return nil
 	})

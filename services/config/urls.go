@@ -105,18 +105,18 @@ func parseURLs(texts []string) ([]url.URL, error) {
 	return slices.Compact(list), nil
 }
 
-var errCredentials = errors.New("a URL here has no path, user or password: write http://host:port")
+var errCredentials = errors.New("the URL must not contain a path, user or password: use http://host:port")
 
 func parseURL(text string) (url.URL, error) {
 	if strings.Contains(text, "@") {
 		return url.URL{}, errCredentials
 	}
 	if text == "" {
-		return url.URL{}, errors.New("an entry of the list is empty: write http://host:port[,http://host:port]")
+		return url.URL{}, errors.New("the list has an empty entry: use http://host:port[,http://host:port]")
 	}
 	u, err := url.Parse(bracketed(text))
 	if err != nil || !utf8.ValidString(u.Host) {
-		return url.URL{}, fmt.Errorf("%s is not a URL: write http://host:port", text)
+		return url.URL{}, fmt.Errorf("%s is not a URL: use http://host:port", text)
 	}
 	switch u.Scheme {
 	case "http":
@@ -125,17 +125,17 @@ func parseURL(text string) (url.URL, error) {
 	case "unix", "unixs":
 		return url.URL{}, fmt.Errorf("%s: unix sockets are not supported, use http://host:port", text)
 	default:
-		return url.URL{}, fmt.Errorf("%s: the scheme must be http, write http://host:port", text)
+		return url.URL{}, fmt.Errorf("%s: the scheme must be http, use http://host:port", text)
 	}
 	_, port, err := net.SplitHostPort(u.Host)
 	if err != nil || port == "" {
-		return url.URL{}, fmt.Errorf("%s has no port: write http://host:port", text)
+		return url.URL{}, fmt.Errorf("%s has no port: use http://host:port", text)
 	}
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return url.URL{}, fmt.Errorf("%s: the port must be a number from 0 to 65535", text)
 	}
 	if u.Path != "" || u.RawQuery != "" || u.Fragment != "" {
-		return url.URL{}, fmt.Errorf("%s: a URL here has no path and nothing after the port", text)
+		return url.URL{}, fmt.Errorf("%s: the URL must not have a path, query or fragment", text)
 	}
 	return *u, nil
 }
@@ -159,10 +159,10 @@ func (r Role) check(u url.URL) error {
 	host := u.Hostname()
 	switch {
 	case r == Listen && host != "localhost" && net.ParseIP(host) == nil:
-		return fmt.Errorf("%s: the host of a URL to listen on must be an IP address, for example http://0.0.0.0:%s",
+		return fmt.Errorf("%s: the host of a listen URL must be an IP address or localhost, for example http://0.0.0.0:%s",
 			u.String(), u.Port())
 	case host == "":
-		return fmt.Errorf("%s has no host: others cannot reach it", u.String())
+		return fmt.Errorf("%s has no host: an advertised URL needs a host name or IP address", u.String())
 	}
 	return nil
 }

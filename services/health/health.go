@@ -44,7 +44,7 @@ func Asked(args []string) (rest []string, asked bool) {
 // fails.
 func Own(ctx context.Context, out io.Writer, flag string, addresses []string) error {
 	if len(addresses) == 0 {
-		return failure.New(failure.Config, fmt.Sprintf("--%s is empty: the process would serve no /health to ask", flag))
+		return failure.New(failure.Config, fmt.Sprintf("--%s is empty: set it to the URL on which the process serves /health", flag))
 	}
 	host, port, err := net.SplitHostPort(addresses[0])
 	if err != nil {
@@ -63,13 +63,13 @@ func Own(ctx context.Context, out io.Writer, flag string, addresses []string) er
 func Ask(ctx context.Context, out io.Writer, address string) error {
 	parsed, err := url.Parse(address)
 	if err != nil || parsed.Scheme != "http" || parsed.Host == "" {
-		return failure.New(failure.Config, fmt.Sprintf("%q is no URL to ask: write http://host:port/path", address))
+		return failure.New(failure.Config, fmt.Sprintf("invalid health check URL %q: use http://host:port/path", address))
 	}
 	ctx, cancel := context.WithTimeout(ctx, Patience)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, http.NoBody)
 	if err != nil {
-		return failure.Wrap(failure.Config, "cannot ask "+address, err)
+		return failure.Wrap(failure.Config, "cannot create a request for "+address, err)
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Do(request)
@@ -83,7 +83,7 @@ func Ask(ctx context.Context, out io.Writer, address string) error {
 	}
 	text := strings.TrimSpace(string(body))
 	if response.StatusCode != http.StatusOK {
-		return failure.New(failure.Unavailable, fmt.Sprintf("not healthy: %s answers %s: %s", address, response.Status, text))
+		return failure.New(failure.Unavailable, fmt.Sprintf("not healthy: %s returned %s: %s", address, response.Status, text))
 	}
 	_, err = fmt.Fprintln(out, text)
 	return err

@@ -54,7 +54,7 @@ func TestOwn(t *testing.T) {
 
 func TestNothingToAsk(t *testing.T) {
 	err := health.Own(t.Context(), nil, "listen-metrics-urls", nil)
-	require.EqualError(t, err, "--listen-metrics-urls is empty: the process would serve no /health to ask")
+	require.EqualError(t, err, "--listen-metrics-urls is empty: set it to the URL on which the process serves /health")
 	require.True(t, failure.Is(err, failure.Config))
 	for _, bad := range []string{"", "127.0.0.1:80", "https://127.0.0.1/", "http:///health", "://"} {
 		require.True(t, failure.Is(health.Ask(t.Context(), nil, bad), failure.Config), bad)

@@ -58,11 +58,12 @@ func NewConfig() *Config {
 // DeclareProcess declares the flags of a hub that is a process of its own.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Watch-hub", func(f *pflag.FlagSet) {
-		f.StringVar(&c.Name, "name", "", "human-readable name of this hub, which no other has (default: the host's name)")
-		f.Var(c.endpoints, "consensus-endpoints", "peer URLs of consensus nodes, http://host:port,...; others are learned from them")
-		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for proxies")
-		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL to tell to proxies (default: what --listen-peer-urls says)")
-		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer, "newest changes in bytes kept in memory for watches that catch up")
+		f.StringVar(&c.Name, "name", "", "Unique name of this watch-hub. Defaults to the host name.")
+		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http://host:port,... The other nodes are discovered from them.")
+		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for requests from proxies.")
+		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL at which proxies reach this instance. Defaults to the first of --listen-peer-urls.")
+		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer,
+			"Bytes of recent changes to keep in memory for watches that are catching up.")
 	})
 	c.processFlags().Declare(set)
 }
@@ -88,7 +89,7 @@ func (c *Config) Finish() error {
 	}
 	switch {
 	case len(c.ConsensusEndpoints) == 0:
-		return failure.New(failure.Config, "--consensus-endpoints is missing: name the peer URL of at least one consensus node")
+		return failure.New(failure.Config, "--consensus-endpoints is missing: set it to the peer URL of at least one consensus node")
 	case c.WatchBufferBytes < WatchBufferBytesMin:
 		return failure.New(failure.Config, fmt.Sprintf("--watch-buffer-bytes must be at least %d", WatchBufferBytesMin))
 	}
@@ -107,7 +108,7 @@ func (c *Config) finishAddress() error {
 	}
 	listened := c.ListenPeerURLs.HostPorts()
 	if len(listened) == 0 {
-		return failure.New(failure.Config, "--listen-peer-urls is empty: proxies could not reach this hub")
+		return failure.New(failure.Config, "--listen-peer-urls is empty: set it to a URL on which proxies can connect")
 	}
 	host, port, err := net.SplitHostPort(listened[0])
 	if err != nil {
@@ -115,7 +116,7 @@ func (c *Config) finishAddress() error {
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		if host, err = os.Hostname(); err != nil {
-			return failure.Wrap(failure.Config, "--advertise-peer-urls is missing and the host has no name: say where proxies reach this hub", err)
+			return failure.Wrap(failure.Config, "--advertise-peer-urls is required because the host name is unavailable", err)
 		}
 	}
 	c.Address = net.JoinHostPort(host, port)

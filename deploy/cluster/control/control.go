@@ -30,15 +30,15 @@ func Listen(ctx context.Context, path string) (net.Listener, error) {
 	var dialer net.Dialer
 	if conn, err := dialer.DialContext(ctx, "unix", path); err == nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("a cluster is running already with its data there (%s answers): stop it, or name another folder with --data-dir", path)
+		return nil, fmt.Errorf("a cluster is already running in this data directory (%s is in use): stop it, or choose another --data-dir", path)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove the socket of an earlier run: %w", err)
+		return nil, fmt.Errorf("remove the stale control socket: %w", err)
 	}
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("socket for cluster-start: %w", err)
+		return nil, fmt.Errorf("listen on the control socket: %w", err)
 	}
 	return l, nil
 }
@@ -85,17 +85,17 @@ func Ask(ctx context.Context, path, name string) (string, error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", path)
 	if err != nil {
-		return "", fmt.Errorf("no cluster is running there (start one with `make cluster`): %w", err)
+		return "", fmt.Errorf("no cluster is running in this data directory (start one with `make cluster`): %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	if _, err := fmt.Fprintf(conn, "start %s\n", name); err != nil {
-		return "", fmt.Errorf("ask to start %s: %w", name, err)
+		return "", fmt.Errorf("send the request to start %s: %w", name, err)
 	}
 	line, err := bufio.NewReader(conn).ReadString('\n')
 	if err != nil {
-		return "", fmt.Errorf("no answer to start %s: %w", name, err)
+		return "", fmt.Errorf("no response to the request to start %s: %w", name, err)
 	}
 	line = strings.TrimSpace(line)
 	if said, ok := strings.CutPrefix(line, "ok "); ok {

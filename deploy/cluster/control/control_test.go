@@ -55,14 +55,14 @@ func TestAsk(t *testing.T) {
 
 func TestAskWithoutCluster(t *testing.T) {
 	_, err := control.Ask(t.Context(), socketPath(t), "n1")
-	require.ErrorContains(t, err, "no cluster is running there")
+	require.ErrorContains(t, err, "no cluster is running in this data directory")
 }
 
 func TestOneClusterPerSocket(t *testing.T) {
 	path := socketPath(t)
 	serve(t, path)
 	_, err := control.Listen(t.Context(), path)
-	require.ErrorContains(t, err, "a cluster is running already")
+	require.ErrorContains(t, err, "a cluster is already running")
 }
 
 func TestSocketOfAKilledClusterIsReplaced(t *testing.T) {

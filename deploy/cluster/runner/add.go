@@ -13,7 +13,7 @@ func (r *Runner) Add(ctx context.Context, tier int, p Process) error {
 	r.mu.Lock()
 	if r.procs[p.Name] != nil || tier < 0 || tier >= len(r.tiers) {
 		r.mu.Unlock()
-		return fmt.Errorf("add %s to tier %d of %d: the name is taken, or there is no such tier", p.Name, tier, len(r.tiers))
+		return fmt.Errorf("add %s to tier %d of %d: the name is in use or the tier does not exist", p.Name, tier, len(r.tiers))
 	}
 	r.procs[p.Name] = &proc{Process: p}
 	r.tiers[tier] = append(r.tiers[tier], p)

@@ -27,7 +27,7 @@ func TestProcessIsAdded(t *testing.T) {
 	require.False(t, ended, "a signal is no exit code")
 	r.Replace("late", func(p *runner.Process) { p.Env[0] = fakeEnv + "=fail" })
 	_, err := r.StartAgain(bounded(t), "late")
-	require.ErrorContains(t, err, "late ended before it was ready")
+	require.ErrorContains(t, err, "late exited before it was ready")
 	code, ended := r.ExitCode("late")
 	require.True(t, ended)
 	require.Equal(t, 3, code)

@@ -25,16 +25,16 @@ func (r *Runner) waitReady(ctx context.Context, p *proc) error {
 	for {
 		err := r.askReady(ctx, p.Ready)
 		if err == nil {
-			err = errors.New("ready, but from another process") // applies only if the process has exited
+			err = errors.New("another process responded on its port") // applies only if the process has exited
 			if life.running() {
 				return nil
 			}
 		}
 		select {
 		case <-life.done:
-			return fmt.Errorf("%s ended before it was ready: %s", p.Name, life.how())
+			return fmt.Errorf("%s exited before it was ready: %s", p.Name, life.how())
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not ready: %w (last answer: %w)", p.Name, context.Cause(ctx), err)
+			return fmt.Errorf("%s is not ready: %w (last attempt: %w)", p.Name, context.Cause(ctx), err)
 		case <-tick.C:
 		}
 	}
@@ -52,7 +52,7 @@ func (r *Runner) askReady(ctx context.Context, url string) error {
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", url, resp.Status)
+		return fmt.Errorf("%s returned %s", url, resp.Status)
 	}
 	return nil
 }

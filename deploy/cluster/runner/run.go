@@ -54,15 +54,15 @@ func begin(life context.Context, p Process, out *output, ended func(*run)) (*run
 func prepare(p Process) error {
 	if p.Dir != "" {
 		if err := os.MkdirAll(p.Dir, 0o700); err != nil {
-			return fmt.Errorf("folder of %s: %w", p.Name, err)
+			return fmt.Errorf("create the directory of %s: %w", p.Name, err)
 		}
 	}
 	for path, text := range p.Files {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			return fmt.Errorf("file of %s: %w", p.Name, err)
+			return fmt.Errorf("write a file for %s: %w", p.Name, err)
 		}
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			return fmt.Errorf("file of %s: %w", p.Name, err)
+			return fmt.Errorf("write a file for %s: %w", p.Name, err)
 		}
 	}
 	return nil

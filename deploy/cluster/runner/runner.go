@@ -178,7 +178,7 @@ func (r *Runner) ended(p *proc, l *run) {
 	if hint != "" {
 		hint = "; " + fmt.Sprintf(hint, p.Name)
 	}
-	r.out.printf("%s pid %d ended: %s%s", p.Name, l.pid, l.how(), hint)
+	r.out.printf("%s pid %d exited: %s%s", p.Name, l.pid, l.how(), hint)
 }
 
 // StartAgain restarts an exited process with the same arguments and data, and returns its new pid
@@ -192,7 +192,7 @@ func (r *Runner) StartAgain(ctx context.Context, name string) (int, error) {
 	p.starting.Lock()
 	defer p.starting.Unlock()
 	if life := r.latest(p); life.running() {
-		return 0, fmt.Errorf("%s is running, pid %d", name, life.pid)
+		return 0, fmt.Errorf("%s is already running, pid %d", name, life.pid)
 	}
 	life, err := r.startOne(name)
 	if err != nil {
@@ -237,7 +237,7 @@ func (r *Runner) Wait(ctx context.Context, name string) error {
 	case <-life.done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s has not ended: %w", name, context.Cause(ctx))
+		return fmt.Errorf("%s has not exited: %w", name, context.Cause(ctx))
 	}
 }
 
@@ -297,7 +297,7 @@ func (r *Runner) stopTier(ctx context.Context, tier []Process) error {
 	var errs []error
 	for i, life := range lives {
 		if life != nil && killed(life.err) {
-			errs = append(errs, fmt.Errorf("%s did not end within %s and was killed", tier[i].Name, r.options.Grace))
+			errs = append(errs, fmt.Errorf("%s did not exit within %s and was killed", tier[i].Name, r.options.Grace))
 		}
 	}
 	return errors.Join(errs...)

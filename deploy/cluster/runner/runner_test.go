@@ -35,7 +35,7 @@ func TestStartPrintsEachProcessAndStopsLastTierFirst(t *testing.T) {
 		require.False(t, p.Running, p.Name)
 		require.ErrorIs(t, syscall.Kill(p.PID, 0), syscall.ESRCH, "%s is still there", p.Name)
 	}
-	require.NotContains(t, out.String(), "ended:", "what we stop is no surprise")
+	require.NotContains(t, out.String(), "exited:", "what we stop is no surprise")
 }
 
 func TestKilledProcessIsReportedAndStartsAgain(t *testing.T) {
@@ -43,10 +43,10 @@ func TestKilledProcessIsReportedAndStartsAgain(t *testing.T) {
 	before := r.Processes()
 
 	_, err := r.StartAgain(bounded(t), "a")
-	require.ErrorContains(t, err, "a is running")
+	require.ErrorContains(t, err, "a is already running")
 
 	require.NoError(t, r.Kill(bounded(t), "a", syscall.SIGKILL))
-	require.Contains(t, out.String(), fmt.Sprintf("a pid %d ended: signal: killed; mend a\n", before[0].PID))
+	require.Contains(t, out.String(), fmt.Sprintf("a pid %d exited: signal: killed; mend a\n", before[0].PID))
 	require.True(t, r.Processes()[1].Running, "the others run on")
 	require.ErrorContains(t, r.Kill(bounded(t), "a", syscall.SIGKILL), "a is not running")
 
@@ -75,7 +75,7 @@ type reports struct {
 }
 
 func (r *reports) Write(b []byte) (int, error) {
-	if bytes.Contains(b, []byte(" ended: ")) {
+	if bytes.Contains(b, []byte(" exited: ")) {
 		r.running <- r.of.Processes()[0].Running
 	}
 	return len(b), nil
@@ -93,7 +93,7 @@ func TestStopKillsWhatDoesNotEnd(t *testing.T) {
 		{fakeProcess(t, "deaf", "deaf "+addresses(t, 1)[0])},
 	}}, runner.Options{Grace: 100 * time.Millisecond})
 	require.NoError(t, r.Start(bounded(t)))
-	require.ErrorContains(t, r.Stop(bounded(t)), "deaf did not end within 100ms and was killed")
+	require.ErrorContains(t, r.Stop(bounded(t)), "deaf did not exit within 100ms and was killed")
 	require.False(t, r.Processes()[0].Running)
 	_, err := r.StartAgain(bounded(t), "deaf")
 	require.ErrorIs(t, err, runner.ErrStopped)
@@ -108,7 +108,7 @@ func TestStartThatFailsStopsTheRest(t *testing.T) {
 		{fakeProcess(t, "good", "serve "+addrs[0])}, {failing},
 	}}, runner.Options{Output: out})
 	err := r.Start(bounded(t))
-	require.EqualError(t, err, "bad ended before it was ready: exit status 3")
+	require.EqualError(t, err, "bad exited before it was ready: exit status 3")
 	require.Contains(t, out.String(), "bad | cannot start\n")
 	require.False(t, r.Processes()[0].Running)
 }
