@@ -29,20 +29,17 @@ const Program = "consensus-node"
 // Main runs the subcommand that the arguments name, or else a node until ctx ends. Errors are one line
 // each.
 func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	if len(src.Args) > 1 && src.Args[0] == "log" && src.Args[1] == "dump" {
-		src.Args = src.Args[2:]
-		return DumpLog(src, stdout)
-	}
-	if len(src.Args) > 0 && src.Args[0] == "snapshot" {
-		return Snapshot(ctx, Program, src.Args[1:], stdout, stderr)
-	}
 	cfg := NewConfig()
 	return process.Program{
-		Name: Program, Flags: cfg.processFlags(), Run: cfg.run,
+		Name: Program, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
+		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareMember(set); cfg.DeclareProcess(set) },
 		Finish:  func(config.Outcome) error { return cfg.Finish() },
 	}.Main(ctx, src, stdout, stderr)
 }
+
+// Commands returns the offline subcommands, snapshot and log, for the named program.
+func Commands(program string) []process.Command { return cli.Commands(program) }
 
 // Snapshot runs "snapshot restore" or "snapshot status" with etcdutl's arguments and flags. Like
 // etcdutl, it ignores the environment. Errors are one line each.

@@ -20,19 +20,11 @@ func main() { process.Exec(program, heapHeadroom, command) }
 
 // command runs the subcommand that the arguments name, or else the server.
 func command(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	if len(src.Args) > 1 && src.Args[0] == "log" && src.Args[1] == "dump" {
-		src.Args = src.Args[2:]
-		return consensus.DumpLog(src, stdout)
-	}
-	if len(src.Args) > 0 && src.Args[0] == "snapshot" {
-		return consensus.Snapshot(ctx, program, src.Args[1:], stdout, stderr)
-	}
-	if len(src.Args) > 0 && src.Args[0] == "status" {
-		return status.Run(ctx, src.Args[1:], stdout)
-	}
 	s := newSettings()
 	return process.Program{
 		Name: program, Composite: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
 		Declare: s.declare, Finish: s.finish, Run: s.run,
+		Summary:  "Run a Holdfast member with all four services in one process, as a replacement for etcd.",
+		Commands: append(consensus.Commands(program), status.Command()),
 	}.Main(ctx, src, stdout, stderr)
 }

@@ -22,7 +22,8 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 	cfg := NewConfig()
 	return process.Program{
 		Name: Program, Flags: cfg.processFlags(), Declare: cfg.DeclareProcess, Run: cfg.run,
-		Finish: func(config.Outcome) error { return cfg.Finish() },
+		Summary: "Run a lease-service, which answers keepalives and expires the leases of a Holdfast cluster.",
+		Finish:  func(config.Outcome) error { return cfg.Finish() },
 	}.Main(ctx, src, stdout, stderr)
 }
 

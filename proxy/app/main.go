@@ -20,6 +20,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 	cfg := NewConfig()
 	return process.Program{
 		Name: Program, Flags: cfg.processFlags(), Run: cfg.run,
+		Summary: "Run a proxy, which serves etcd's API to the clients of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareProcess(set); cfg.DeclareClients(set) },
 		Finish:  func(config.Outcome) error { return cfg.Finish() },
 	}.Main(ctx, src, stdout, stderr)

@@ -1,6 +1,7 @@
-// Package process is the skeleton of every Holdfast server program. It parses flags, answers --help,
-// --version and the health command, and sets up logging, tracing, metrics, the network and the bus.
-// A program supplies its flags and a function that builds and runs its parts.
+// Package process is the skeleton of every Holdfast server program. It parses flags, dispatches
+// subcommands, and sets up logging, tracing, metrics, the network and the bus. A program supplies its
+// flags, its own subcommands and a function that builds and runs its parts. Every program also gets
+// the commands help, version, health and completion.
 //
 // Logs, traces and metrics never block the program: output that its reader does not accept in time
 // is dropped and counted.
@@ -12,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"google.golang.org/grpc/grpclog"
@@ -19,7 +21,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/version"
 )
@@ -45,6 +46,10 @@ func Exec(name string, heapHeadroom uint64, main func(ctx context.Context, src c
 type Program struct {
 	// Name appears in help, errors, logs and traces.
 	Name string
+	// Summary is one sentence for the help text and the man page.
+	Summary string
+	// Commands are the program's own subcommands.
+	Commands []Command
 	// Flags are the shared settings. Declare must declare them along with the program's own.
 	Flags   Flags
 	Declare func(*config.Set)
@@ -58,12 +63,19 @@ type Program struct {
 	Run func(ctx context.Context, p *Process) error
 }
 
-// Main parses src and runs the program, or answers --help, --version or the health command.
+// Main runs the subcommand that the first argument names. If that argument is a flag or missing, it
+// parses src and runs the server, or answers --help or --version.
 func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	set := config.NewSet(prog.Name)
 	prog.Declare(set)
-	args, askHealth := health.Asked(src.Args)
-	src.Args = args
+	root := prog.commandTree(set, src)
+	// Cobra never sees the server's arguments: it would take "health" in "-name health" for a command.
+	if len(src.Args) > 0 && !strings.HasPrefix(src.Args[0], "-") {
+		root.SetArgs(src.Args)
+		root.SetOut(stdout)
+		root.SetErr(stderr)
+		return root.ExecuteContext(ctx)
+	}
 	outcome, err := set.Parse(src)
 	switch {
 	case err != nil:
@@ -73,10 +85,6 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	case outcome.Version:
 		_, err := fmt.Fprint(stdout, version.Text(prog.Name))
 		return err
-	case askHealth && prog.HealthURLs != nil:
-		return health.Own(ctx, stdout, "listen-client-urls", prog.HealthURLs.HostPorts())
-	case askHealth:
-		return health.Own(ctx, stdout, "listen-metrics-urls", prog.Flags.MetricsURLs.HostPorts())
 	}
 	if err := prog.Finish(outcome); err != nil {
 		return err

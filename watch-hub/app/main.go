@@ -22,7 +22,8 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 	cfg := NewConfig()
 	return process.Program{
 		Name: Program, Flags: cfg.processFlags(), Declare: cfg.DeclareProcess, Run: cfg.run,
-		Finish: func(config.Outcome) error { return cfg.Finish() },
+		Summary: "Run a watch-hub, which matches the changes of a Holdfast cluster against watches.",
+		Finish:  func(config.Outcome) error { return cfg.Finish() },
 	}.Main(ctx, src, stdout, stderr)
 }
 

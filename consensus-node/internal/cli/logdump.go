@@ -31,10 +31,17 @@ type DumpLine struct {
 
 // DumpLog prints the entries of a stopped node's log as JSON lines, in the order of writing. An entry
 // that a later leader overwrote appears before its replacement.
-func DumpLog(src config.Source, stdout io.Writer) error {
-	set := config.NewSet("log dump")
+func DumpLog(src config.Source, stdout io.Writer) error { return runDump("log dump", src, stdout) }
+
+func declareDataDir(f *pflag.FlagSet, dir *string) {
+	f.StringVar(dir, "data-dir", "", "data directory of a stopped node")
+}
+
+// runDump is DumpLog with the command name to show in the help text.
+func runDump(name string, src config.Source, stdout io.Writer) error {
+	set := config.NewSet(name)
 	var dir string
-	set.Group("Log", func(f *pflag.FlagSet) { f.StringVar(&dir, "data-dir", "", "data directory of a stopped node") })
+	set.Group("Log", func(f *pflag.FlagSet) { declareDataDir(f, &dir) })
 	src.Env = nil // the environment configures the member, not this command
 	outcome, err := set.Parse(src)
 	switch {

@@ -135,9 +135,13 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 	return nil
 }
 
+func declareFormat(f *pflag.FlagSet, format *string) {
+	f.StringVarP(format, "write-out", "w", "simple", "output format: simple, json, fields or table")
+}
+
 func snapshotStatus(program string, args []string, stdout io.Writer) error {
 	flags, format := pflag.NewFlagSet("snapshot status", pflag.ContinueOnError), ""
-	flags.StringVarP(&format, "write-out", "w", "simple", "output format: simple, json, fields or table")
+	declareFormat(flags, &format)
 	file, err := parseFile(flags, program+" snapshot status FILE [flags]", args, stdout)
 	if err != nil || file == "" {
 		return err

@@ -17,9 +17,11 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 const usage = `Usage: holdfast status [flags]
@@ -36,14 +38,29 @@ const (
 	attemptsMax = 8
 )
 
+// Command returns the status subcommand.
+func Command() process.Command {
+	return process.Command{
+		Use: "status", Summary: "List the members and service instances of a cluster with their health.",
+		Flags: func(f *pflag.FlagSet) { declare(f) },
+		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
+			return Run(ctx, src.Args, stdout)
+		},
+	}
+}
+
+func declare(f *pflag.FlagSet) (endpoints *[]string, format *string, timeout *time.Duration) {
+	return f.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "Comma-separated client URLs or host:port addresses. At least one must respond."),
+		f.StringP("write-out", "w", "table", "Output format: table or json."),
+		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response.")
+}
+
 // Run runs the command with the arguments after "status". It prints the overview even if it returns
 // an error because something is down.
 func Run(ctx context.Context, args []string, stdout io.Writer) error {
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	endpoints := flags.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "client URLs or host:port, separated by commas; one must answer")
-	format := flags.StringP("write-out", "w", "table", "output format: table or json")
-	timeout := flags.Duration("command-timeout", defaultTimeout, "how long to wait for an answer")
+	endpoints, format, timeout := declare(flags)
 	err := flags.Parse(args)
 	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": writeTable, "json": writeJSON}[*format]
 	switch {

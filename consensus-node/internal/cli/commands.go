@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// Commands returns the offline commands for the named program.
+func Commands(program string) []process.Command {
+	restore := process.Command{
+		Use: "restore FILE", Summary: "Create a member's data directory from a snapshot of Holdfast or etcd.",
+		Flags: new(restoreFlags).declare,
+		Run: func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+			return restoreSnapshot(ctx, program, src.Args, stdout, stderr)
+		},
+	}
+	status := process.Command{
+		Use: "status FILE", Summary: "Print the hash, revision, key count and size of a snapshot.",
+		Flags: func(f *pflag.FlagSet) { declareFormat(f, new(string)) },
+		Run: func(_ context.Context, src config.Source, stdout, _ io.Writer) error {
+			return snapshotStatus(program, src.Args, stdout)
+		},
+	}
+	dump := process.Command{
+		Use: "dump", Summary: "Print the Raft log of a stopped member as JSON lines.",
+		Flags: func(f *pflag.FlagSet) { declareDataDir(f, new(string)) },
+		Run: func(_ context.Context, src config.Source, stdout, _ io.Writer) error {
+			return runDump(program+" log dump", src, stdout)
+		},
+	}
+	return []process.Command{
+		{Use: "snapshot", Summary: "Restore or inspect a snapshot file.", Commands: []process.Command{restore, status}},
+		{Use: "log", Summary: "Inspect the Raft log of a stopped member.", Commands: []process.Command{dump}},
+	}
+}

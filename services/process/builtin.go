@@ -1,0 +1,138 @@
+package process
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/version"
+)
+
+// commandTree returns the program's commands and those that every program has, and lists them in
+// the help text of set.
+func (prog Program) commandTree(set *config.Set, src config.Source) *cobra.Command {
+	root := Command{
+		Use: prog.Name, Summary: prog.Summary, Commands: prog.Commands,
+		Flags: func(f *pflag.FlagSet) { f.AddFlagSet(set.Flags()) },
+	}.cobra(src)
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 || isHelp(args[0]) { // from the help command
+			return set.WriteHelp(cmd.OutOrStdout())
+		}
+		return unknownCommand(cmd, args[0])
+	}
+	root.SilenceErrors, root.SilenceUsage = true, true
+	help := helpCommand()
+	root.SetHelpCommand(help)
+	root.AddCommand(help, prog.healthCommand(set, src), versionCommand(), completionCommand(prog.Name), describeCommand())
+	set.Summary(prog.Summary)
+	listCommands(set, root, "")
+	return root
+}
+
+// builtin returns a command that has no flag other than --help.
+func builtin(use, summary string, run func(cmd *cobra.Command, args []string) error) *cobra.Command {
+	cmd := Command{Use: use, Summary: summary}.cobra(config.Source{})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if slices.ContainsFunc(args, isHelp) {
+			return writeHelp(cmd)
+		}
+		return run(cmd, args)
+	}
+	return cmd
+}
+
+func helpCommand() *cobra.Command {
+	cmd := builtin("help [COMMAND]", "Print the help of the program or of a command.", func(cmd *cobra.Command, args []string) error {
+		topic, extra, err := cmd.Root().Find(args)
+		if err != nil {
+			return err
+		}
+		if len(extra) > 0 {
+			return unknownCommand(topic, extra[0])
+		}
+		topic.SetContext(cmd.Context())
+		return topic.RunE(topic, []string{"--help"})
+	})
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
+		if topic, extra, err := cmd.Root().Find(args); err == nil && len(extra) == 0 {
+			for _, sub := range topic.Commands() {
+				if !sub.Hidden && strings.HasPrefix(sub.Name(), prefix) {
+					names = append(names, cobra.CompletionWithDesc(sub.Name(), sub.Short))
+				}
+			}
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+	return cmd
+}
+
+func versionCommand() *cobra.Command {
+	return builtin("version", "Print version information.", func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return usageError(cmd, "version takes no arguments")
+		}
+		_, err := io.WriteString(cmd.OutOrStdout(), version.Text(cmd.Root().Name()))
+		return err
+	})
+}
+
+func completionCommand(program string) *cobra.Command {
+	cmd := builtin("completion SHELL", "Print the completion script for bash, zsh or fish.", func(cmd *cobra.Command, args []string) error {
+		switch root, out := cmd.Root(), cmd.OutOrStdout(); strings.Join(args, " ") {
+		case "bash":
+			return root.GenBashCompletionV2(out, true)
+		case "zsh":
+			return root.GenZshCompletion(out)
+		case "fish":
+			return root.GenFishCompletion(out, true)
+		}
+		return usageError(cmd, "completion requires one argument: bash, zsh or fish")
+	})
+	cmd.ValidArgs = []string{"bash", "zsh", "fish"}
+	cmd.Long = fmt.Sprintf(`To enable completion in the current shell (bash needs the bash-completion package):
+
+    source <(%[1]s completion bash)
+    source <(%[1]s completion zsh)
+    %[1]s completion fish | source`, program)
+	return cmd
+}
+
+// healthCommand parses the server's own flags, so that a container's health check finds the port
+// from the same variables or configuration file as the server.
+func (prog Program) healthCommand(set *config.Set, src config.Source) *cobra.Command {
+	flag, urls := "listen-metrics-urls", prog.Flags.MetricsURLs
+	if prog.HealthURLs != nil {
+		flag, urls = "listen-client-urls", prog.HealthURLs
+	}
+	cmd := Command{
+		Use: health.Command, Summary: "Check a running process on this host; exit with 0 if it is healthy and 1 if not.",
+		Flags: func(f *pflag.FlagSet) {
+			f.AddFlag(set.Flags().Lookup(flag))
+			f.AddFlag(set.Flags().Lookup("config-file"))
+		},
+	}.cobra(src)
+	cmd.Long = fmt.Sprintf("Requests /health from the first of --%s. Accepts the same flags,\n"+
+		"environment variables and configuration file as the server.", flag)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		src.Args = args
+		outcome, err := set.Parse(src)
+		switch {
+		case err != nil:
+			return err
+		case outcome.Help:
+			return writeHelp(cmd)
+		case outcome.Version:
+			_, err := io.WriteString(cmd.OutOrStdout(), version.Text(prog.Name))
+			return err
+		}
+		return health.Own(cmd.Context(), cmd.OutOrStdout(), flag, urls.HostPorts())
+	}
+	return cmd
+}

@@ -1,0 +1,108 @@
+package process
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// Command is a subcommand of a Program. It has either Run or Commands.
+type Command struct {
+	// Use is the name, followed by any positional arguments, as in "restore FILE".
+	Use string
+	// Summary is one sentence for command lists, shell completion and man pages.
+	Summary string
+	// Flags declares the flags for shell completion and man pages. It may be nil.
+	Flags func(*pflag.FlagSet)
+	// Run receives the unparsed arguments that follow the name. It must handle --help.
+	Run      func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
+	Commands []Command
+}
+
+// cobra converts c and its subcommands. Cobra selects the command but parses no flags, because it
+// accepts neither etcd's one-dash flags nor variables and configuration files.
+func (c Command) cobra(src config.Source) *cobra.Command {
+	cmd := &cobra.Command{Use: c.Use, Short: c.Summary, DisableFlagParsing: true, Args: cobra.ArbitraryArgs, RunE: runGroup}
+	if c.Flags != nil {
+		c.Flags(cmd.Flags())
+	}
+	if cmd.Flags().Lookup("help") == nil {
+		cmd.Flags().BoolP("help", "h", false, "Print this help and exit.")
+	}
+	if c.Run != nil {
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			src.Args = args
+			return c.Run(cmd.Context(), src, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		}
+	}
+	for _, sub := range c.Commands {
+		cmd.AddCommand(sub.cobra(src))
+	}
+	return cmd
+}
+
+// runGroup handles a command with subcommands when the arguments name none of them.
+func runGroup(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) == 0:
+		var names []string
+		for _, sub := range cmd.Commands() {
+			names = append(names, sub.Name())
+		}
+		return usageError(cmd, "%s requires a command: %s", cmd.Name(), strings.Join(names, " or "))
+	case isHelp(args[0]):
+		return writeHelp(cmd)
+	}
+	return unknownCommand(cmd, args[0])
+}
+
+func isHelp(arg string) bool { return arg == "--help" || arg == "-help" || arg == "-h" }
+
+func unknownCommand(cmd *cobra.Command, name string) error {
+	return usageError(cmd, "unknown command %q", config.RedactArgs([]string{name})[0])
+}
+
+func usageError(cmd *cobra.Command, format string, args ...any) error {
+	return failure.New(failure.Config, fmt.Sprintf("%s (see %s --help)", fmt.Sprintf(format, args...), cmd.CommandPath()))
+}
+
+// writeHelp writes the help of a built-in command or of a command with subcommands.
+func writeHelp(cmd *cobra.Command) error {
+	var b strings.Builder
+	usage := cmd.UseLine()
+	if cmd.HasSubCommands() {
+		usage = cmd.CommandPath() + " COMMAND [flags]"
+	}
+	fmt.Fprintf(&b, "Usage: %s\n\n%s\n", usage, strings.TrimSpace(cmd.Short+"\n\n"+cmd.Long))
+	if cmd.HasSubCommands() {
+		b.WriteString("\nCommands:\n")
+		for _, sub := range cmd.Commands() {
+			fmt.Fprintf(&b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
+		}
+	}
+	fmt.Fprintf(&b, "\nFlags:\n%s", cmd.Flags().FlagUsagesWrapped(helpColumns))
+	_, err := io.WriteString(cmd.OutOrStdout(), b.String())
+	return err
+}
+
+// helpColumns is the width of the help text.
+const helpColumns = 120
+
+// listCommands adds every runnable command below cmd to the server's help text.
+func listCommands(set *config.Set, cmd *cobra.Command, prefix string) {
+	for _, sub := range cmd.Commands() {
+		switch {
+		case sub.HasSubCommands():
+			listCommands(set, sub, prefix+sub.Name()+" ")
+		case !sub.Hidden:
+			set.Command(prefix+sub.Name(), sub.Short)
+		}
+	}
+}
