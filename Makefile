@@ -1,21 +1,21 @@
 # How Holdfast is built, run and checked. `make help` lists the targets.
 
-# The modules of go.work, the ones without siblings first.
+# The modules of go.work, in dependency order.
 MODULES := proto services proxy consensus-node watch-hub lease-service deploy tests
-# Those that hold packages.
+# The modules that contain Go files.
 PACKAGED = $(foreach m,$(MODULES),$(if $(shell find $(m) -name '*.go' -print -quit),$(m)))
 PATTERNS = $(foreach m,$(PACKAGED),./$(m)/...)
 
-# A tag names the version; without one the build keeps the version that its source says.
+# The version comes from the git tag. Without a tag, the build uses the version in the source.
 VERSION ?= $(shell git describe --tags 2>/dev/null)
 VERSION_PACKAGE := github.com/holdfastdb/holdfast/services/version
 LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD 2>/dev/null) \
 	$(if $(VERSION),-X $(VERSION_PACKAGE).Holdfast=$(VERSION))
 GO_BUILD := CGO_ENABLED=0 go build -buildvcs=false -trimpath
-# Tools have modules of their own outside go.work, so that what they need decides no version of ours.
+# Each tool has its own module outside go.work, so that its dependencies do not affect Holdfast's.
 TOOL_BUILD := GOWORK=off GOFLAGS=-mod=readonly $(GO_BUILD)
 
-# What the tests run besides our own programs.
+# The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/released
 # The released commit. Its data, flags, protocols and Go API must work with every later one.
 RELEASED := a59a0669fdb09a10bc0c76ec1c1ba245af45ed63
@@ -27,18 +27,18 @@ GO_TEST_FLAGS := -race -shuffle=on -p 2 -timeout 30m
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 
-## help: this list
+## help: List the targets
 .PHONY: help
 help:
 	@sed -n 's/^## //p' $(MAKEFILE_LIST) | awk '{i = index($$0, ": "); printf "  %-16s %s\n", substr($$0, 1, i-1), substr($$0, i+2)}'
 
 # ---- Building -----------------------------------------------------------------------------------
 
-## build: the programs, static, into bin/
+## build: Build the five programs into bin/ as static binaries
 .PHONY: build
 build: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service
 
-# go build knows what is older than its sources, in every module: always ask it.
+# These targets are phony because go build decides what is out of date.
 .PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health
 bin/holdfast:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/standalone
@@ -55,8 +55,8 @@ bin/health:
 bin/cluster:
 	@$(GO_BUILD) -o $@ ./deploy/cluster
 
-# A tool is built again when its module names another version.
-define tool # name of the program, folder in tools/, package
+# A tool is rebuilt when its go.mod or go.sum changes.
+define tool # name of the program, directory in tools/, package
 bin/$(1): tools/$(2)/go.mod tools/$(2)/go.sum
 	@echo "building $$@"
 	@cd tools/$(2) && $(TOOL_BUILD) -o ../../bin/$(1) $(3)
@@ -83,71 +83,92 @@ bin/released:
 # ---- Running ------------------------------------------------------------------------------------
 
 # exec: signals to make's child must reach the runner, not a shell.
-## run: standalone on 127.0.0.1:2379, data in default.holdfast; Ctrl-C stops it
+## run: Run one standalone member on 127.0.0.1:2379 with its data in default.holdfast; Ctrl-C stops it
 .PHONY: run
 run: bin/holdfast bin/etcdctl bin/cluster
 	@exec bin/cluster standalone -- --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
 
-## cluster: the split system as local processes, clients on 2379 and 22379; Ctrl-C stops all
+## cluster: Run the split system as local processes, with clients on ports 2379 and 22379; Ctrl-C stops it
 .PHONY: cluster
 cluster: build bin/cluster bin/nats-server bin/etcdctl
 	@exec bin/cluster
 
-## cluster-start: start a process again in a running `make cluster`, by name: P=n1
+## cluster-start: Restart an exited process of a running `make cluster`, for example P=n1
 .PHONY: cluster-start
 cluster-start: bin/cluster
-	@test -n '$(P)' || { echo 'name the process: make cluster-start P=n1' >&2; exit 1; }
+	@test -n '$(P)' || { echo 'P is required, for example: make cluster-start P=n1' >&2; exit 1; }
 	@exec bin/cluster start '$(P)'
 
-## clean-data: delete what `make run` and `make cluster` stored
+## clean-data: Delete the data of `make run` and `make cluster`
 .PHONY: clean-data
 clean-data:
 	rm -rf -- default.holdfast cluster.holdfast
+
+# ---- Documentation ------------------------------------------------------------------------------
+
+## docs: Regenerate the flag reference in docs/configuration.md
+.PHONY: docs
+docs: build
+	go run ./tests/docs/docgen -reference docs/configuration.md
+
+## man: Generate man pages into bin/man/man1
+.PHONY: man
+man: build
+	go run ./tests/docs/docgen -man bin/man/man1
 
 # ---- Containers ---------------------------------------------------------------------------------
 
 OURS := holdfast proxy consensus-node watch-hub lease-service
 
-## images: container images of our programs, FROM scratch
+## images: Build container images of the five programs
 .PHONY: images
 images: build bin/health
 	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS)
 
-## images-offline: images of NATS, Jaeger, HAProxy and Prometheus without a registry
+## images-offline: Build images of NATS, Jaeger, HAProxy and Prometheus without a registry
 .PHONY: images-offline
 images-offline: bin/nats-server bin/jaeger bin/health
 	@deploy/images/offline.sh
 
 # ---- Checking -----------------------------------------------------------------------------------
 
-## test: all tests of all modules with the race detector
+## test: Run all tests of all modules with the race detector
 .PHONY: test
 test: build bin/cluster $(TEST_TOOLS)
 	go test $(GO_TEST_FLAGS) $(PATTERNS)
 
-## lint: golangci-lint, gofmt, go vet and buf lint
+# Packages that only `make test` runs: the suites in tests/, and those that start or simulate clusters.
+LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
+
+## test-short: Run the unit tests and one end-to-end smoke test, without the race detector
+.PHONY: test-short
+test-short: build bin/cluster bin/etcdctl bin/nats-server
+	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
+	go test -count=1 -run '^TestCommands$$' ./tests/docs
+
+## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
 lint: bin/golangci-lint bin/buf modules
 	cd proto && ../bin/buf lint
 	@unformatted=$$(gofmt -l $(PACKAGED)); test -z "$$unformatted" || { echo "not gofmt-ed: $$unformatted" >&2; exit 1; }
 	bin/golangci-lint run $(PATTERNS)
 
-## fix: format, and mend what the linters can mend themselves
+## fix: Format the code and apply the linters' automatic fixes
 .PHONY: fix
 fix: bin/golangci-lint
 	bin/golangci-lint run --fix $(PATTERNS)
 
-## modules: one version of each dependency everywhere; each module vets alone
+## modules: Check dependency versions and run go vet on each module with GOWORK=off
 .PHONY: modules
 modules: versions
 	@for m in $(PACKAGED); do echo "go vet: $$m alone"; (cd $$m && GOWORK=off go vet ./...); done
 
-## versions: one version of each third-party module across the workspace
+## versions: Check that all modules use the same version of each dependency
 .PHONY: versions
 versions:
 	@awk -f tools/versions.awk $(addsuffix /go.mod,$(MODULES))
 
-## gen: generate the Go code of proto/ again
+## gen: Regenerate the Go code in proto/
 .PHONY: gen
 gen: $(GEN_TOOLS)
 	cd proto && ../bin/buf lint
@@ -155,64 +176,64 @@ gen: $(GEN_TOOLS)
 	cd proto && ../bin/buf generate
 	gofmt -w proto/holdfast
 
-# In a copy, so that it also tells of a working copy that is not committed yet.
-## gen-check: fail where proto/ holds other code than `make gen` makes
+# Generates into a copy, so that the check also works with uncommitted changes.
+## gen-check: Check that the generated code in proto/ is current
 .PHONY: gen-check
 gen-check: $(GEN_TOOLS)
 	@copy=$$(mktemp -d); trap 'rm -rf "$$copy"' EXIT; \
 	cp -r proto "$$copy/proto"; ln -s "$(CURDIR)/bin" "$$copy/bin"; \
 	find "$$copy/proto" -name '*.pb.go' -delete; \
 	(cd "$$copy/proto" && ../bin/buf generate); gofmt -w "$$copy/proto/holdfast"; \
-	diff -r proto "$$copy/proto" || { echo 'proto/ is not what make gen makes: run it and commit' >&2; exit 1; }
+	diff -r proto "$$copy/proto" || { echo 'the generated code in proto/ is stale: run make gen and commit the result' >&2; exit 1; }
 
-## compat-check: check the exported Go API and the protobuf contracts against the released commit
+## compat-check: Check the exported Go API and the protobuf contracts against the released commit
 .PHONY: compat-check
 compat-check: bin/apidiff bin/buf bin/released
 	bin/buf breaking proto --against bin/released/src/proto
 	tools/api-check.sh bin/released/src $(MODULES)
 
-## compose-check: docker-compose.yml is valid, where docker-compose is installed
+## compose-check: Validate docker-compose.yml, if docker-compose is installed
 .PHONY: compose-check
 compose-check:
 	@if command -v docker-compose >/dev/null; then docker-compose -f docker-compose.yml config -q && echo 'docker-compose.yml is valid'; \
 	else echo 'docker-compose is not installed: docker-compose.yml not checked'; fi
 
-## bench: measure against etcd; ROW=put-1000 runs one row, BENCH_FLAGS='-runs=5' adds flags
+## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
 bench: build bin/cluster bin/nats-server bin/etcd bin/released
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
-## test-compose: the whole system in containers, each service killed and cut off under load; needs Docker
+## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose
 test-compose: images bin/nats-server bin/jaeger
 	@deploy/images/offline.sh --missing nats jaeger haproxy
 	cd tests && go test -count=1 -v -timeout 20m ./compose -compose $(COMPOSE_TEST_FLAGS)
 
-## rules-check: Prometheus's configuration and alert rules, by promtool of Debian's package
+## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
 rules-check:
-	@if [ ! -e bin/promtool ] && ! command -v apt-get >/dev/null; then echo 'no promtool: the alert rules are not checked'; \
+	@if [ ! -e bin/promtool ] && ! command -v apt-get >/dev/null; then echo 'promtool is not available: skipping the alert rule checks'; \
 	else $(MAKE) --no-print-directory bin/promtool && cd deploy/prometheus && ../../bin/promtool check config prometheus.yml && \
 	../../bin/promtool test rules alerts_test.yml; fi
 bin/promtool:
 	@work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; mkdir -p bin; cd "$$work"; \
 	apt-get download -qq -o APT::Sandbox::User=root prometheus; dpkg-deb -x prometheus_*.deb .; cp usr/bin/promtool '$(CURDIR)/bin/promtool'
 
-## manifests-check: the manifests of Kubernetes and docker-compose.yml, by their own loaders
+## manifests-check: Check the Kubernetes manifests and docker-compose.yml with kustomize and the Compose loader
 .PHONY: manifests-check
 manifests-check:
 	cd tools/manifests-check && GOWORK=off go test -count=1 ./...
 
-# What a fresh machine has no time for is left to test-compose: to build Jaeger, and to find traces in it.
-## compose-ci: test-compose without Jaeger, where a Docker engine answers
+# Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
+## compose-ci: Run test-compose without Jaeger, if Docker is available
 .PHONY: compose-ci
 compose-ci:
-	@if ! docker version >/dev/null 2>&1; then echo 'no Docker engine answers: the system in containers is not tested here'; \
+	@if ! docker version >/dev/null 2>&1; then echo 'Docker is not available: skipping the container tests'; \
 	else $(MAKE) --no-print-directory images bin/nats-server && deploy/images/offline.sh --missing nats haproxy && \
 	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false; fi
 
-# The tests come last, so that their own lines close the output.
-## ci: everything that .ci/run checks
+# The tests run last, so that their results end the output.
+## ci: Run every check that a change must pass
 .PHONY: ci
 ci:
 	$(MAKE) --no-print-directory gen-check
@@ -225,7 +246,7 @@ ci:
 	$(MAKE) --no-print-directory compose-ci
 	$(MAKE) --no-print-directory test
 
-## tidy: each go.mod holds what its module needs, and the same versions everywhere
+## tidy: Tidy every go.mod and align dependency versions
 .PHONY: tidy
 tidy:
 	for m in $(MODULES); do (cd $$m && GOWORK=off go mod tidy); done

@@ -24,6 +24,7 @@ func programs() map[string]program {
 	return map[string]program{
 		"holdfast":       {module: "deploy", pkg: "./standalone"},
 		"proxy":          {module: "proxy", pkg: "./cmd/proxy"},
+		"cluster":        {module: "deploy", pkg: "./cluster"},
 		"consensus-node": {module: "consensus-node", pkg: "./cmd/consensus-node"},
 		"watch-hub":      {module: "watch-hub", pkg: "./cmd/watch-hub"},
 		"lease-service":  {module: "lease-service", pkg: "./cmd/lease-service"},
