@@ -32,39 +32,41 @@ import (
 // Conn is a connection to a consensus node or another instance, over the network or direct.
 type Conn = tier.Conn
 
-// Dependencies are what an instance is given by its process.
+// Dependencies are the resources that the process provides to an instance.
 type Dependencies struct {
 	Logger *slog.Logger
-	// Tracers makes the tracer; nil turns tracing off.
+	// Tracers provides the tracer; nil disables tracing.
 	Tracers trace.TracerProvider
-	// Metrics takes the metrics; nil keeps them to the instance.
+	// Metrics registers the metrics; nil leaves them unexported.
 	Metrics prometheus.Registerer
-	// Bus carries the feed and takes the lease events; nil: direct streams alone, and no events. The instance does not
-	// close it.
+	// Bus carries the feed and the lease events. If it is nil, the instance uses direct streams and
+	// publishes no events. The instance does not close it.
 	Bus bus.Bus
-	// Dial connects to a consensus node or another instance at host:port, without waiting for it; nil dials over the network. Standalone
-	// answers for its own address with a direct binding, whose Close may do nothing.
+	// Dial connects to a consensus node or another instance at host:port without blocking; nil
+	// dials over the network. For its own address, standalone returns an in-process connection
+	// whose Close may do nothing.
 	Dial func(address string) (Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
-	// Address tells where proxies reach the instance now, as host:port; nil: where the configuration says. Standalone
-	// knows better: its node may be moved.
+	// Address returns the host:port at which proxies currently reach the instance; nil uses the
+	// configured one. Standalone sets it because its node's address can change.
 	Address func() string
 	// Clock is the clock of all deadlines; nil is the time since boot.
 	Clock clock.Clock
-	// Incarnation is a number that no other start of an instance of this name has or had; 0 takes the time. Where it is not larger
-	// than that of the start before, the consensus tier waits until it knows that one to be gone.
+	// Incarnation must be unique among all runs of an instance with this name; 0 uses the current
+	// time. If it is not larger than the previous run's, the consensus tier waits until that run is
+	// known to be gone.
 	Incarnation uint64
 }
 
-// Instance is one lease-service. Make one with New.
+// Instance is one lease-service. Create one with New.
 type Instance struct {
 	config  *Config
 	nodes   *nodeclient.Client
 	service *server.Service
 }
 
-// New makes an instance; nothing runs yet and nothing listens. The error is of kind failure.Config.
+// New returns an instance that is not running or listening yet. Errors are of kind failure.Config.
 func New(config *Config, deps Dependencies) (*Instance, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
@@ -100,14 +102,16 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	return i, nil
 }
 
-// Register puts the service for proxies on a server, such as a direct binding. Proxies call it under the advertised address.
+// Register registers the instance's gRPC services on a network or in-process server, which must be
+// reachable at the advertised address.
 func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 	leasev1.RegisterKeeperServer(registrar, i.service)
 	leasev1.RegisterHandoverServer(registrar, i.service)
 }
 
-// Parts are the instance's work in the order of its start. serving, which may have none, are the parts that serve what Register
-// registered: they run before the instance enters the view, and stop only after it has given its leases up.
+// Parts returns the instance's components in start order. serving are the optional parts that run
+// the server passed to Register. They start before the instance joins the view and stop after it
+// has given up its leases.
 func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 	return slices.Concat(i.nodes.Parts(), serving, i.service.Parts())
 }
@@ -115,10 +119,11 @@ func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 // Close closes the connections. Call it after the Parts have ended.
 func (i *Instance) Close() { i.nodes.Pool().Close() }
 
-// Serving tells whether the instance is in the view and may acknowledge keepalives.
+// Serving reports whether the instance is in the view and may acknowledge keepalives.
 func (i *Instance) Serving() bool { return i.service.Serving() }
 
-// HTTP serves /health and metrics, for a port of their own. Health is 200 while the instance is Serving.
+// HTTP returns the handler for /health and /metrics. /health returns 200 while the instance is
+// Serving.
 func (i *Instance) HTTP(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	if metrics != nil {
