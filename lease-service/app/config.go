@@ -13,19 +13,21 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// Config is what an instance is told.
+// Config is the configuration of an instance.
 type Config struct {
-	// Name is the instance's in the view; two instances of one name take the leases away from each other.
+	// Name identifies the instance in the view. Two instances with the same name displace each
+	// other.
 	Name string
 	// ConsensusEndpoints are peer URLs of consensus nodes; further members are learned from them.
 	ConsensusEndpoints []string
-	// AdvertisePeerURLs is where proxies reach the instance; the first counts.
+	// AdvertisePeerURLs is where proxies reach the instance. Only the first URL is used.
 	AdvertisePeerURLs *config.URLs
 
-	// DriftPercent bounds how far the rates of two clocks of the cluster differ. The instance gives up so much of its right to acknowledge.
+	// DriftPercent limits the difference between clock rates in the cluster. The instance shortens
+	// its ownership lease by this percentage.
 	DriftPercent uint
 
-	// What follows is declared by DeclareProcess, for an instance that is a process of its own.
+	// DeclareProcess declares the remaining fields, which apply only to a separate process.
 
 	ListenPeerURLs    *config.URLs
 	ListenMetricsURLs *config.URLs
@@ -39,7 +41,7 @@ type Config struct {
 
 const defaultPeerURL = "http://localhost:2390"
 
-// NewConfig gives the defaults.
+// NewConfig returns the default configuration.
 func NewConfig() *Config {
 	return &Config{
 		AdvertisePeerURLs: config.NewURLs(config.Advertise),
@@ -51,14 +53,14 @@ func NewConfig() *Config {
 	}
 }
 
-// DeclareClock declares what an instance is told of clocks, as a process of its own or as a part of one.
+// DeclareClock declares the clock flags, for both a separate and an embedded instance.
 func (c *Config) DeclareClock(f *pflag.FlagSet) {
 	f.UintVar(&c.DriftPercent, "lease-clock-drift-percent", c.DriftPercent,
 		"Maximum difference between the clock rates of any two hosts, in percent (1 to 50). "+
 			"Applies to the keepalives that this process answers, and may differ between processes.")
 }
 
-// DeclareProcess declares the flags of an instance that is a process of its own.
+// DeclareProcess declares the flags of an instance that runs as a separate process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Lease service", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "Unique name of this lease-service. Defaults to the host name.")
@@ -77,7 +79,8 @@ func (c *Config) processFlags() process.Flags {
 	}
 }
 
-// Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.
+// Finish fills in derived settings and validates the configuration. Errors are of kind
+// failure.Config.
 func (c *Config) Finish() error {
 	if len(c.ConsensusEndpoints) == 0 && c.endpoints != nil {
 		c.ConsensusEndpoints = c.endpoints.Strings()
@@ -102,8 +105,8 @@ func (c *Config) Finish() error {
 	return nil
 }
 
-// advertiseListened tells proxies what the instance listens on. An address that stands for all of the host's is no use to
-// others, so the host's name takes its place.
+// advertiseListened advertises the listen address. It replaces a wildcard address, which proxies
+// cannot dial, with the host name.
 func (c *Config) advertiseListened() error {
 	listened := c.ListenPeerURLs.HostPorts()
 	if len(listened) == 0 {
@@ -121,5 +124,5 @@ func (c *Config) advertiseListened() error {
 	return c.AdvertisePeerURLs.Set("http://" + net.JoinHostPort(host, port))
 }
 
-// address is where proxies reach the instance, host:port.
+// address returns the advertised host:port.
 func (c *Config) address() string { return c.AdvertisePeerURLs.HostPorts()[0] }
