@@ -9,10 +9,12 @@ import (
 
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
@@ -26,8 +28,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -39,7 +41,7 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, deps: deps, failed: make(chan error, 1), durable: make(chan struct{}, 1), damaged: make(chan struct{}, 1),
-		registry: edge.NewRegistry(), metrics: metrics.New(), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
+		registry: discovery.NewRegistry(), metrics: metrics.New(), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
 	}
 	if err := n.openDisk(); err != nil {
 		return nil, err
@@ -173,7 +175,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}
 	n.client = peers.Client{
-		Network: n.deps.Network, Hello: &consensusv1.Hello{Version: edge.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
+		Network: n.deps.Network, Hello: &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
 	}
 }
 
@@ -211,16 +213,18 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 }
 
 func (n *Node) buildAPI() {
-	n.space = &edge.Space{
+	n.space = &writeguard.Guard{
+		MemberID: n.memberID, Node: n.machine, Raft: n.raft, Packer: n.packer,
 		Store: n.disk.Store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes),
 		DiskAdmits: func(cost int64) bool { return n.volume.Admits(cost, n.packer.BacklogBytes) },
 	}
-	n.server = edge.New(edge.Config{
-		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store,
-		Space: n.space, ClaimCopy: n.volume.ClaimCopy,
-		Ring: n.ring, Speaker: n.speaker, Registry: n.registry, Leases: edge.NewLeases(clock.Boottime{}.Now), Limits: n.cfg.limits(),
-		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, Buffers: n.deps.Buffers,
-		Observer: n.metrics, Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+	n.server = api.New(api.Config{
+		Backend: &backend.Backend{
+			ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store,
+			Buffers: n.deps.Buffers, Observer: n.metrics, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+		},
+		Guard: n.space, Registry: n.registry, Ring: n.ring, Speaker: n.speaker, ClaimCopy: n.volume.ClaimCopy,
+		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward,
 	})
 }
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
@@ -191,12 +191,12 @@ func (c *Config) startURLs() []string {
 	return append(c.AdvertisePeerURLs.Strings(), c.discovered.FlagURLs...)
 }
 
-func (c *Config) limits() edge.Limits {
+func (c *Config) limits() backend.Limits {
 	// As in etcd, a request may take 5 s plus two election timeouts, and a lease lasts at least 1.5.
 	election := c.election()
 	const requestBase = 5 * time.Second
 	lease := election * 3 / 2
-	return edge.Limits{
+	return backend.Limits{
 		TxnOpsMax: int(c.TxnOpsMax), RequestBytesMax: int(c.RequestBytesMax),
 		LeaseTTLMinS:   int64((lease + time.Second - 1) / time.Second),
 		RequestTimeout: cmp.Or(c.requestTimeout, requestBase+2*election),

@@ -9,9 +9,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
@@ -22,9 +23,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -86,9 +87,9 @@ type Node struct {
 	speaker    outbox.Speaker
 
 	// API.
-	server   *edge.Server
-	space    *edge.Space
-	registry *edge.Registry
+	server   *api.Server
+	space    *writeguard.Guard
+	registry *discovery.Registry
 }
 
 // Identity returns the cluster and member IDs.
@@ -103,13 +104,12 @@ func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 // RegisterConsensus registers only the services for proxies, watch-hubs and lease-services, for
 // example on a direct binding.
 func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
-	consensusv1.RegisterConsensusServer(registrar, n.server)
-	statusv1.RegisterNodeServer(registrar, edge.Describer{Node: n.machine, Registry: n.registry})
+	n.server.Register(registrar)
 }
 
 // RegisterAdmin registers etcd's services for this one member.
 func (n *Node) RegisterAdmin(registrar grpc.ServiceRegistrar) {
-	edge.RegisterMember(registrar, n.server)
+	n.server.RegisterAdmin(registrar)
 }
 
 // Take starts a call from a proxy in this process, like the Calls stream but without batching. It

@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 )
@@ -38,14 +38,14 @@ type Metrics struct {
 	slow                             prometheus.Counter
 	applied                          [apply.Ops]outcomes
 	read                             outcomes
-	requests                         [edge.RequestKinds]outcomes
+	requests                         [backend.RequestKinds]outcomes
 	promoted                         prometheus.Counter
 	notPromoted                      *prometheus.CounterVec
 }
 
 var (
-	_ node.Observer = (*Metrics)(nil)
-	_ edge.Observer = (*Metrics)(nil)
+	_ node.Observer    = (*Metrics)(nil)
+	_ backend.Observer = (*Metrics)(nil)
 )
 
 // outcomes caches a histogram's two series for the last label, success. Each series is exported from
@@ -155,7 +155,7 @@ func (m *Metrics) newRequestMetrics() {
 	requests := m.histograms("etcd_server_request_duration_seconds", "Time from the arrival of a request to its response.", doubling(0.001, 14),
 		"type", "success")
 	for kind := range m.requests {
-		m.requests[kind].vec, m.requests[kind].labels = requests, []string{edge.RequestKind(kind).String()}
+		m.requests[kind].vec, m.requests[kind].labels = requests, []string{backend.RequestKind(kind).String()}
 	}
 	m.promoted = m.counter("etcd_server_learner_promote_successes", "Learners promoted while this member was the leader.")
 	m.notPromoted = keep(m, prometheus.NewCounterVec(prometheus.CounterOpts{

@@ -3,8 +3,8 @@ package metrics
 import (
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/edge"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -58,7 +58,7 @@ func (m *Metrics) Applied(ops mvcc.Ops, leases []*feedv1.LeaseChange) {
 	}
 }
 
-// Ops implements edge.Observer.
+// Ops implements backend.Observer.
 func (m *Metrics) Ops(ops mvcc.Ops) {
 	add := func(to interface{ Add(value float64) }, n int) {
 		if n > 0 {
@@ -87,21 +87,21 @@ func (m *Metrics) Compacted(took time.Duration, dropped int) {
 // Installing implements node.Observer.
 func (m *Metrics) Installing(now bool) { m.installing.Set(truth(now)) }
 
-// Request implements edge.Observer.
-func (m *Metrics) Request(kind edge.RequestKind, failed bool, took time.Duration) {
+// Request implements backend.Observer.
+func (m *Metrics) Request(kind backend.RequestKind, failed bool, took time.Duration) {
 	m.requests[kind].observe(failed, took)
-	if (kind == edge.RequestRange || kind == edge.RequestReadonlyTxn) && took > slowAfter {
+	if (kind == backend.RequestRange || kind == backend.RequestReadonlyTxn) && took > slowAfter {
 		m.slow.Inc()
 	}
 }
 
-// Ranged implements edge.Observer.
+// Ranged implements backend.Observer.
 func (m *Metrics) Ranged(failed bool, took time.Duration) {
 	m.ranges.Inc()
 	m.read.observe(failed, took)
 }
 
-// Hashed implements edge.Observer.
+// Hashed implements backend.Observer.
 func (m *Metrics) Hashed(keys bool, took time.Duration) {
 	if keys {
 		m.hashRev.Observe(took.Seconds())
@@ -110,7 +110,7 @@ func (m *Metrics) Hashed(keys bool, took time.Duration) {
 	m.hash.Observe(took.Seconds())
 }
 
-// Promoted implements edge.Observer.
+// Promoted implements backend.Observer.
 func (m *Metrics) Promoted(refusal string) {
 	if refusal != "" {
 		m.notPromoted.WithLabelValues(refusal).Inc()

@@ -1,0 +1,108 @@
+// Package admin serves etcd's KV, Cluster and Maintenance services on a node's admin port, so that an
+// operator can address one particular member. Its calls take the same path as those of a proxy.
+package admin
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+// Register adds etcd's KV, Cluster and Maintenance services to a server.
+func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher) {
+	for _, name := range []protoreflect.Name{"KV", "Cluster", "Maintenance"} {
+		service := pb.File_rpc_proto.Services().ByName(name)
+		desc := &grpc.ServiceDesc{ServiceName: string(service.FullName()), HandlerType: (*any)(nil), Metadata: pb.File_rpc_proto.Path()}
+		for m := range methods.All() {
+			if m.Service != desc.ServiceName {
+				continue
+			}
+			schema := service.Methods().ByName(protoreflect.Name(m.Name))
+			r := rpc{dispatcher: dispatcher, method: m, input: messageType(schema.Input()), output: messageType(schema.Output())}
+			if m.ServerStreams {
+				desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.Name, Handler: r.handleStream, ServerStreams: true})
+			} else {
+				desc.Methods = append(desc.Methods, grpc.MethodDesc{MethodName: m.Name, Handler: r.handleUnary})
+			}
+		}
+		registrar.RegisterService(desc, dispatcher)
+	}
+}
+
+func messageType(message protoreflect.MessageDescriptor) protoreflect.MessageType {
+	found, err := protoregistry.GlobalTypes.FindMessageByName(message.FullName())
+	if err != nil {
+		panic(err) // the generated package registers all of its messages
+	}
+	return found
+}
+
+// rpc serves one method.
+type rpc struct {
+	dispatcher    *request.Dispatcher
+	method        methods.Method
+	input, output protoreflect.MessageType
+}
+
+//nolint:revive // gRPC fixes the order of the arguments
+func (r rpc) handleUnary(server any, ctx context.Context, receive func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+	in := r.input.New().Interface()
+	if err := receive(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return r.unary(ctx, in)
+	}
+	return interceptor(ctx, in, &grpc.UnaryServerInfo{Server: server, FullMethod: r.method.FullName()}, r.unary)
+}
+
+func (r rpc) unary(ctx context.Context, in any) (any, error) {
+	call, err := r.newCall(in.(proto.Message))
+	if err != nil {
+		return nil, err
+	}
+	answer, err := r.dispatcher.ServeAdmin(ctx, call)
+	switch {
+	case ctx.Err() != nil:
+		return nil, status.FromContextError(ctx.Err()).Err()
+	case err != nil:
+		return nil, err
+	case answer.GetCode() != 0:
+		return nil, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
+	}
+	out := r.output.New().Interface()
+	if err := proto.Unmarshal(answer.GetResponse(), out); err != nil {
+		return nil, status.Errorf(codes.Internal, "response cannot be decoded: %v", err)
+	}
+	return out, nil
+}
+
+func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
+	in := r.input.New().Interface()
+	if err := stream.RecvMsg(in); err != nil {
+		return err
+	}
+	call, err := r.newCall(in)
+	if err != nil {
+		return err
+	}
+	return r.dispatcher.ServeStream(stream.Context(), call, func(out proto.Message, _ int64) error { return stream.SendMsg(out) })
+}
+
+func (r rpc) newCall(in proto.Message) (*consensusv1.Call, error) {
+	data, err := proto.Marshal(in)
+	if err != nil {
+		return nil, status.Errorf(codes.InvalidArgument, "request cannot be encoded: %v", err)
+	}
+	return &consensusv1.Call{Method: r.method.ID, Request: data}, nil
+}

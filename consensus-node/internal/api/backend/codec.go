@@ -1,0 +1,70 @@
+package backend
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+// sendPart hands one message of a streamed answer on; revision is what its reader has seen with it, 0 for none. It waits for its reader, so
+// whoever calls it holds no view meanwhile, or bounds the wait. It keeps nothing of the message.
+type SendFunc func(message proto.Message, revision int64) error
+
+// Message constrains a type parameter to *T, a generated protobuf message.
+type Message[T any] interface {
+	*T
+	proto.Message
+}
+
+// decode reads a call's request.
+func Decode[T any, M Message[T]](call *consensusv1.Call) (M, error) {
+	request := M(new(T))
+	if err := proto.Unmarshal(call.GetRequest(), request); err != nil {
+		return nil, DecodeError(call, err)
+	}
+	return request, nil
+}
+
+// unreadable is what gRPC answers for etcd, whose requests it decodes before etcd sees them.
+func DecodeError(call *consensusv1.Call, err error) error {
+	if methods.ByID(call.GetMethod()).ServerStreams {
+		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
+	}
+	return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
+}
+
+// marshal encodes a response in memory of its own, which whoever sends it may give back.
+func (b *Backend) Marshal(response proto.Message) ([]byte, error) {
+	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b.Buffers.Take(proto.Size(response)), response)
+}
+
+// answer encodes a response.
+func (b *Backend) Answer(call *consensusv1.Call, response proto.Message, revision int64) *consensusv1.Answer {
+	data, err := b.Marshal(response)
+	if err != nil {
+		return &consensusv1.Answer{Id: call.GetId(), Code: uint32(codes.Internal), Message: "response cannot be encoded"}
+	}
+	return &consensusv1.Answer{Id: call.GetId(), Response: data, Revision: revision}
+}
+
+// Applied encodes the response of an applied write and adds the cluster and member IDs to its header.
+func (b *Backend) Applied(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
+	if header := HeaderOf(outcome.Response); header != nil {
+		header.ClusterId, header.MemberId = b.ClusterID, b.MemberID
+		return b.Answer(call, outcome.Response, header.GetRevision())
+	}
+	return b.Answer(call, outcome.Response, outcome.Revision)
+}
+
+// headerOf finds the header of one of etcd's responses.
+func HeaderOf(response proto.Message) *pb.ResponseHeader {
+	if r, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok {
+		return r.GetHeader()
+	}
+	return nil
+}

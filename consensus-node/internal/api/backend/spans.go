@@ -1,0 +1,40 @@
+package backend
+
+import (
+	"context"
+
+	"go.opentelemetry.io/otel/attribute"
+	otelcodes "go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// startSpan begins a child of the call's span, or gives nil where the call is not sampled: then nothing is paid.
+func (b *Backend) StartSpan(call *consensusv1.Call, name string) trace.Span {
+	if len(call.GetSpanContext()) == 0 {
+		return nil
+	}
+	parent := telemetry.DecodeSpanContext(call.GetSpanContext())
+	if !parent.IsSampled() {
+		return nil
+	}
+	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
+	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // endSpan or run ends it
+		trace.WithAttributes(attribute.String("rpc.system", "grpc"), attribute.String("holdfast.method", call.GetMethod().String())))
+	return span //nolint:spancheck // as above
+}
+
+// encodeSpan gives the bytes that travel beside the revisions that a span's write makes.
+func EncodeSpan(span trace.Span) []byte { return telemetry.EncodeSpanContext(span.SpanContext()) }
+
+// endSpan ends the span of a write with its outcome.
+func EndSpan(span trace.Span, outcome propose.Outcome) {
+	span.SetAttributes(attribute.Int64("holdfast.revision", outcome.Revision), attribute.Bool("holdfast.proposed", !outcome.NotProposed))
+	if outcome.Err != nil {
+		span.SetStatus(otelcodes.Error, outcome.Err.Error())
+	}
+	span.End()
+}

@@ -1,0 +1,37 @@
+// Package changefeed serves changes to watch-hubs and lease-services: the live feed, past revisions
+// and the values that changes replaced.
+package changefeed
+
+import (
+	"runtime"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// feedBytesMax bounds the revisions in one message of a direct stream; a larger single revision goes by history.
+const feedBytesMax = 1 << 20
+
+// Source implements the Feed, History and PreviousValues calls of the Consensus service.
+type Source struct {
+	backend   *backend.Backend
+	ring      *outbox.Ring
+	publisher outbox.Speaker
+	throttle  throttle
+}
+
+// New returns a Source that serves recent changes from ring, and identifies itself as publisher.
+func New(b *backend.Backend, ring *outbox.Ring, publisher outbox.Speaker) *Source {
+	head := func() int64 { return ring.State().Head }
+	return &Source{backend: b, ring: ring, publisher: publisher, throttle: newThrottle(head, runtime.GOMAXPROCS(0))}
+}
+
+// Feed streams what this node applies, from now on, or from an earlier change of leases.
+func (s *Source) Feed(request *consensusv1.FeedRequest, stream consensusv1.Consensus_FeedServer) error {
+	cursor := s.ring.Cursor(s.publisher, feedBytesMax)
+	if request.AfterLeaseSequence != nil {
+		cursor.LeasesAfter(request.GetAfterLeaseSequence())
+	}
+	return backend.EndOfStream(outbox.Stream(stream.Context(), cursor, stream.Send))
+}

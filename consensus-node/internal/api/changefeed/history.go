@@ -1,0 +1,265 @@
+package changefeed
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/buffers"
+)
+
+// History streams past changes: those of few keys as the index knows them, others from the ring while it holds them, else from the MVCC
+// history.
+func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1.Consensus_HistoryServer) error {
+	view, err := s.backend.Node.AtRevision(stream.Context(), request.GetUpToRevision())
+	if err != nil {
+		return s.backend.MapError(stream.Context(), "History", err)
+	}
+	head, upTo := view.KV.Revision(), request.GetUpToRevision()
+	if upTo <= 0 {
+		upTo = head
+	}
+	view.Release()
+	h := history{source: s, stream: stream, upTo: upTo, bytesMax: feedBytesMax, head: head}
+	if ranges := request.GetRanges(); len(ranges) > 0 {
+		h.wanted, h.useIndex = &mvcc.Ranges{}, true
+		for _, r := range ranges {
+			h.wanted.Add(r.GetKey(), r.GetRangeEnd())
+		}
+	}
+	if n := int(request.GetMessageBytesMax()); n > 0 {
+		h.bytesMax = min(n, feedBytesMax)
+	}
+	return s.backend.MapError(stream.Context(), "History", h.run(stream.Context(), request.GetAfterRevision()))
+}
+
+// historyStepMax bounds the revisions that one step reads one by one from the store, to about as much as historyStep.
+const historyStepMax = 500
+
+// history is one History call on its way.
+type history struct {
+	source   *Source
+	stream   consensusv1.Consensus_HistoryServer
+	wanted   *mvcc.Ranges // nil: all keys
+	useIndex bool         // wanted has so few keys that the index is asked, as far as is known
+	past     *mvcc.Past   // what it knows; nil: ask
+	upTo     int64
+	bytesMax int
+	head     int64 // of the store, after the last reading
+}
+
+func (h *history) run(ctx context.Context, position int64) error {
+	out := coalescer{send: h.send, bytesMax: min(h.bytesMax, coalesceBytes), from: position, to: position}
+	for position < h.upTo {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		var revisions []*feedv1.Revision
+		var next int64
+		read := func() (covered int64, _ []*feedv1.Revision, err error) {
+			revisions, next, err = h.next(position)
+			return next - position, revisions, err
+		}
+		var err error
+		if h.wanted == nil { // what a hub misses of the live changes is not kept waiting
+			_, _, err = read()
+		} else {
+			err = h.source.throttle.do(ctx, h, read)
+		}
+		if err != nil {
+			return cmp.Or(out.flush(), err)
+		}
+		// Without a view in the hand, and when it is others' turn: the follower may be slow to take the message.
+		if err := out.add(revisions, next); err != nil {
+			return err
+		}
+		position = next
+	}
+	return out.flush()
+}
+
+// next gives one reading of the revisions behind a position, and up to where it goes.
+func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
+	if h.useIndex {
+		if revisions, reached, ok, err := h.fromIndex(position); ok || err != nil {
+			return revisions, reached, err
+		}
+	}
+	if runs, ok := h.source.ring.Between(position, h.upTo, h.bytesMax); ok && len(runs) > 0 {
+		var wants func(key []byte) bool
+		if h.wanted != nil {
+			wants = h.wanted.Contain
+		}
+		return packed.Select(wants, runs...), runs[len(runs)-1].Last(), nil
+	}
+	return h.fromStore(position)
+}
+
+// fromIndex reads what happened to few keys. It is false where there are more, and where history was compacted: the ring may still hold it.
+func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reached int64, ok bool, err error) {
+	view, err := h.source.backend.Node.Current()
+	if err != nil {
+		return nil, 0, false, err
+	}
+	defer view.Release()
+	m, until := message{bytesMax: h.bytesMax}, time.Now().Add(historyStep)
+	if h.past != nil {
+		reached, ok, err = m.fill(h.past, view, until)
+	}
+	if !ok && err == nil {
+		if h.past, err = view.KV.Past(h.wanted, position+1, min(h.upTo, view.KV.Revision())); h.past == nil {
+			h.useIndex = err != nil // too many keys stay too many; what is compacted lies behind soon
+			if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+				err = nil
+			}
+			return nil, 0, false, err
+		}
+		reached, ok, err = m.fill(h.past, view, until)
+	}
+	if ok && h.past.Told() {
+		h.past = nil
+	}
+	return m.revisions, reached, ok, err
+}
+
+// fromStore reads some revisions from the MVCC history, up to where the ring begins. What lies below the compact revision is gone;
+// the change at the compact revision itself is kept, a deletion too.
+func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
+	view, err := h.source.backend.Node.Current()
+	if err != nil {
+		return nil, 0, err
+	}
+	defer view.Release()
+	last := min(h.upTo, view.KV.Revision())
+	if base, _ := h.source.ring.Span(); base > position {
+		last = min(last, base)
+	}
+	m, options := message{bytesMax: h.bytesMax}, mvcc.HistoryOptions{Match: h.wanted, ScanMax: historyStepMax}
+	reached, err := view.KV.History(view.Values, position+1, last, options, func(rev int64, events []mvcc.Event) bool {
+		return m.add(feedRevision(rev, events))
+	})
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		err = status.Error(codes.OutOfRange, rpctypes.ErrorDesc(rpctypes.ErrGRPCCompacted))
+	}
+	return m.revisions, reached, err
+}
+
+// message gathers revisions up to a bound in bytes, and at least one.
+type message struct {
+	revisions       []*feedv1.Revision
+	bytes, bytesMax int
+}
+
+// add takes a revision, or says that there is no room for it.
+func (m *message) add(revision *feedv1.Revision) bool {
+	size := revision.SizeVT()
+	if m.bytes > 0 && m.bytes+size > m.bytesMax {
+		return false
+	}
+	m.bytes += size
+	m.revisions = append(m.revisions, revision)
+	return true
+}
+
+// fill adds what comes next in a past, and begins no second revision after the given time. reached and ok are those of Past.Next.
+func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reached int64, ok bool, err error) {
+	reached, ok = past.Next(view.KV, func(changes []mvcc.Change) bool {
+		if m.bytes > 0 && time.Now().After(until) {
+			return false
+		}
+		var revision *feedv1.Revision
+		revision, err = storedRevision(changes, view.Values)
+		return err == nil && m.add(revision)
+	})
+	return reached, ok, err
+}
+
+// storedRevision makes the feed's form of the changes of one revision. Key-values are copied as they are stored.
+func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revision, error) {
+	revision := &feedv1.Revision{Revision: changes[0].Rev.Main, Events: make([]*feedv1.Event, len(changes))}
+	for i, c := range changes {
+		event := &feedv1.Event{Key: buffers.Bytes(c.Key), Deleted: c.Deleted, PreviousModRevision: c.Prev.Main}
+		revision.Events[i] = event
+		if c.Deleted {
+			event.Kv = store.Encode(&mvccpb.KeyValue{Key: event.GetKey(), ModRevision: c.Rev.Main})
+			continue
+		}
+		stored, err := values.Encoded(c.Rev)
+		if err != nil {
+			return nil, err
+		}
+		event.Kv = bytes.Clone(stored)
+	}
+	return revision, nil
+}
+
+// feedRevision makes the feed's form of a revision read from the store.
+func feedRevision(rev int64, events []mvcc.Event) *feedv1.Revision {
+	revision := &feedv1.Revision{Revision: rev, Events: make([]*feedv1.Event, len(events))}
+	for i, event := range events {
+		revision.Events[i] = &feedv1.Event{
+			Key: event.Kv.GetKey(), Deleted: event.Type == mvccpb.Event_DELETE, Kv: store.Encode(event.Kv),
+			PreviousModRevision: event.Prev.Main,
+		}
+	}
+	return revision
+}
+
+// send sends the revisions of an interval. One that is longer than a message goes in parts: there is no bound to what one deletion changes, and gRPC
+// has one.
+func (h *history) send(from, to int64, revisions []*feedv1.Revision) error {
+	if len(revisions) == 1 {
+		if parts := splitRevision(revisions[0], h.bytesMax); len(parts) > 1 {
+			for i, part := range parts {
+				message := h.message(from, to, []*feedv1.Revision{part})
+				message.Part, message.Parts = uint32(i+1), uint32(len(parts))
+				if err := h.stream.Send(message); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+	}
+	return h.stream.Send(h.message(from, to, revisions))
+}
+
+func (h *history) message(from, to int64, revisions []*feedv1.Revision) *feedv1.Message {
+	message := h.source.ring.Cursor(h.source.publisher, h.bytesMax).Heartbeat()
+	message.PreviousRevision, message.LastRevision, message.Revisions = from, to, revisions
+	message.HeadRevision = max(message.GetHeadRevision(), to) // the store may be ahead of the ring for a moment
+	return message
+}
+
+// splitRevision cuts a revision between its events into parts of at most so many bytes, and at least one event.
+func splitRevision(r *feedv1.Revision, bytesMax int) (parts []*feedv1.Revision) {
+	events := r.GetEvents()
+	first, bytes := 0, 0
+	cut := func(end int) {
+		parts = append(parts, &feedv1.Revision{
+			Revision: r.GetRevision(), Events: events[first:end:end], SpanContext: r.GetSpanContext(), AppliedUnixNs: r.GetAppliedUnixNs(),
+		})
+		first, bytes = end, 0
+	}
+	for i, e := range events {
+		size := e.SizeVT()
+		if i > first && bytes+size > bytesMax {
+			cut(i)
+		}
+		bytes += size
+	}
+	cut(len(events))
+	return parts
+}

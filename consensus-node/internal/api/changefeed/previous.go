@@ -1,0 +1,94 @@
+package changefeed
+
+import (
+	"bytes"
+	"context"
+	"math"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// previousBytesMax bounds the values of one answer to a look-up, beside its last one.
+const previousBytesMax = 4 << 20
+
+// PreviousValues looks key-values up by exactly (key, mod revision): those of the first keys that were asked for, and at least one.
+func (s *Source) PreviousValues(ctx context.Context, request *consensusv1.PreviousValuesRequest) (*consensusv1.PreviousValuesResponse, error) {
+	newest := int64(0)
+	for _, key := range request.GetKeys() {
+		newest = max(newest, key.GetModRevision())
+	}
+	bounded, cancel := context.WithTimeout(ctx, s.backend.Limits.RequestTimeout)
+	defer cancel()
+	view, err := s.backend.Node.AtRevision(bounded, newest)
+	if err != nil {
+		return nil, s.backend.MapError(ctx, "PreviousValues", err)
+	}
+	defer view.Release()
+	kvs, err := valuesAt(bounded, view, request.GetKeys())
+	if err != nil {
+		return nil, s.backend.MapError(ctx, "PreviousValues", err)
+	}
+	return &consensusv1.PreviousValuesResponse{Kvs: kvs}, nil
+}
+
+// valuesAt gives the encoded key-values of as many keys as make an answer, while somebody waits for it.
+func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (kvs [][]byte, err error) {
+	size := 0
+	for _, key := range keys {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		kv, err := valueAt(view, key.GetKey(), key.GetModRevision())
+		if err != nil {
+			return nil, err
+		}
+		var encoded []byte
+		if kv != nil {
+			if encoded, err = proto.Marshal(kv); err != nil {
+				return nil, err
+			}
+		}
+		kvs = append(kvs, encoded)
+		if size += len(encoded); size >= previousBytesMax {
+			break
+		}
+	}
+	return kvs, nil
+}
+
+// valueAt gives the key-value that a change at exactly that revision left, or nil if compaction has dropped it.
+func valueAt(view *node.View, key []byte, modRevision int64) (*mvccpb.KeyValue, error) {
+	at := max(modRevision, view.KV.CompactRevision())
+	response, err := view.KV.Range(&pb.RangeRequest{Key: key, Revision: at}, view.Values)
+	if err != nil {
+		return nil, err
+	}
+	for _, kv := range response.GetKvs() {
+		if kv.GetModRevision() == modRevision {
+			return kv, nil
+		}
+	}
+	if at == modRevision {
+		return nil, nil
+	}
+	return storedAt(view.Values, key, modRevision)
+}
+
+// storedAt looks through all that a revision changed. The index does not tell what is compacted, but that stays in the database for a while, and a
+// watch that was told of the next change just before the compaction still wants it.
+func storedAt(changes mvcc.Changes, key []byte, modRevision int64) (found *mvccpb.KeyValue, err error) {
+	from, to := mvcc.Revision{Main: modRevision}, mvcc.Revision{Main: modRevision, Sub: math.MaxInt64}
+	err = changes.Scan(from, to, func(_ mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error {
+		if !tombstone && bytes.Equal(kv.GetKey(), key) {
+			found = proto.CloneOf(kv) // it is ours only now
+		}
+		return nil
+	})
+	return found, err
+}

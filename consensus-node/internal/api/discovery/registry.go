@@ -1,0 +1,163 @@
+package discovery
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+)
+
+// Ended Join streams are remembered for so long, and at most so many, so that `holdfast status` can
+// show a crashed service as down.
+const (
+	endedRetention = 5 * time.Minute
+	endedMax       = 1024
+)
+
+// Registry holds which services are joined to this node, and which were recently. It is soft state: a
+// service is joined for as long as its Join stream lives.
+type Registry struct {
+	mu       sync.Mutex
+	next     uint64
+	services map[uint64]registration
+	ended    []registration // oldest first
+	busy     bool
+	changed  chan struct{}
+}
+
+// registration is the last announcement on a Join stream, and when it arrived.
+type registration struct {
+	announced *consensusv1.Announcement
+	at        time.Time
+	endedAt   time.Time // zero while the stream lives
+	// listed is the announcement without its health, for Topology.
+	listed *consensusv1.Announcement
+}
+
+func newRegistration(a *consensusv1.Announcement) registration {
+	listed := proto.CloneOf(a)
+	listed.Health = nil
+	return registration{announced: a, at: time.Now(), listed: listed}
+}
+
+// NewRegistry makes an empty registry.
+func NewRegistry() *Registry {
+	return &Registry{services: map[uint64]registration{}, changed: make(chan struct{})}
+}
+
+// Changed wakes every Join stream: what a Topology says may have changed. It does not block.
+func (r *Registry) Changed() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.wake()
+}
+
+// SetBusy has the node say that it has no processor time to spare, or has again.
+func (r *Registry) SetBusy(busy bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.busy = busy
+	r.wake()
+}
+
+func (r *Registry) isBusy() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.busy
+}
+
+func (r *Registry) wake() {
+	close(r.changed)
+	r.changed = make(chan struct{})
+}
+
+// watch gives a channel that is closed at the next change.
+func (r *Registry) watch() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
+}
+
+func (r *Registry) add(a *consensusv1.Announcement) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.next++
+	r.services[r.next] = newRegistration(a)
+	r.wake()
+	return r.next
+}
+
+// set replaces what a service said of itself, unless its stream has ended: a last message may be read after that.
+func (r *Registry) set(id uint64, a *consensusv1.Announcement) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before, joined := r.services[id]
+	if !joined {
+		return
+	}
+	r.services[id] = newRegistration(a)
+	if !proto.Equal(before.listed, r.services[id].listed) { // most announcements are heartbeats
+		r.wake()
+	}
+}
+
+func (r *Registry) remove(id uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := r.services[id]
+	last.endedAt = time.Now()
+	delete(r.services, id)
+	r.ended = slices.DeleteFunc(r.ended, func(old registration) bool {
+		return time.Since(old.endedAt) > endedRetention || proto.Equal(old.listed, last.listed)
+	})
+	r.ended = append(r.ended[max(0, len(r.ended)+1-endedMax):], last)
+	r.wake()
+}
+
+// registrations returns the live Join streams and those that ended recently.
+func (r *Registry) registrations() []*statusv1.Registration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var all []*statusv1.Registration
+	for _, one := range append(slices.Collect(maps.Values(r.services)), r.ended...) {
+		if ended := !one.endedAt.IsZero(); !ended || time.Since(one.endedAt) <= endedRetention {
+			all = append(all, &statusv1.Registration{
+				Announcement: one.announced, AgeMs: uint64(time.Since(one.at).Milliseconds()), Ended: ended,
+			})
+		}
+	}
+	return all
+}
+
+// list gives the announced services in a stable order; of a service that is joined twice (it comes back before its old stream
+// is seen to be dead) the latest start counts.
+func (r *Registry) list() []*consensusv1.Announcement {
+	type identity struct {
+		kind consensusv1.ServiceKind
+		name string
+	}
+	r.mu.Lock()
+	latest := map[identity]*consensusv1.Announcement{}
+	for _, one := range r.services {
+		a := one.listed
+		key := identity{a.GetKind(), a.GetName()}
+		if other := latest[key]; other == nil || other.GetRun() <= a.GetRun() {
+			latest[key] = a
+		}
+	}
+	r.mu.Unlock()
+	list := make([]*consensusv1.Announcement, 0, len(latest))
+	for _, a := range latest {
+		list = append(list, a)
+	}
+	slices.SortFunc(list, func(a, b *consensusv1.Announcement) int {
+		return cmp.Or(cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetName(), b.GetName()))
+	})
+	return list
+}

@@ -1,0 +1,69 @@
+package discovery
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/leaks"
+)
+
+func TestMain(m *testing.M) { leaks.Main(m) }
+
+// What a service says after its stream has ended does not bring it back.
+func TestALateAnnouncementDoesNotStay(t *testing.T) {
+	r := NewRegistry()
+	id := r.add(&consensusv1.Announcement{Name: "hub", Run: 1})
+	r.set(id, &consensusv1.Announcement{Name: "hub", Run: 1, Draining: true})
+	require.True(t, r.list()[0].GetDraining())
+	r.remove(id)
+	r.set(id, &consensusv1.Announcement{Name: "hub", Run: 1})
+	require.Empty(t, r.list())
+}
+
+// Of a service that is joined twice the latest start counts, until that one goes.
+func TestTheLatestStartCounts(t *testing.T) {
+	r := NewRegistry()
+	old := r.add(&consensusv1.Announcement{Name: "hub", Run: 1})
+	again := r.add(&consensusv1.Announcement{Name: "hub", Run: 2})
+	require.Len(t, r.list(), 1)
+	require.EqualValues(t, 2, r.list()[0].GetRun())
+	r.remove(again)
+	require.EqualValues(t, 1, r.list()[0].GetRun())
+	changed := r.watch()
+	r.remove(old)
+	<-changed
+	require.Empty(t, r.list())
+}
+
+func TestHeartbeatsDoNotChangeTheTopology(t *testing.T) {
+	r := NewRegistry()
+	id := r.add(&consensusv1.Announcement{Name: "hub"})
+	changed := r.watch()
+	r.set(id, &consensusv1.Announcement{Name: "hub", Health: &consensusv1.ServiceHealth{Lag: 5}})
+	require.Equal(t, changed, r.watch())
+	require.Nil(t, r.list()[0].GetHealth())
+	require.EqualValues(t, 5, r.registrations()[0].GetAnnouncement().GetHealth().GetLag())
+}
+
+func TestEndedStreamsAreKeptWithinLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRegistry()
+		id := r.add(&consensusv1.Announcement{Name: "hub"})
+		time.Sleep(time.Hour)
+		r.remove(id)
+		time.Sleep(endedRetention)
+		require.Empty(t, r.list())
+		require.True(t, r.registrations()[0].GetEnded())
+		time.Sleep(time.Second)
+		require.Empty(t, r.registrations())
+
+		for run := range uint64(endedMax + 1) {
+			r.remove(r.add(&consensusv1.Announcement{Name: "hub", Run: run}))
+		}
+		require.Len(t, r.registrations(), endedMax)
+	})
+}

@@ -1,0 +1,126 @@
+// Package discovery tracks the proxies, watch-hubs and lease-services that are connected to this node,
+// and sends them the cluster's topology.
+package discovery
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/version"
+)
+
+// Service implements the Join call of the Consensus service, and statusv1.NodeServer.
+type Service struct {
+	statusv1.UnimplementedNodeServer
+	backend  *backend.Backend
+	registry *Registry
+}
+
+// New returns a Service that records its callers in registry.
+func New(b *backend.Backend, registry *Registry) *Service {
+	return &Service{backend: b, registry: registry}
+}
+
+// topologyInterval is how often a caller of Join hears of this node though nothing has changed: a network that drops packets ends no
+// stream, and what a node that has gone silent said last must not count for long.
+const topologyInterval = time.Second
+
+// Join registers the caller for as long as its stream lives and tells it the topology: at once, at each change and every topologyInterval.
+func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return backend.EndOfStream(err)
+	}
+	id := s.registry.add(first)
+	defer s.registry.remove(id)
+
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	go func() {
+		for {
+			next, err := stream.Recv()
+			if err != nil {
+				cancel(err)
+				return
+			}
+			s.registry.set(id, next)
+		}
+	}()
+	return backend.EndOfStream(s.sendTopologies(ctx, stream))
+}
+
+func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer) error {
+	var last *consensusv1.Topology
+	ticker := clock.Boottime{}.NewTicker(topologyInterval)
+	defer ticker.Stop()
+	for {
+		_, leaderChanged := s.backend.Raft.Leadership()
+		changed := s.registry.watch()
+		topology, err := s.topology()
+		if err != nil {
+			return err
+		}
+		if !proto.Equal(topology, last) {
+			if err := stream.Send(proto.CloneOf(topology)); err != nil {
+				return fmt.Errorf("sending a topology: %w", err)
+			}
+			last = topology
+		}
+		select {
+		case <-changed:
+		case <-leaderChanged:
+		case <-ticker.C():
+			last = nil
+		case <-s.backend.Raft.Stopped():
+			return rpctypes.ErrGRPCStopped
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (s *Service) topology() (*consensusv1.Topology, error) {
+	view, err := s.backend.Node.Current()
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	raft := s.backend.Raft.Status()
+	topology := &consensusv1.Topology{
+		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
+		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
+	}
+	// A node that is not in its list has just joined, and its list is one of long ago; or it was removed.
+	if _, ok := view.Members.Get(s.backend.MemberID); !ok {
+		return topology, nil
+	}
+	topology.MembersVersion = view.Members.Changes()
+	for _, m := range view.Members.Members() {
+		topology.Members = append(topology.Members, &consensusv1.Member{
+			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner,
+		})
+	}
+	return topology, nil
+}
+
+// Describe returns the node's version, the alarms that it has applied, and the services that it knows.
+func (s *Service) Describe(context.Context, *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
+	view, err := s.backend.Node.Current()
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	response := &statusv1.DescribeResponse{Version: version.Holdfast, Services: s.registry.registrations()}
+	for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {
+		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
+	}
+	return response, nil
+}

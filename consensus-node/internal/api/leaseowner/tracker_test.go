@@ -1,0 +1,109 @@
+package leaseowner
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/liveness"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/leaks"
+)
+
+func TestMain(m *testing.M) { leaks.Main(m) }
+
+// A leader that was deposed and leads again knows nothing of what another leader confirmed meanwhile: it counts from its new start,
+// whoever tells the keeper first.
+func TestARegainedLeadershipStartsAnew(t *testing.T) {
+	var now time.Duration
+	l := newTracker(func() time.Duration { return now })
+	instance := &feedv1.Instance{Name: "a", Incarnation: 1}
+	view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{instance}}
+	departs := func(term uint64) (departs bool) {
+		l.at(term, func(keeper *liveness.Keeper, now time.Duration) { departs = keeper.Decide(now, view) != nil })
+		return departs
+	}
+	l.at(1, func(keeper *liveness.Keeper, now time.Duration) { keeper.Heartbeat(now, instance, false) })
+	now += 10 * liveness.Removal
+	require.False(t, departs(3), "another leader may just have confirmed it")
+	now += liveness.Removal
+	require.False(t, departs(3))
+	require.False(t, departs(1), "asked with an outdated leadership nothing is decided")
+	now += 2 * liveness.Margin
+	require.True(t, departs(3))
+	require.False(t, departs(0))
+}
+
+// A removal whose proposal ended without an outcome stands, although the instance speaks again, until its fate is known; and whatever
+// that is, it holds up nobody after that.
+func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
+	refused := func(err error) propose.Outcome {
+		return propose.Outcome{Outcome: apply.Outcome{Err: err}, NotProposed: true}
+	}
+	said := func(err error) propose.Outcome { return propose.Outcome{Outcome: apply.Outcome{Err: err}} }
+	instance := &feedv1.Instance{Name: "a", Incarnation: 1}
+	view := &feedv1.View{Epoch: 4, Instances: []*feedv1.Instance{instance}}
+	for name, settle := range map[string]func(t *testing.T, l *tracker){
+		"the proposal after it is applied": func(t *testing.T, l *tracker) {
+			t.Helper()
+			require.NoError(t, l.ended(1, l.due(1, view), said(nil)))
+		},
+		"the proposal after it comes too late": func(t *testing.T, l *tracker) {
+			t.Helper()
+			require.NoError(t, l.ended(1, l.due(1, view), said(lease.ErrEpoch)))
+		},
+		"it is seen to have been applied": func(t *testing.T, l *tracker) {
+			t.Helper()
+			require.Nil(t, l.due(1, &feedv1.View{Epoch: 5}).GetDeparted())
+		},
+		"another term begins": func(t *testing.T, l *tracker) {
+			t.Helper()
+			require.Nil(t, l.due(2, view))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var now time.Duration
+			l := newTracker(func() time.Duration { return now })
+			require.Nil(t, l.due(1, view))
+			now = liveness.Removal + 2*liveness.Margin
+			removal := l.due(1, view)
+			require.Len(t, removal.GetDeparted(), 1)
+			speak := func(term uint64) {
+				l.at(term, func(keeper *liveness.Keeper, now time.Duration) { keeper.Heartbeat(now, instance, false) })
+			}
+			require.NoError(t, l.ended(1, removal, refused(rpctypes.ErrGRPCRequestTooManyRequests)), "it never happens")
+			speak(1)
+			require.Nil(t, l.due(1, view), "decided anew")
+
+			now *= 2
+			removal = l.due(1, view)
+			require.ErrorIs(t, l.ended(1, removal, said(rpctypes.ErrGRPCTimeout)), errOutcomeUnknown)
+			speak(1)
+			l.at(0, func(*liveness.Keeper, time.Duration) {}) // told late by who saw no leadership yet
+			speak(1)
+			require.Same(t, removal, l.due(1, view))
+			require.ErrorIs(t, l.ended(1, removal, refused(rpctypes.ErrGRPCRequestTooManyRequests)), errOutcomeUnknown, "the first may still happen")
+			settle(t, l)
+			speak(2)
+			require.Nil(t, l.due(2, view))
+		})
+	}
+}
+
+// The keys of many leases that expire together are deleted by several entries, so that writes come in between; so are many without keys.
+func TestExpiriesAreCutByTheirKeys(t *testing.T) {
+	on := map[int64]int{1: 600, 2: 424, 3: 1, 5: 5000, 6: 1}
+	keys := func(id int64, most int) int { return min(on[id], most) }
+	require.Equal(t, [][]int64{{1, 2}, {3, 4}, {5}, {6, 7, 8}}, splitExpiries([]int64{1, 2, 3, 4, 5, 6, 7, 8}, keys))
+	require.Equal(t, [][]int64{{4, 7}}, splitExpiries([]int64{4, 7}, keys))
+	var sizes []int
+	for _, piece := range splitExpiries(make([]int64, 2500), keys) {
+		sizes = append(sizes, len(piece))
+	}
+	require.Equal(t, []int{1024, 1024, 452}, sizes)
+}

@@ -1,0 +1,63 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// defragment goes on if its caller does not wait any longer, as etcd's does: it ends with the database at the latest. Callers who come while
+// one is under way share the next.
+func (s *Service) Defragment(ctx context.Context, _ *consensusv1.Call, _ *pb.DefragmentRequest) (proto.Message, error) {
+	err := s.defragmenting.do(ctx, func() error { return s.defragmentOnce(context.WithoutCancel(ctx)) })
+	if err != nil {
+		return nil, err
+	}
+	return &pb.DefragmentResponse{}, nil // without a header, as etcd's
+}
+
+func (s *Service) defragmentOnce(ctx context.Context) error {
+	release, err := s.claimCopy(s.backend.Store.SizeInUse())
+	if err != nil {
+		return status.Errorf(codes.ResourceExhausted, "holdfast: %v: make room on it, and defragment then", err)
+	}
+	defer release()
+	before, start := s.backend.Store.Size(), time.Now()
+	if err := s.backend.Store.Defragment(ctx); err != nil {
+		s.backend.Logger.Warn("the database was not defragmented", "error", err)
+		return err
+	}
+	s.backend.Logger.Info("the database is defragmented",
+		"bytes_before", before, "bytes_after", s.backend.Store.Size(), "took", time.Since(start).String())
+	return nil
+}
+
+// compacted waits until the compaction at a revision is done, and committed: no crash brings back what was dropped, and the space is
+// free. If apply refused it since the revision was compacted before, the last compaction is waited for, as in etcd, and the refusal given then.
+func (s *Service) AwaitCompaction(ctx context.Context, revision int64, outcome error) error {
+	if errors.Is(outcome, rpctypes.ErrGRPCCompacted) {
+		view, err := s.backend.Node.Current()
+		if err != nil {
+			return err
+		}
+		revision = view.KV.CompactRevision()
+		view.Release()
+	} else if outcome != nil {
+		return outcome
+	}
+	if err := s.backend.Node.AwaitCompacted(ctx, revision); err != nil {
+		return err
+	}
+	if err := s.backend.Store.Flush(ctx); err != nil {
+		return err
+	}
+	return outcome
+}

@@ -1,0 +1,67 @@
+package maintenance
+
+import (
+	"context"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/version"
+)
+
+// errNoDowngrade answers where etcd would begin one.
+var errNoDowngrade = status.Error(codes.Unimplemented, "holdfast: a downgrade is not implemented: there is no older version of Holdfast to go to")
+
+// downgrade has etcd's answers for what etcd refuses, for whether the cluster version allows a target, and for a cancellation when nothing
+// is in progress, which nothing ever is.
+func (s *Service) Downgrade(ctx context.Context, _ *consensusv1.Call, request *pb.DowngradeRequest) (proto.Message, error) {
+	switch action := request.GetAction(); action {
+	case pb.DowngradeRequest_VALIDATE, pb.DowngradeRequest_ENABLE:
+		if err := checkDowngrade(request.GetVersion()); err != nil {
+			return nil, err
+		}
+		if action == pb.DowngradeRequest_ENABLE {
+			return nil, errNoDowngrade
+		}
+	case pb.DowngradeRequest_CANCEL:
+	default:
+		return nil, status.Error(codes.Unknown, "etcdserver: unknown method")
+	}
+	view, err := s.backend.LinearView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	return &pb.DowngradeResponse{Header: s.backend.Header(view.KV.Revision()), Version: shortVersion(version.ClusterAPI)}, nil
+}
+
+// checkDowngrade refuses a target: etcd goes back by one minor version and no other.
+func checkDowngrade(text string) error {
+	if end := strings.IndexAny(text, "-+"); end > 0 { // a pre-release or build counts as its version
+		text = text[:end]
+	}
+	target, err := member.ParseVersion(text)
+	if err != nil {
+		return rpctypes.ErrGRPCWrongDowngradeVersionFormat
+	}
+	present, err := member.ParseVersion(version.ClusterAPI)
+	if err != nil {
+		return err
+	}
+	if target.Major != present.Major || target.Minor+1 != present.Minor {
+		return rpctypes.ErrGRPCInvalidDowngradeTargetVersion
+	}
+	return nil
+}
+
+// shortVersion is the major and minor part.
+func shortVersion(text string) string {
+	parts := strings.SplitN(text, ".", 3)
+	return strings.Join(parts[:min(len(parts), 2)], ".")
+}

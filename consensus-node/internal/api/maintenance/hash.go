@@ -1,0 +1,94 @@
+package maintenance
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// Hash returns the hash of the whole database.
+func (s *Service) Hash(ctx context.Context, call *consensusv1.Call, _ *pb.HashRequest) (proto.Message, error) {
+	if err := s.catchUp(ctx, call, 0); err != nil {
+		return nil, err
+	}
+	view, err := s.backend.Node.Current()
+	if err != nil {
+		return nil, err
+	}
+	revision := view.KV.Revision()
+	view.Release()
+	unlock, err := s.lockHash(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	began := time.Now()
+	sum, err := s.backend.Store.Hash(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.backend.Observer.Hashed(false, time.Since(began))
+	return &pb.HashResponse{Header: s.backend.Header(revision), Hash: sum}, nil
+}
+
+// HashKV returns the hash of the keys up to a revision.
+func (s *Service) HashKV(ctx context.Context, call *consensusv1.Call, request *pb.HashKVRequest) (proto.Message, error) {
+	if err := s.catchUp(ctx, call, request.GetRevision()); err != nil {
+		return nil, err
+	}
+	unlock, err := s.lockHash(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	view, err := s.backend.Node.Current()
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	began := time.Now()
+	hash, err := view.Hash(ctx, request.GetRevision())
+	if err != nil {
+		return nil, err
+	}
+	s.backend.Observer.Hashed(true, time.Since(began))
+	return &pb.HashKVResponse{
+		Header: s.backend.Header(view.KV.Revision()), Hash: hash.Hash, CompactRevision: hash.CompactRevision, HashRevision: hash.Revision,
+	}, nil
+}
+
+// lockHash waits until no other hash is made: each keeps a processor busy for as long as it takes to read all that is stored. No view may be held
+// meanwhile, which would keep what the database has dropped since.
+func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
+	select {
+	case s.hashing <- struct{}{}:
+		return func() { <-s.hashing }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// catchUp waits until this member has what the caller has seen, and then for what was acknowledged before the call, as caughtUp does. For a
+// revision that this member does not know it waits as readAhead does.
+func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision int64) error {
+	bounded, cancel := context.WithTimeout(ctx, s.backend.Timeout(call))
+	defer cancel()
+	view, err := s.backend.Node.AtRevision(bounded, call.GetMinRevision())
+	if err != nil {
+		return err
+	}
+	known := revision <= view.KV.Revision()
+	view.Release()
+	if known || s.backend.Raft.Status().Leader == 0 {
+		bounded, cancel = context.WithTimeout(bounded, s.backend.Limits.CatchUpTimeout)
+		defer cancel()
+	}
+	if view, err = s.backend.Node.Linearize(bounded); err == nil {
+		view.Release()
+	}
+	return nil // else there is what there is
+}

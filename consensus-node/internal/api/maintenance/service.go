@@ -1,0 +1,101 @@
+// Package maintenance serves the requests about one member and its database: status, leader transfer,
+// defragmentation, hashes, snapshots and downgrade.
+package maintenance
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/version"
+)
+
+// Service implements the methods of etcd's Maintenance service, except Alarm.
+type Service struct {
+	backend       *backend.Backend
+	quotaBytes    int64
+	claimCopy     func(bytes int64) (release func(), err error)
+	defragmenting sharedWork
+	hashing       chan struct{} // holds a token while a hash is computed
+}
+
+// New returns a Service. claimCopy reserves disk space for a copy of the database until release is
+// called, or fails if the copy would fill the disk.
+func New(b *backend.Backend, quotaBytes int64, claimCopy func(bytes int64) (release func(), err error)) *Service {
+	return &Service{backend: b, quotaBytes: quotaBytes, claimCopy: claimCopy, hashing: make(chan struct{}, 1)}
+}
+
+// Status describes this member. It also works without a leader.
+func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View) (proto.Message, error) {
+	view, err := s.backend.RecentView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	raft := s.backend.Raft.Status()
+	response := &pb.StatusResponse{
+		Header:           s.backend.Header(view.KV.Revision()),
+		Version:          version.API,
+		DbSize:           s.backend.Store.Size(),
+		DbSizeInUse:      s.backend.Store.SizeInUse(),
+		DbSizeQuota:      s.quotaBytes,
+		Leader:           raft.Leader,
+		RaftIndex:        raft.Commit,
+		RaftTerm:         raft.Term,
+		RaftAppliedIndex: view.Index,
+		IsLearner:        raft.Learner,
+		StorageVersion:   version.API,
+		DowngradeInfo:    &pb.DowngradeInfo{},
+	}
+	response.Header.RaftTerm = raft.Term // the term may have changed between the two reads
+	if raft.Leader == 0 {
+		response.Errors = append(response.Errors, rpctypes.ErrNoLeader.Error())
+	}
+	if fault := s.backend.Raft.Fault(); fault != nil {
+		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
+	}
+	for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {
+		response.Errors = append(response.Errors, alarm.String())
+	}
+	return response, nil
+}
+
+// errTransferTimeout is etcd's text, under the code that etcd gives to what its table of errors does not hold.
+var errTransferTimeout = status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")
+
+// MoveLeader transfers leadership to another voter and waits until it leads.
+func (s *Service) MoveLeader(ctx context.Context, request *pb.MoveLeaderRequest, view *node.View) (proto.Message, error) {
+	raft := s.backend.Raft.Status()
+	if raft.Leader != raft.ID {
+		return nil, rpctypes.ErrGRPCNotLeader
+	}
+	target, ok := view.Members.Get(request.GetTargetID())
+	if !ok || target.Learner {
+		return nil, rpctypes.ErrGRPCBadLeaderTransferee
+	}
+	response := &pb.MoveLeaderResponse{} // without a header, as etcd's
+	if target.ID == raft.ID {
+		return response, nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, s.backend.Limits.RequestTimeout)
+	defer cancel()
+	switch err := s.backend.Raft.TransferLeader(bounded, target.ID); {
+	case errors.Is(err, raftnode.ErrFaultyTransferee):
+		return nil, rpctypes.ErrGRPCBadLeaderTransferee
+	case err != nil:
+		return nil, errTransferTimeout
+	}
+	if next, err := s.backend.Raft.NextLeader(bounded, raft.Term); err != nil || next != target.ID { // it was asked to lead, and may have lost
+		return nil, errTransferTimeout
+	}
+	return response, nil
+}

@@ -1,0 +1,67 @@
+package membership
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// Change is a change of the member list that somebody asks for.
+type Change struct {
+	kind    member.Kind
+	context *journalv1.MemberContext
+}
+
+// Add returns the change that adds a member, with a new ID.
+func Add(request *pb.MemberAddRequest) (*Change, error) {
+	urls, err := checkPeerURLs(request.GetPeerURLs())
+	slices.Sort(urls)
+	return &Change{member.Add, &journalv1.MemberContext{
+		MemberId: member.NewID(urls, time.Now().Unix()), PeerUrls: urls, Learner: request.GetIsLearner(),
+	}}, err
+}
+
+// Update returns the change that replaces a member's peer URLs. etcd does not validate them, and its
+// members then exit on URLs that they cannot use.
+func Update(request *pb.MemberUpdateRequest) (*Change, error) {
+	urls, err := checkPeerURLs(request.GetPeerURLs())
+	return &Change{member.Update, &journalv1.MemberContext{MemberId: request.GetID(), PeerUrls: urls}}, err
+}
+
+// Remove returns the change that removes a member.
+func Remove(request *pb.MemberRemoveRequest) (*Change, error) {
+	return &Change{member.Remove, &journalv1.MemberContext{MemberId: request.GetID()}}, nil
+}
+
+// Promote returns the change that makes a learner a voter.
+func Promote(request *pb.MemberPromoteRequest) (*Change, error) {
+	return &Change{member.Promote, &journalv1.MemberContext{MemberId: request.GetID()}}, nil
+}
+
+// checkPeerURLs applies the rules of a member's own flags, and gives the texts without the white space around them.
+func checkPeerURLs(texts []string) ([]string, error) {
+	if len(texts) == 0 {
+		return nil, rpctypes.ErrGRPCMemberBadURLs
+	}
+	urls := make([]string, 0, len(texts))
+	for _, text := range texts {
+		u, err := url.Parse(strings.TrimSpace(text))
+		if err != nil {
+			return nil, rpctypes.ErrGRPCMemberBadURLs
+		}
+		// etcd takes more than that. A member could neither be started with such a URL, nor remove itself from the quorum that lacks it.
+		if advertised := config.NewURLs(config.Advertise); advertised.Set(u.String()) != nil || len(advertised.List()) != 1 { // an empty text is no URL
+			return nil, rpctypes.ErrGRPCMemberBadURLs
+		}
+		urls = append(urls, u.String())
+	}
+	return urls, nil
+}

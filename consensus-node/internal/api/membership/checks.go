@@ -1,0 +1,122 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// checkChange makes etcd's checks before a change is proposed. What remains (whether the member is there, whether a URL is taken) is
+// checked when it is applied.
+func (m *Manager) checkChange(ctx context.Context, change *Change) error {
+	view, err := m.backend.Node.Current()
+	if err != nil {
+		return err
+	}
+	list := view.Members
+	view.Release()
+	if change.kind == member.Promote {
+		if err := m.checkLearner(ctx, change.context.GetMemberId()); err != nil {
+			return err
+		}
+	}
+	if m.backend.Limits.StrictReconfig {
+		if err := m.checkReconfig(list, change); err != nil {
+			return err
+		}
+	}
+	if change.context.GetMemberId() == 0 { // which means something else to raft
+		return rpctypes.ErrGRPCMemberNotFound
+	}
+	return nil
+}
+
+// checkReconfig refuses what could leave the cluster without a quorum.
+func (m *Manager) checkReconfig(list *member.List, change *Change) error {
+	if err := list.CheckQuorum(change.kind, change.context); err != nil {
+		return err
+	}
+	switch change.kind {
+	case member.Add:
+		return m.checkHealthyToAdd(list)
+	case member.Remove:
+		return m.checkHealthyToRemove(list, change.context.GetMemberId())
+	case member.Promote, member.Update:
+	}
+	return nil
+}
+
+// awaitLearner gives a learner that is not in sync a moment to catch up. One that has just started
+// reports that it is ready before the leader has seen its acknowledgements.
+func (m *Manager) awaitLearner(ctx context.Context, id uint64) {
+	const timeout, poll = 2 * time.Second, 10 * time.Millisecond
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, min(timeout, time.Until(deadline)/2))
+	defer cancel()
+	for errors.Is(m.checkLearner(ctx, id), rpctypes.ErrGRPCLearnerNotReady) {
+		if clock.Pause(ctx, poll) != nil {
+			return
+		}
+	}
+}
+
+// checkLearner refuses the promotion of a member that has less than nine tenths of the leader's log.
+func (m *Manager) checkLearner(ctx context.Context, id uint64) error {
+	peers, err := m.backend.Raft.Peers(ctx)
+	if err != nil {
+		return err
+	}
+	if peers == nil {
+		return &raftnode.NotLeaderError{Leader: m.backend.Raft.Status().Leader}
+	}
+	learner, ok := peers[id]
+	if !ok {
+		return rpctypes.ErrGRPCMemberNotFound
+	}
+	const readyShare = 0.9
+	if float64(learner.Match) < readyShare*float64(peers[m.backend.MemberID].Match) {
+		return rpctypes.ErrGRPCLearnerNotReady
+	}
+	return nil
+}
+
+// checkHealthyToAdd refuses a new member unless enough voters have been connected to make a quorum with it being down. One voter alone may
+// always grow.
+func (m *Manager) checkHealthyToAdd(list *member.List) error {
+	voters, _ := list.Voters()
+	if voters > 1 && m.connected(list) < (voters+1)/2+1 {
+		return rpctypes.ErrGRPCUnhealthy
+	}
+	return nil
+}
+
+// checkHealthyToRemove refuses the removal of a voter that is up if too few others have been connected. One that is down is no part of
+// the quorum that is at work.
+func (m *Manager) checkHealthyToRemove(list *member.List, id uint64) error {
+	if peer, _ := list.Get(id); peer.Learner || id != m.backend.MemberID && m.activeSince(id).IsZero() {
+		return nil
+	}
+	voters, _ := list.Voters()
+	if m.connected(list)-1 < (voters-1)/2+1 {
+		return rpctypes.ErrGRPCUnhealthy
+	}
+	return nil
+}
+
+// connected counts the voters that have been connected for long enough, this member among them.
+func (m *Manager) connected(list *member.List) int {
+	n := 0
+	for _, peer := range list.Members() {
+		since := m.activeSince(peer.ID)
+		if !peer.Learner && (peer.ID == m.backend.MemberID || !since.IsZero() && time.Since(since) > m.backend.Limits.HealthInterval) {
+			n++
+		}
+	}
+	return n
+}

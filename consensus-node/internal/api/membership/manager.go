@@ -1,0 +1,114 @@
+// Package membership adds, removes, updates and promotes members, with etcd's checks that protect the
+// quorum.
+package membership
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+)
+
+// Manager changes the member list, and implements the SetMember call of the Consensus service.
+type Manager struct {
+	backend     *backend.Backend
+	activeSince func(id uint64) time.Time
+	changing    chan struct{} // holds a token while a change is in progress
+}
+
+// New returns a Manager. activeSince returns the time since which a member has been connected to this
+// one without interruption, or zero if it is not connected.
+func New(b *backend.Backend, activeSince func(id uint64) time.Time) *Manager {
+	return &Manager{backend: b, activeSince: activeSince, changing: make(chan struct{}, 1)}
+}
+
+// ChangeMembers makes a change and returns the answer to the call. A follower redirects the call: only
+// the leader knows a learner's progress and hears from every member.
+func (m *Manager) ChangeMembers(ctx context.Context, call *consensusv1.Call, change *Change) *consensusv1.Answer {
+	answer := m.apply(ctx, call, change)
+	if change.kind == member.Promote && !answer.GetNotProposed() {
+		m.backend.Observer.Promoted(answer.GetMessage())
+	}
+	return answer
+}
+
+func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Change) *consensusv1.Answer {
+	bounded, cancel := context.WithTimeout(ctx, m.backend.Timeout(call))
+	defer cancel()
+	if change.kind == member.Promote {
+		m.awaitLearner(bounded, change.context.GetMemberId())
+	}
+	select { // raft takes one at a time
+	case m.changing <- struct{}{}:
+		defer func() { <-m.changing }()
+	case <-bounded.Done():
+		return m.backend.Failed(ctx, call, rpctypes.ErrGRPCTimeout)
+	}
+	if !m.backend.Leads() {
+		return m.backend.Redirect(ctx, call, m.backend.Raft.Status().Leader)
+	}
+	if err := m.checkChange(bounded, change); err != nil {
+		return m.backend.Refused(ctx, call, err)
+	}
+	if change.kind == member.Remove && change.context.GetMemberId() == m.backend.MemberID {
+		// A leader that is to go hands over first, so that the others need no election. Whoever leads next removes it.
+		if err := m.backend.Raft.HandOver(bounded); err != nil {
+			m.backend.Logger.Info("leadership was not handed over before this member is removed", "error", err)
+		}
+		if !m.backend.Leads() {
+			return m.backend.Redirect(ctx, call, m.backend.Raft.Status().Leader)
+		}
+	}
+	switch outcome := m.proposeChange(bounded, change); {
+	case outcome.NotProposed:
+		return m.backend.Refused(ctx, call, outcome.Err)
+	case outcome.Err != nil:
+		return m.backend.Failed(ctx, call, outcome.Err)
+	default:
+		m.backend.Logger.Info("member list changed", "change", change.kind.String(), "member", change.context.GetMemberId())
+		return m.backend.Applied(call, outcome)
+	}
+}
+
+// proposeChange proposes the change until raft takes it: it refuses one until it knows that the last one, or whatever was on its way when
+// this node began to lead, is applied.
+func (m *Manager) proposeChange(ctx context.Context, change *Change) propose.Outcome {
+	const shortest, longest = time.Millisecond, 100 * time.Millisecond
+	for wait := shortest; ; wait = min(2*wait, longest) {
+		outcome := m.backend.Packer.Change(ctx, func(id uint64) (raftpb.ConfChangeI, error) {
+			change.context.Id = id
+			return member.ConfChange(change.kind, change.context)
+		})
+		if !errors.Is(outcome.Err, raftnode.ErrConfChangeRefused) {
+			return outcome
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+			outcome.Err = rpctypes.ErrGRPCTimeout
+			return outcome
+		}
+	}
+}
+
+// SetMember records a member's name and client URLs.
+func (m *Manager) SetMember(ctx context.Context, self *consensusv1.Member) (*consensusv1.SetMemberResponse, error) {
+	command := &journalv1.Command{Command: &journalv1.Command_MemberAttributes{MemberAttributes: &journalv1.MemberAttributes{
+		Id: self.GetId(), Name: self.GetName(), ClientUrls: self.GetClientUrls(),
+	}}}
+	if _, err := m.backend.ProposeAsLeader(ctx, "SetMember", command); err != nil {
+		return nil, err
+	}
+	return &consensusv1.SetMemberResponse{}, nil
+}

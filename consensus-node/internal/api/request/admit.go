@@ -1,0 +1,61 @@
+package request
+
+import (
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+// origin is the way by which a call reached this node.
+type origin uint8
+
+const (
+	fromProxy  origin = iota // a unary call from a proxy or another member, which can retry it elsewhere
+	fromAdmin                // a unary call on the admin port
+	fromStream               // a call with a streamed response, from a proxy or on the admin port
+)
+
+// role is this member's part in the cluster.
+type role uint8
+
+const (
+	voter role = iota
+	learner
+	// nonMember has not applied its own addition yet, so its state is older than its membership, or it
+	// was removed. etcd serves no clients in that state.
+	nonMember
+)
+
+func (d *Dispatcher) role() role {
+	switch {
+	case d.backend.Raft.Status().Learner:
+		return learner
+	case !d.backend.Node.Lists(d.backend.MemberID):
+		return nonMember
+	}
+	return voter
+}
+
+// errRedirect means that the call was not run and may be sent to another member.
+var errRedirect = errors.New("another member must serve the call")
+
+// admit returns nil if this member may run the call. Every unary and streamed client call passes it
+// before its request is decoded, so a check that applies to all methods, such as authentication, belongs
+// here. It is on the hot path and must not allocate.
+func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
+	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner
+	switch {
+	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
+		return errRedirect
+	case call.GetRequireLeader() && d.backend.Raft.Status().Leader == 0:
+		return rpctypes.ErrGRPCNoLeader
+	case serves:
+		return nil
+	case as == learner:
+		return rpctypes.ErrGRPCNotSupportedForLearner
+	}
+	return rpctypes.ErrGRPCNotLeader
+}

@@ -1,0 +1,256 @@
+// Package request is the path of every client call through a node, whether it comes from a proxy's
+// stream, from a proxy in the same process or from the admin port.
+//
+// Dispatcher.admit decides whether the call may run. The method's entry in the handler table then
+// validates the request as etcd's API layer does, and fixes the values that apply must not choose, such as
+// generated lease IDs and the minimum TTL. Reads run on a published view, and writes go to the packer.
+//
+// To add an RPC, add a row to services/methods and an entry to Dispatcher.newHandlers.
+package request
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// Config holds the dependencies of a Dispatcher.
+type Config struct {
+	Backend     *backend.Backend
+	Guard       *writeguard.Guard
+	Maintenance *maintenance.Service
+	Membership  *membership.Manager
+	// Forward sends a call to the leader.
+	Forward func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+}
+
+// Dispatcher runs calls. It implements the Single and Stream calls of the Consensus service.
+type Dispatcher struct {
+	backend    *backend.Backend
+	guard      *writeguard.Guard
+	membership *membership.Manager
+	forward    func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	handlers   []handler // indexed by consensusv1.Method
+
+	encoders sync.Pool // of *mvcc.Encoder
+	round    readRound
+	lag      lag
+	long     Cancels       // of the proxy in this process
+	checking chan struct{} // holds a token for each large request that is being parsed
+	waiting  chan struct{} // holds a token for each call that waits for long-running work
+}
+
+// New returns a Dispatcher.
+func New(cfg Config) *Dispatcher {
+	d := &Dispatcher{
+		backend: cfg.Backend, guard: cfg.Guard, membership: cfg.Membership, forward: cfg.Forward,
+		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{} }},
+		lag:      lag{backend: cfg.Backend},
+		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
+	}
+	d.handlers = d.newHandlers(cfg.Maintenance)
+	return d
+}
+
+// reply takes the one answer to a call. It does not block.
+type Reply func(*consensusv1.Call, *consensusv1.Answer)
+
+// largeRequest is from how many bytes on a request is checked beside those that came with it. A transaction of 2 MB may have a million parts.
+const largeRequest = 16 << 10
+
+// dispatch starts the calls of one batch. Writes are queued in their order, but for large ones; the linearizable reads share one read index. The
+// long ones among them can be given up by their ids.
+func (d *Dispatcher) Dispatch(ctx context.Context, calls []*consensusv1.Call, long *Cancels, answer Reply) {
+	d.arrive(ctx, fromProxy, long, answer).startAll(calls) //nolint:contextcheck // the arrival carries ctx
+}
+
+func (a *arrival) startAll(calls []*consensusv1.Call) {
+	d, long := a.dispatcher, a.long
+	var linear, local []read
+	for _, call := range calls {
+		if len(call.GetRequest()) > largeRequest {
+			go long.isolate(call.GetId(), a, callerTimeout(call)).startLarge(call)
+			continue
+		}
+		r := a.start(call)
+		if r.long {
+			r = long.begin(call.GetId(), r)
+		}
+		switch {
+		case r.call == nil:
+		case r.linear:
+			linear = append(linear, r)
+		default:
+			local = append(local, r)
+		}
+	}
+	if len(local) > 0 {
+		go d.readLocal(local)
+	}
+	if len(linear) > 0 {
+		d.readLinear(linear...)
+	}
+}
+
+// startLarge starts a call while others are received. Only a few are checked at a time: one may take a hundred times its bytes meanwhile.
+func (a *arrival) startLarge(call *consensusv1.Call) {
+	d := a.dispatcher
+	select {
+	case d.checking <- struct{}{}:
+	case <-a.ctx.Done():
+		a.answer(call, d.backend.Failed(a.ctx, call, a.ctx.Err()))
+		return
+	}
+	r := a.start(call)
+	<-d.checking
+	switch {
+	case r.call == nil:
+	case r.linear:
+		d.readLinear(r)
+	default:
+		d.readLocal([]read{r})
+	}
+}
+
+// Take starts one call of this process's own proxy, and answers it when its outcome is there: before it returns where nothing is to be
+// waited for. Between the two there is no stream, so there are no batches either; what the calls of many clients can share they share all
+// the same. It goes on when its client has gone, unless Cancel is called with the id.
+func (d *Dispatcher) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *consensusv1.Answer)) (id uint64) {
+	a := d.arrive(context.Background(), fromProxy, &d.long, answer)
+	id = d.long.newID()
+	call.Id = id
+	r := a.start(call)
+	if r.long {
+		r = d.long.begin(id, r)
+	}
+	switch {
+	case r.call == nil:
+	case r.linear:
+		d.readLinear(r)
+	case r.long:
+		go d.readSerializable(r)
+	default:
+		a.one[0] = r
+		d.readLocal(a.one[:])
+	}
+	return id
+}
+
+// Cancel tells that nobody waits for the answer to a call any more, which Take gave the id. It is answered all the same, maybe with an error.
+func (d *Dispatcher) Cancel(id uint64) { d.long.Cancel(id) }
+
+// arrival is calls that came together.
+type arrival struct {
+	dispatcher *Dispatcher
+	ctx        context.Context // of the stream that they came on
+	began      time.Time
+	answer     Reply
+	long       *Cancels // of the stream
+	origin     origin
+	role       role
+	one        [1]read // room for the read of a call that came alone
+}
+
+func (d *Dispatcher) arrive(ctx context.Context, from origin, long *Cancels, answer Reply) *arrival {
+	return &arrival{dispatcher: d, ctx: ctx, began: time.Now(), answer: answer, long: long, origin: from, role: d.role()}
+}
+
+// start starts a call, unless it is a read: then it gives back what is to be read.
+func (a *arrival) start(call *consensusv1.Call) read {
+	d := a.dispatcher
+	var work work
+	err := d.admit(call, a.origin, a.role)
+	if err == nil {
+		work, err = d.parse(call)
+	}
+	switch {
+	case errors.Is(err, errRedirect):
+		a.answer(call, d.backend.Redirect(a.ctx, call, 0))
+	case errors.Is(err, writeguard.ErrFull): // as in etcd, the alarm is raised before the client gets the error
+		d.guard.StartNoSpace(func(error) { a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCNoSpace)) })
+	case err != nil:
+		a.answer(call, d.backend.Failed(a.ctx, call, err))
+	case work.write != nil:
+		d.submit(a, call, work)
+	case work.change != nil:
+		change := work.change
+		go func() { a.answer(call, d.membership.ChangeMembers(a.ctx, call, change)) }()
+	case work.task != nil:
+		a.long.isolate(call.GetId(), a, 0).startTask(call, work.task)
+	default:
+		linear, mayLag := work.linear, false
+		if linear || work.keys != (keyRead{}) { // not what is asked about this member
+			if d.lag.redirects() {
+				a.answer(call, d.backend.Redirect(a.ctx, call, d.backend.Raft.Status().Leader))
+				return read{}
+			}
+			mayLag = !linear && d.lag.mayLag()
+		}
+		long := work.long || work.keys.visitsMany(d.backend.Node.Keys(), call)
+		return read{arrival: a, call: call, keys: work.keys, run: work.read, linear: linear || mayLag, mayLag: mayLag, long: long}
+	}
+	return read{}
+}
+
+// startTask runs long-running work on its own goroutine and answers with its result.
+func (a *arrival) startTask(call *consensusv1.Call, run taskFunc) {
+	b := a.dispatcher.backend
+	started := a.dispatcher.wait(func() {
+		response, err := run(a.ctx)
+		if err != nil {
+			a.answer(call, b.Failed(a.ctx, call, err))
+			return
+		}
+		a.answer(call, b.Answer(call, response, revisionOf(response)))
+	})
+	if !started {
+		a.answer(call, b.Failed(a.ctx, call, rpctypes.ErrGRPCRequestTooManyRequests))
+	}
+}
+
+// waitingMax bounds the calls that wait for work of any length on this member. Each is one of the calls in flight, and those are for everybody.
+const waitingMax = 1 << 10
+
+// wait has what may take any time run, unless too many do already.
+func (d *Dispatcher) wait(run func()) bool {
+	select {
+	case d.waiting <- struct{}{}:
+		go func() {
+			defer func() { <-d.waiting }()
+			run()
+		}()
+		return true
+	default:
+		return false
+	}
+}
+
+// answerRead answers a read, and answerWrite a write, and tells the observer. A write that was applied has not failed, whatever came of it: as in
+// etcd this is about those that time out.
+func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer) {
+	a.observe(a.dispatcher.handlers[call.GetMethod()].readKind, answer, answer.GetCode() != uint32(codes.OK))
+	a.answer(call, answer)
+}
+
+func (a *arrival) answerWrite(call *consensusv1.Call, answer *consensusv1.Answer) {
+	a.observe(a.dispatcher.handlers[call.GetMethod()].writeKind, answer, answer.GetCode() == uint32(codes.Unavailable))
+	a.answer(call, answer)
+}
+
+func (a *arrival) observe(kind backend.RequestKind, answer *consensusv1.Answer, failed bool) {
+	if kind != backend.RequestOther && !answer.GetNotProposed() {
+		a.dispatcher.backend.Observer.Request(kind, failed, time.Since(a.began))
+	}
+}

@@ -1,0 +1,164 @@
+package request
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+func TestMain(m *testing.M) { leaks.Main(m) }
+
+// newDispatcher returns a Dispatcher without a quota.
+func newDispatcher(b backend.Backend) *Dispatcher {
+	return New(Config{
+		Backend: &b, Maintenance: maintenance.New(&b, -1, nil),
+		Guard: &writeguard.Guard{Node: b.Node, Raft: b.Raft, Store: b.Store, QuotaBytes: -1},
+	})
+}
+
+func TestEveryMethodHasAHandler(t *testing.T) {
+	d := newDispatcher(backend.Backend{})
+	for number, name := range consensusv1.Method_name {
+		if id := consensusv1.Method(number); id != consensusv1.Method_METHOD_UNSPECIFIED {
+			streams := methods.ByID(id).ServerStreams
+			require.Equal(t, streams, d.handler(id).stream != nil, name)
+			require.Equal(t, !streams, d.handler(id).parse != nil, name)
+		}
+	}
+	for _, id := range []consensusv1.Method{-1, 0, consensusv1.Method_METHOD_SNAPSHOT, 1000} {
+		_, err := d.parse(&consensusv1.Call{Method: id})
+		require.Equal(t, codes.Unimplemented, status.Code(err), id)
+	}
+}
+
+func TestAdmit(t *testing.T) {
+	d := newDispatcher(backend.Backend{Raft: &raftnode.Node{}}) // it knows no leader
+	const put, rangeStream = consensusv1.Method_METHOD_PUT, consensusv1.Method_METHOD_RANGE_STREAM
+	for i, tc := range []struct {
+		method        consensusv1.Method
+		requireLeader bool
+		from          origin
+		as            role
+		want          error
+	}{
+		{put, false, fromProxy, voter, nil},
+		{put, true, fromProxy, voter, rpctypes.ErrGRPCNoLeader},
+		{put, true, fromProxy, learner, errRedirect},
+		{put, false, fromProxy, nonMember, errRedirect},
+		{put, false, fromAdmin, learner, rpctypes.ErrGRPCNotSupportedForLearner},
+		{put, false, fromAdmin, nonMember, errRedirect},
+		{consensusv1.Method_METHOD_STATUS, false, fromAdmin, learner, nil},
+		{consensusv1.Method_METHOD_STATUS, true, fromProxy, nonMember, rpctypes.ErrGRPCNoLeader},
+		{consensusv1.Method_METHOD_SNAPSHOT, false, fromStream, learner, nil},
+		{rangeStream, false, fromStream, voter, nil},
+		{rangeStream, false, fromStream, learner, rpctypes.ErrGRPCNotSupportedForLearner},
+		{rangeStream, true, fromStream, learner, rpctypes.ErrGRPCNoLeader},
+		{rangeStream, false, fromStream, nonMember, rpctypes.ErrGRPCNotLeader},
+	} {
+		call := &consensusv1.Call{Method: tc.method, RequireLeader: tc.requireLeader}
+		require.Equal(t, tc.want, d.admit(call, tc.from, tc.as), "case %d", i)
+		require.Zero(t, testing.AllocsPerRun(10, func() { _ = d.admit(call, tc.from, tc.as) }))
+	}
+}
+
+// While a large request is checked, the stream that it came on goes on, and who sent it may give it up.
+func TestLargeRequestsHoldUpNobody(t *testing.T) {
+	d := newDispatcher(backend.Backend{Raft: &raftnode.Node{}, Node: &node.Node{}})
+	for range cap(d.checking) {
+		d.checking <- struct{}{}
+	}
+	answers := make(chan *consensusv1.Answer, 3)
+	var long Cancels
+	var calls []*consensusv1.Call
+	for id, length := range []int{largeRequest + 1, largeRequest + 1, 1} { // of what no request begins with
+		calls = append(calls, &consensusv1.Call{
+			Id: uint64(id), Method: consensusv1.Method_METHOD_STATUS, Request: bytes.Repeat([]byte{0xff}, length),
+		})
+	}
+	d.Dispatch(t.Context(), calls, &long, func(_ *consensusv1.Call, answer *consensusv1.Answer) { answers <- answer })
+	require.EqualValues(t, 2, (<-answers).GetId())
+	long.Cancel(1)
+	given := <-answers
+	require.EqualValues(t, 1, given.GetId())
+	require.Equal(t, codes.Canceled, codes.Code(given.GetCode()))
+	<-d.checking
+	checked := <-answers
+	require.EqualValues(t, 0, checked.GetId())
+	require.Equal(t, codes.Internal, codes.Code(checked.GetCode()))
+	require.Empty(t, long.cancels)
+}
+
+// A read that comes while others are asked for belongs to the next round: an index that was asked for before it came may miss what was
+// acknowledged meanwhile.
+func TestALaterReadGetsALaterIndex(t *testing.T) {
+	var q readRound
+	a, b, c := read{call: &consensusv1.Call{Id: 1}}, read{call: &consensusv1.Call{Id: 2}}, read{call: &consensusv1.Call{Id: 3}}
+	require.True(t, q.add([]read{a}))
+	require.Equal(t, []read{a}, q.take())
+	require.False(t, q.add([]read{b}), "somebody is at it")
+	require.False(t, q.add([]read{c}))
+	require.Equal(t, []read{b, c}, q.take())
+	require.Empty(t, q.take())
+	require.True(t, q.add([]read{a}), "nobody is at it any more")
+}
+
+// To defragment a large database takes longer than a request may wait, and whoever asked for it is told when it is done.
+func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDispatcher(backend.Backend{Limits: backend.Limits{RequestTimeout: 7 * time.Second}})
+		work := func(ctx context.Context, _ *consensusv1.Call) (*consensusv1.Answer, error) {
+			select {
+			case <-time.After(time.Minute):
+				return &consensusv1.Answer{Revision: 3}, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		answer, err := d.retry(t.Context(), &consensusv1.Call{Method: consensusv1.Method_METHOD_DEFRAGMENT}, work)
+		require.NoError(t, err)
+		require.EqualValues(t, 3, answer.GetRevision())
+		_, err = d.retry(t.Context(), &consensusv1.Call{Method: consensusv1.Method_METHOD_PUT}, work)
+		require.ErrorIs(t, err, rpctypes.ErrGRPCTimeout)
+	})
+}
+
+// A client that does not read any more, for its disk hangs, must not keep the image open: what is freed meanwhile could never be used again.
+func TestAHungClientEndsItsSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		closed := 0
+		n, database := newNode(t, store.Options{ObserveImage: func(time.Duration) { closed++ }}, func(db node.Store) node.Store { return db })
+		var log bytes.Buffer
+		d := newDispatcher(backend.Backend{
+			Raft: &raftnode.Node{}, Node: n, Store: database, Limits: backend.Limits{RequestTimeout: time.Second}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		ended, began := make(chan struct{}), time.Now()
+		err := d.ServeStream(t.Context(), &consensusv1.Call{Method: consensusv1.Method_METHOD_SNAPSHOT}, func(proto.Message, int64) error {
+			<-ended // as gRPC's streams wait, until their handler has returned
+			return context.Canceled
+		})
+		close(ended)
+		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
+		require.Equal(t, time.Minute, time.Since(began))
+		require.Equal(t, 1, closed)
+		require.Contains(t, log.String(), "its client had stopped reading")
+	})
+}

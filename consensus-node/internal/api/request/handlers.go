@@ -1,0 +1,168 @@
+package request
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+)
+
+// handler serves one method. A unary method has parse, and a method with a streamed response has stream.
+type handler struct {
+	parse  parseFunc
+	stream func(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error
+	// readKind and writeKind label the latency of calls that read and of calls that write.
+	readKind, writeKind backend.RequestKind
+}
+
+// parseFunc validates a call as etcd's API layer does, in the same order, and returns its work.
+type parseFunc func(*consensusv1.Call) (work, error)
+
+// newHandlers returns the handler table, indexed by method.
+func (d *Dispatcher) newHandlers(m *maintenance.Service) []handler {
+	p := &parser{backend: d.backend, guard: d.guard, maintenance: m, ids: newIDSource(d.backend.MemberID)}
+	return []handler{
+		consensusv1.Method_METHOD_RANGE:        {parse: parseRange, readKind: backend.RequestRange},
+		consensusv1.Method_METHOD_RANGE_STREAM: {stream: d.sendRange},
+		consensusv1.Method_METHOD_PUT:          {parse: p.put, writeKind: backend.RequestPut},
+		consensusv1.Method_METHOD_DELETE_RANGE: {parse: decoded(p.deleteRange), writeKind: backend.RequestDeleteRange},
+		consensusv1.Method_METHOD_TXN:          {parse: p.txn, readKind: backend.RequestReadonlyTxn, writeKind: backend.RequestTxn},
+		consensusv1.Method_METHOD_COMPACT:      {parse: decoded(p.compact), writeKind: backend.RequestCompaction},
+
+		consensusv1.Method_METHOD_LEASE_GRANT:        {parse: decoded(p.grant), writeKind: backend.RequestLeaseGrant},
+		consensusv1.Method_METHOD_LEASE_REVOKE:       {parse: decoded(p.revoke), writeKind: backend.RequestLeaseRevoke},
+		consensusv1.Method_METHOD_LEASE_TIME_TO_LIVE: {parse: decoded(p.timeToLive)},
+		consensusv1.Method_METHOD_LEASE_LEASES:       {parse: decoded(p.leases)},
+
+		consensusv1.Method_METHOD_MEMBER_LIST:    {parse: decoded(p.memberList)},
+		consensusv1.Method_METHOD_MEMBER_ADD:     {parse: memberChange(membership.Add)},
+		consensusv1.Method_METHOD_MEMBER_REMOVE:  {parse: memberChange(membership.Remove)},
+		consensusv1.Method_METHOD_MEMBER_UPDATE:  {parse: memberChange(membership.Update)},
+		consensusv1.Method_METHOD_MEMBER_PROMOTE: {parse: memberChange(membership.Promote)},
+
+		consensusv1.Method_METHOD_ALARM:       {parse: decoded(p.alarm), writeKind: backend.RequestAlarm},
+		consensusv1.Method_METHOD_STATUS:      {parse: longRead(m.Status)},
+		consensusv1.Method_METHOD_MOVE_LEADER: {parse: longRead(m.MoveLeader)},
+		consensusv1.Method_METHOD_HASH:        {parse: task(m.Hash)},
+		consensusv1.Method_METHOD_HASH_KV:     {parse: task(m.HashKV)},
+		consensusv1.Method_METHOD_DEFRAGMENT:  {parse: task(m.Defragment)},
+		consensusv1.Method_METHOD_DOWNGRADE:   {parse: task(m.Downgrade)},
+		consensusv1.Method_METHOD_SNAPSHOT:    {stream: m.Snapshot},
+
+		consensusv1.Method_METHOD_FENCE: {parse: p.fence},
+		consensusv1.Method_METHOD_CHECK: {parse: d.parseCheck},
+	}
+}
+
+// handler returns the zero handler for a method that this version does not know.
+func (d *Dispatcher) handler(method consensusv1.Method) handler {
+	if method < 0 || int(method) >= len(d.handlers) {
+		return handler{}
+	}
+	return d.handlers[method]
+}
+
+func (d *Dispatcher) parse(call *consensusv1.Call) (work, error) {
+	if parse := d.handler(call.GetMethod()).parse; parse != nil {
+		return parse(call)
+	}
+	return work{}, status.Errorf(codes.Unimplemented, "%s is not implemented yet", call.GetMethod())
+}
+
+// parseCheck parses another call and does no more. Of what is found only the request's own faults count: this member's alarms may be out of date.
+func (d *Dispatcher) parseCheck(call *consensusv1.Call) (work, error) {
+	checked := &consensusv1.Call{Method: call.GetChecked(), Request: call.GetRequest()}
+	var err error
+	if checked.GetMethod() == consensusv1.Method_METHOD_RANGE_STREAM {
+		_, err = parseRangeStream(checked)
+	} else {
+		_, err = d.parse(checked)
+	}
+	return work{read: func(ctx context.Context, _ *node.View) (proto.Message, error) {
+		if err != nil && !errors.Is(err, writeguard.ErrFull) {
+			fault := d.backend.Failed(ctx, checked, err)
+			if code := codes.Code(fault.GetCode()); code == codes.InvalidArgument || code == codes.Internal { // the latter cannot be read
+				return fault, nil
+			}
+		}
+		return &consensusv1.Answer{}, nil
+	}}, nil
+}
+
+// readFunc computes a response from a view, and taskFunc one that needs none.
+type (
+	readFunc func(ctx context.Context, view *node.View) (proto.Message, error)
+	taskFunc func(ctx context.Context) (proto.Message, error)
+)
+
+// revisionOf returns the revision that a response shows to the client, or 0.
+func revisionOf(response proto.Message) int64 {
+	if fence, ok := response.(*consensusv1.FenceResponse); ok {
+		return fence.GetRevision()
+	}
+	return backend.HeaderOf(response).GetRevision()
+}
+
+// work is what a call comes down to: a write, or a read that is linearizable or not.
+type work struct {
+	write     *journalv1.Command
+	exclusive bool
+	// after runs once the outcome of the write is there, nil or why it failed, and gives the one to answer with; nil for most.
+	after func(ctx context.Context, outcome error) error
+
+	// A read has one of these.
+	keys   keyRead
+	read   readFunc
+	linear bool
+	// task is work on this member that may take any time. It gets no view.
+	task taskFunc
+	// long reads may touch many keys and get a goroutine of their own. Of a keyRead the keys tell that.
+	long bool
+
+	// change is a change of the member list, which has a path of its own.
+	change *membership.Change
+}
+
+// decoded adapts a function that takes the decoded request.
+func decoded[T any, M backend.Message[T]](parse func(*consensusv1.Call, M) (work, error)) parseFunc {
+	return func(call *consensusv1.Call) (work, error) {
+		request, err := backend.Decode[T, M](call)
+		if err != nil {
+			return work{}, err
+		}
+		return parse(call, request)
+	}
+}
+
+// longRead adapts a method that runs on a local view and may block.
+func longRead[T any, M backend.Message[T]](run func(context.Context, M, *node.View) (proto.Message, error)) parseFunc {
+	return decoded(func(_ *consensusv1.Call, request M) (work, error) {
+		read := func(ctx context.Context, view *node.View) (proto.Message, error) { return run(ctx, request, view) }
+		return work{read: read, long: true}, nil
+	})
+}
+
+// task adapts a method that does long-running work on this member.
+func task[T any, M backend.Message[T]](run func(context.Context, *consensusv1.Call, M) (proto.Message, error)) parseFunc {
+	return decoded(func(call *consensusv1.Call, request M) (work, error) {
+		return work{task: func(ctx context.Context) (proto.Message, error) { return run(ctx, call, request) }}, nil
+	})
+}
+
+// memberChange adapts a constructor of package membership.
+func memberChange[T any, M backend.Message[T]](build func(M) (*membership.Change, error)) parseFunc {
+	return decoded(func(_ *consensusv1.Call, request M) (work, error) {
+		change, err := build(request)
+		return work{change: change}, err
+	})
+}

@@ -1,0 +1,122 @@
+package request
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/unmarshal"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+)
+
+// parser validates requests and turns them into work.
+type parser struct {
+	backend     *backend.Backend
+	guard       *writeguard.Guard
+	maintenance *maintenance.Service
+	ids         *idSource
+}
+
+// writing makes a write of a command after the checks that all writes share. cost is what it may add to the database.
+func (p *parser) write(call *consensusv1.Call, command *journalv1.Command, exclusive bool, cost int64) (work, error) {
+	if p.backend.Limits.TooLarge(call.GetRequest()) {
+		return work{}, rpctypes.ErrGRPCRequestTooLarge
+	}
+	if err := p.guard.CheckAlarms(call.GetMethod(), cost); err != nil {
+		return work{}, err
+	}
+	return work{write: command, exclusive: exclusive}, nil
+}
+
+func parseRange(call *consensusv1.Call) (work, error) {
+	request, err := unmarshal.Range(call.GetRequest())
+	if err != nil {
+		return work{}, backend.DecodeError(call, err)
+	}
+	if err := mvcc.CheckRange(request); err != nil {
+		return work{}, err
+	}
+	return work{keys: keyRead{one: request}, linear: !request.GetSerializable()}, nil
+}
+
+func (p *parser) put(call *consensusv1.Call) (work, error) {
+	request := &pb.PutRequest{}
+	if err := unmarshal.Put(call.GetRequest(), request); err != nil {
+		return work{}, backend.DecodeError(call, err)
+	}
+	cost := quota.Put(request)
+	if err := p.guard.CheckSpace(cost); err != nil {
+		return work{}, err
+	}
+	if err := mvcc.CheckPut(request); err != nil {
+		return work{}, err
+	}
+	return p.write(call, &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}, false, cost)
+}
+
+func (p *parser) deleteRange(call *consensusv1.Call, request *pb.DeleteRangeRequest) (work, error) {
+	if err := mvcc.CheckDelete(request); err != nil {
+		return work{}, err
+	}
+	// A range may hold any number of keys, so it goes alone into its entry.
+	exclusive := len(request.GetRangeEnd()) > 0
+	return p.write(call, &journalv1.Command{Command: &journalv1.Command_DeleteRange{DeleteRange: call.GetRequest()}}, exclusive, 0)
+}
+
+func (p *parser) compact(call *consensusv1.Call, request *pb.CompactionRequest) (work, error) {
+	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Compact{Compact: call.GetRequest()}}, true, 0)
+	if err == nil && request.GetPhysical() {
+		w.after = func(ctx context.Context, outcome error) error {
+			return p.maintenance.AwaitCompaction(ctx, request.GetRevision(), outcome)
+		}
+	}
+	return w, err
+}
+
+func (p *parser) txn(call *consensusv1.Call) (work, error) {
+	request, err := new(unmarshal.Txns).Next(call.GetRequest())
+	if err != nil {
+		return work{}, backend.DecodeError(call, err)
+	}
+	cost := quota.Txn(request)
+	if err := p.guard.CheckSpace(cost); err != nil {
+		return work{}, err
+	}
+	if err := mvcc.CheckTxn(request, p.backend.Limits.TxnOpsMax); err != nil {
+		return work{}, err
+	}
+	if mvcc.IsTxnReadOnly(request) {
+		return work{keys: keyRead{txn: request}, linear: !mvcc.IsTxnSerializable(request)}, nil
+	}
+	exclusive := countOps(request) > opsPackedMax
+	return p.write(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
+}
+
+// opsPackedMax is how many operations a transaction may have that shares its entry with others.
+const opsPackedMax = 32
+
+// countOps counts the operations of both branches and of all that is nested in them. One on a range counts for more than opsPackedMax, and so does a
+// comparison with one: it may hold any number of keys.
+func countOps(request *pb.TxnRequest) (ops int) {
+	for _, compare := range request.GetCompare() {
+		if len(compare.GetRangeEnd()) > 0 {
+			return opsPackedMax + 1
+		}
+	}
+	for _, branch := range [][]*pb.RequestOp{request.GetSuccess(), request.GetFailure()} {
+		for _, op := range branch {
+			if len(op.GetRequestRange().GetRangeEnd()) > 0 || len(op.GetRequestDeleteRange().GetRangeEnd()) > 0 {
+				return opsPackedMax + 1
+			}
+			ops += 1 + countOps(op.GetRequestTxn())
+		}
+	}
+	return ops
+}

@@ -1,0 +1,99 @@
+package request
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+)
+
+func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (work, error) {
+	if err := p.guard.CheckSpace(quota.Grant()); err != nil {
+		return work{}, err
+	}
+	if request.GetID() == 0 {
+		request.ID = p.ids.leaseID()
+	}
+	request.TTL = max(request.GetTTL(), p.backend.Limits.LeaseTTLMinS)
+	data, err := proto.Marshal(request)
+	if err != nil {
+		return work{}, fmt.Errorf("encoding a lease grant: %w", err)
+	}
+	return p.write(call, &journalv1.Command{Command: &journalv1.Command_LeaseGrant{LeaseGrant: data}}, false, quota.Grant())
+}
+
+// revoke does not check for free space, because a revoke frees space.
+func (p *parser) revoke(call *consensusv1.Call, request *pb.LeaseRevokeRequest) (work, error) {
+	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_LeaseRevoke{LeaseRevoke: call.GetRequest()}}, false, 0)
+	if err != nil {
+		return work{}, err
+	}
+	view, err := p.backend.Node.Current()
+	if err != nil {
+		return work{}, err
+	}
+	defer view.Release()
+	const keysPackedMax = 32 // a lease with more keys gets its own entry, like a large transaction
+	w.exclusive = view.Leases.KeysUpTo(request.GetID(), keysPackedMax+1) > keysPackedMax
+	return w, nil
+}
+
+func (p *parser) timeToLive(_ *consensusv1.Call, request *pb.LeaseTimeToLiveRequest) (work, error) {
+	return work{linear: true, long: request.GetKeys(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
+		response := &pb.LeaseTimeToLiveResponse{Header: p.backend.Header(view.KV.Revision()), ID: request.GetID(), TTL: -1}
+		if lease, ok := view.Leases.Get(request.GetID()); ok {
+			// Only the lease's owner knows the remaining TTL. The granted TTL is its upper limit.
+			response.GrantedTTL, response.TTL = lease.TTLS, lease.TTLS
+			if request.GetKeys() {
+				response.Keys = view.Leases.Keys(request.GetID())
+			}
+		}
+		return response, nil
+	}}, nil
+}
+
+func (p *parser) leases(call *consensusv1.Call, _ *pb.LeaseLeasesRequest) (work, error) {
+	return work{linear: !call.GetLocal(), long: true, read: func(_ context.Context, view *node.View) (proto.Message, error) {
+		response := &pb.LeaseLeasesResponse{Header: p.backend.Header(view.KV.Revision())}
+		leases, _ := view.Leases.Page(0, view.Leases.Len())
+		for _, lease := range leases {
+			response.Leases = append(response.Leases, &pb.LeaseStatus{ID: lease.ID})
+		}
+		return response, nil
+	}}, nil
+}
+
+// idSource makes ids that no other node and no earlier run of this node makes: 16 bits of the member, 40 bits of the start
+// in milliseconds, 8 bits and what overflows from them counted.
+type idSource struct {
+	base uint64
+	next atomic.Uint64
+}
+
+func newIDSource(member uint64) *idSource {
+	const (
+		memberShift = 48
+		timeShift   = 8
+		timeMask    = 1<<40 - 1
+	)
+	started := uint64(time.Now().UnixMilli()) & timeMask
+	return &idSource{base: member<<memberShift | started<<timeShift}
+}
+
+// leaseID gives a positive id.
+func (src *idSource) leaseID() int64 {
+	const positive = 1<<63 - 1
+	for {
+		if id := int64((src.base + src.next.Add(1)) & positive); id != 0 {
+			return id
+		}
+	}
+}

@@ -1,0 +1,211 @@
+package request
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.opentelemetry.io/otel/attribute"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// read is one call that is answered from a view.
+type read struct {
+	*arrival
+	call   *consensusv1.Call
+	keys   keyRead
+	run    readFunc // of what reads no keys
+	linear bool
+	mayLag bool // it is linear only as long as this member may lag, see lag
+	long   bool
+}
+
+// from gives what a readFunc does.
+func (r read) from(view *node.View) ([]byte, int64, error) {
+	if r.run == nil {
+		return r.dispatcher.readKeys(r.ctx, view, r.keys, r.long)
+	}
+	response, err := r.run(r.ctx, view)
+	if err != nil {
+		return nil, 0, err
+	}
+	data, err := r.dispatcher.backend.Marshal(response)
+	return data, revisionOf(response), err
+}
+
+// readRound gathers linearizable reads: those that come until the reads before them are answered share the next read index. The busier the
+// processor the fewer are asked for, and each costs work on a majority of members.
+type readRound struct {
+	mu      sync.Mutex
+	waiting []read
+	running bool
+}
+
+// add says whether the caller is to begin.
+func (q *readRound) add(reads []read) (begin bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting = append(q.waiting, reads...)
+	begin = !q.running
+	q.running = true
+	return begin
+}
+
+// take gives those that wait; if there are none, the next who comes will begin.
+func (q *readRound) take() []read {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	reads := q.waiting
+	q.waiting, q.running = nil, len(reads) > 0
+	return reads
+}
+
+// readLinear answers reads from a view that holds everything acknowledged before the call.
+func (d *Dispatcher) readLinear(reads ...read) {
+	if d.round.add(reads) {
+		go func() {
+			for reads := d.round.take(); len(reads) > 0; reads = d.round.take() {
+				d.readRound(reads)
+			}
+		}()
+	}
+}
+
+// readRound answers reads that share a read index. One that may be long gets a goroutine of its own, so that it does not hold up the others.
+func (d *Dispatcher) readRound(reads []read) {
+	timeout, mayLag := d.backend.Limits.RequestTimeout, d.lag.mayLag()
+	if mayLag {
+		timeout = min(timeout, catchUpTimeout)
+	} else if reads = d.readWithoutBarrier(reads); len(reads) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	view, err := d.backend.Node.Linearize(ctx)
+	switch {
+	case err == nil:
+		d.lag.caughtUp.Store(true)
+	case mayLag && ctx.Err() != nil:
+		d.lag.late.Store(true)
+		leader := d.backend.Raft.Status().Leader
+		if leader == 0 {
+			reads = d.readWithoutBarrier(reads)
+		}
+		for _, r := range reads {
+			r.answerRead(r.call, d.backend.Redirect(r.ctx, r.call, leader))
+		}
+		return
+	default:
+		d.failReads(reads, err)
+		return
+	}
+	defer view.Release()
+	for _, r := range reads {
+		if r.long {
+			go d.readCurrent(r)
+			continue
+		}
+		d.run(r, view)
+	}
+}
+
+// readWithoutBarrier answers those reads from what this member has that were linear only as long as it may lag, and gives the others back.
+func (d *Dispatcher) readWithoutBarrier(reads []read) []read {
+	return slices.DeleteFunc(reads, func(r read) bool {
+		if r.mayLag {
+			r.linear = false
+			go d.readSerializable(r)
+		}
+		return r.mayLag
+	})
+}
+
+func (d *Dispatcher) failReads(reads []read, err error) {
+	for _, r := range reads {
+		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, err))
+	}
+}
+
+// readCurrent answers one read from a newer view than its batch was given, which is as linearizable.
+func (d *Dispatcher) readCurrent(r read) {
+	view, err := d.backend.Node.Current()
+	if err != nil {
+		d.failReads([]read{r}, err)
+		return
+	}
+	defer view.Release()
+	d.run(r, view)
+}
+
+// readLocal answers serializable reads. Those that are long or have to wait get a goroutine of their own.
+func (d *Dispatcher) readLocal(reads []read) {
+	view, err := d.backend.Node.Current()
+	if err != nil {
+		d.failReads(reads, err)
+		return
+	}
+	defer view.Release()
+	for _, r := range reads {
+		if r.long || r.call.GetMinRevision() > view.KV.Revision() {
+			go d.readSerializable(r)
+			continue
+		}
+		d.run(r, view)
+	}
+}
+
+// readSerializable answers a serializable read, never from before the revision that the caller has seen.
+func (d *Dispatcher) readSerializable(r read) {
+	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
+	defer cancel()
+	view, err := d.backend.Node.AtRevision(bounded, r.call.GetMinRevision())
+	if err != nil {
+		d.failReads([]read{r}, err)
+		return
+	}
+	defer view.Release()
+	d.run(r, view)
+}
+
+// readAhead answers a serializable read at a revision that this member does not know, though the caller may have it from another: followers hear of
+// a commit a little later. Software transactions read so.
+func (d *Dispatcher) readAhead(r read, future error) {
+	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
+	defer cancel()
+	view, err := d.backend.Node.Linearize(bounded)
+	if err != nil {
+		d.failReads([]read{r}, future)
+		return
+	}
+	defer view.Release()
+	d.run(r, view)
+}
+
+// run answers a read from a view.
+func (d *Dispatcher) run(r read, view *node.View) {
+	span := d.backend.StartSpan(r.call, "holdfast.consensus/read")
+	response, revision, err := r.from(view)
+	if span != nil {
+		span.SetAttributes(attribute.Int64("holdfast.revision", revision))
+		span.End()
+	}
+	if errors.Is(err, errLong) {
+		r.long = true
+		go d.readCurrent(r.arrival.long.begin(r.call.GetId(), r))
+		return
+	}
+	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && !r.linear && d.backend.Raft.Status().Leader != 0 {
+		r.linear = true
+		go d.readAhead(r, err)
+		return
+	}
+	if err != nil {
+		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, err))
+		return
+	}
+	r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), Response: response, Revision: revision})
+}

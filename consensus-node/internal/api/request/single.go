@@ -1,0 +1,77 @@
+package request
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+// Single answers one call of a client of another member's admin address.
+func (d *Dispatcher) Single(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
+	return d.await(ctx, fromProxy, call)
+}
+
+// await runs one call on this member and waits for its answer.
+func (d *Dispatcher) await(ctx context.Context, from origin, call *consensusv1.Call) (*consensusv1.Answer, error) {
+	answers := make(chan *consensusv1.Answer, 1)
+	a := d.arrive(ctx, from, &Cancels{}, func(_ *consensusv1.Call, answer *consensusv1.Answer) { answers <- answer })
+	a.startAll([]*consensusv1.Call{call}) //nolint:contextcheck // the arrival carries ctx
+	select {
+	case answer := <-answers:
+		return answer, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// ServeAdmin answers a call here or, if only the leader may and this node does not lead, has the leader answer it, as etcd's followers do. It
+// is sent on for as long as whoever refuses it is certain that nothing happened.
+func (d *Dispatcher) ServeAdmin(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
+	return d.retry(ctx, call, func(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
+		return d.await(ctx, fromAdmin, call)
+	})
+}
+
+func (d *Dispatcher) retry(
+	ctx context.Context, call *consensusv1.Call, here func(context.Context, *consensusv1.Call) (*consensusv1.Answer, error),
+) (*consensusv1.Answer, error) {
+	work := ctx
+	ctx, cancel := context.WithTimeout(ctx, d.backend.Limits.RequestTimeout)
+	defer cancel()
+	if !methods.ByID(call.GetMethod()).LongRunning {
+		work = ctx
+	}
+	answer, err := here(work, call)
+	for err == nil && answer.GetNotProposed() {
+		const pause = 20 * time.Millisecond // for the next leader to be known
+		leader := answer.GetLeader()
+		if leader == 0 {
+			leader = d.backend.Raft.Status().Leader
+		}
+		switch {
+		case leader == d.backend.MemberID:
+			answer, err = here(work, call)
+		case leader != 0:
+			if answer, err = d.forward(work, leader, call); err != nil {
+				return nil, rpctypes.ErrGRPCTimeoutDueToLeaderFail // it may have arrived
+			}
+		}
+		if err != nil || !answer.GetNotProposed() {
+			break
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, rpctypes.ErrGRPCTimeout
+		}
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = rpctypes.ErrGRPCTimeout
+	}
+	return answer, err
+}

@@ -1,0 +1,43 @@
+package request
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// Stream serves one call whose answer is a stream.
+func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.Consensus_StreamServer) error {
+	if want := request.GetClusterId(); want != 0 && want != d.backend.ClusterID {
+		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", d.backend.ClusterID, want)
+	}
+	return d.ServeStream(stream.Context(), request.GetCall(), func(message proto.Message, revision int64) error {
+		data, err := d.backend.Marshal(message)
+		if err != nil {
+			return status.Error(codes.Internal, "response cannot be encoded")
+		}
+		return stream.Send(&consensusv1.StreamPart{Response: data, Revision: revision})
+	})
+}
+
+// ServeStream carries out one call; its error is the client's.
+func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
+	span := d.backend.StartSpan(call, "holdfast.consensus/stream")
+	if span != nil {
+		defer span.End()
+	}
+	err := d.admit(call, fromStream, d.role())
+	if err == nil {
+		if stream := d.handler(call.GetMethod()).stream; stream != nil {
+			err = stream(ctx, call, send)
+		} else {
+			err = status.Errorf(codes.Unimplemented, "%s has no streamed response", call.GetMethod())
+		}
+	}
+	return d.backend.MapError(ctx, call.GetMethod().String(), err)
+}
