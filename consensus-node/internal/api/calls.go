@@ -20,27 +20,28 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// ProtocolVersion is the version of the Calls protocol that this node speaks.
+// ProtocolVersion is this node's version of the Calls protocol.
 const ProtocolVersion = 1
 
-// answerLimits bound the queue of answers to one proxy. Past its bytes further large answers wait for room, as some clients read a lot at once:
-// up to deferredBytesMax for all proxies together, beyond which they are withheld. Small ones, as those to writes are, do not wait behind them.
-// Where nothing has left the queue for stallTimeout, and nothing large is on its way, the proxy does not read any more: its stream ends, and it
-// finds out what became of its calls by asking again.
+// answerLimits limit the queue of answers to one proxy. When the queue is full, large answers are
+// deferred, up to deferredBytesMax over all proxies, and withheld beyond that. Small answers, such as
+// those to writes, do not wait behind them. If nothing leaves the queue for stallTimeout and no large
+// answer is in transit, the proxy has stopped reading. Its stream then ends, and it has to ask again
+// to learn the outcome of its calls.
 var answerLimits = credit.Limits{QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20}
 
 const (
 	stallTimeout = 10 * time.Second
-	// linkBytesPerSecondMin is the least, in bytes per second, that a proxy's network may carry without its stream being ended for that.
+	// linkBytesPerSecondMin is the lowest throughput to a proxy that does not count as a stall.
 	linkBytesPerSecondMin = 10 << 20
 	deferredBytesMax      = 1 << 30
-	// deferredOverhead is what each of those takes beside its response.
+	// deferredOverhead is the memory in bytes that a deferred answer uses besides its response.
 	deferredOverhead = 4 << 10
-	// answerBytesMax is what a message of gRPC can have, less what is around an answer.
+	// answerBytesMax is gRPC's maximum message size minus the envelope of an answer.
 	answerBytesMax = math.MaxInt32 - 1<<10
 )
 
-// Calls serves one proxy.
+// Calls serves one proxy's stream of call batches.
 func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -54,11 +55,11 @@ func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 		return err
 	}
 	queue := newAnswerQueue()
-	defer queue.Close() // answers that come later reach nobody
+	defer queue.Close() // later answers are dropped
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	// The first of the two that ends, or an answer that found no room, ends the stream. Nobody waits for the receiver: it sits
-	// in Recv, which returns when the handler has.
+	// The stream ends when the sender or the receiver ends, or when the queue overflows. The receiver
+	// is not awaited: it blocks in Recv, which returns only after this handler does.
 	ended, overflow := make(chan error, 2), make(chan error, 1)
 	c := &callStream{ctx: ctx, server: s, stream: stream, queue: queue, overflow: overflow, inFlight: newInFlight(inFlightCallsMax, inFlightBytesMax)}
 	go func() { ended <- c.send(ctx) }()
@@ -89,20 +90,20 @@ func (s *Server) checkHello(hello *consensusv1.Hello) error {
 
 // callStream is one proxy's stream.
 type callStream struct {
-	ctx      context.Context //nolint:containedctx // of the stream
+	ctx      context.Context //nolint:containedctx // the stream's context
 	server   *Server
 	stream   consensusv1.Consensus_CallsServer
 	queue    *credit.Lane[*consensusv1.Answer]
 	inFlight *inFlight
 	cancels  request.Cancels
 	overflow chan<- error // capacity 1
-	// arrival is when the large answers that were sent last have arrived even on a slow network; nil if there were none. The proxy says nothing
-	// of them before.
+	// deliveredBy is when the latest large answers will have arrived even over the slowest link, or nil
+	// if there were none. The proxy cannot acknowledge them earlier.
 	deliveredBy atomic.Pointer[time.Time]
 }
 
 func (c *callStream) send(ctx context.Context) error {
-	var last, before int // bytes of large answers, which go alone: two batches may be on their way
+	var last, before int // sizes in the two batches that may be in transit; a large answer travels alone
 	for {
 		batch, err := c.queue.Next(ctx)
 		if err != nil {
@@ -121,8 +122,8 @@ func (c *callStream) send(ctx context.Context) error {
 	}
 }
 
-// receive takes batches until the stream ends. While too many calls are unanswered it takes no further one, and the proxy's
-// credit runs out; every call is answered within a bound of time, so that does not last.
+// receive reads batches until the stream ends. It pauses while too many calls are unanswered, so the
+// proxy runs out of credit. The pause is finite because every call is answered in bounded time.
 func (c *callStream) receive(ctx context.Context, batch *consensusv1.CallBatch) error {
 	for {
 		c.queue.Taken(batch.GetTaken())
@@ -147,10 +148,10 @@ func (c *callStream) receive(ctx context.Context, batch *consensusv1.CallBatch) 
 	}
 }
 
-// answer is the stream's reply.
+// answer queues an answer for the proxy. It is a request.Reply.
 func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) {
 	c.inFlight.end(len(call.GetRequest()))
-	if len(answer.GetResponse()) > answerBytesMax { // the stream could not carry it, for nobody
+	if len(answer.GetResponse()) > answerBytesMax { // sending it would break the stream for all calls
 		answer = withheld(call, "the answer is larger than a message can be")
 	}
 	if err := c.queue.Put(answer); !errors.Is(err, credit.ErrFull) {
@@ -162,7 +163,7 @@ func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) 
 		if len(answer.GetResponse()) > answerLimits.SmallBytes {
 			answer = withheld(call, "too many large answers wait for their proxies")
 		}
-		if err := c.queue.Put(answer); errors.Is(err, credit.ErrFull) { // of answers of any size
+		if err := c.queue.Put(answer); errors.Is(err, credit.ErrFull) { // full even for small answers
 			c.abort()
 		}
 		return
@@ -170,8 +171,8 @@ func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) 
 	go c.deferAnswer(answer, bytes)
 }
 
-// withheld stands for a large answer that does not go out. A read is refused. A write was carried out, which must not look like a refusal: its
-// client gets the code that leaves the outcome open.
+// withheld returns the error that replaces a large answer. A read is rejected. A write has been
+// applied and must not look rejected, so its client gets the code for an unknown outcome.
 func withheld(call *consensusv1.Call, why string) *consensusv1.Answer {
 	code, message := codes.ResourceExhausted, "holdfast: "+why+": ask for less at a time"
 	if wrote(call) {
@@ -180,7 +181,7 @@ func withheld(call *consensusv1.Call, why string) *consensusv1.Answer {
 	return &consensusv1.Answer{Id: call.GetId(), Code: uint32(code), Message: message}
 }
 
-// wrote tells whether a call with a large answer has changed anything.
+// wrote reports whether a call with a large answer changed state.
 func wrote(call *consensusv1.Call) bool {
 	if call.GetMethod() == consensusv1.Method_METHOD_TXN {
 		txn, err := backend.Decode[pb.TxnRequest](call)
@@ -205,6 +206,6 @@ func (c *callStream) deferAnswer(answer *consensusv1.Answer, bytes int64) {
 func (c *callStream) abort() {
 	select {
 	case c.overflow <- status.Error(codes.ResourceExhausted, "this proxy does not take its answers"):
-	default: // it ends already
+	default: // the stream is already ending
 	}
 }

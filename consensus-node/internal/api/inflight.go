@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// Bounds of the calls of one stream that are not answered yet. A batch is taken while both are free, so each may be
-// exceeded by one batch.
+// Limits on one stream's unanswered calls. A batch is accepted while the stream is below both, so each
+// can be exceeded by one batch.
 const (
 	inFlightCallsMax = 1 << 15
 	inFlightBytesMax = 64 << 20
 )
 
-// flight counts the calls of one stream that are not answered yet.
+// inFlight counts one stream's unanswered calls.
 type inFlight struct {
 	callsMax, bytesMax int
 
@@ -25,7 +25,7 @@ func newInFlight(callsMax, bytesMax int) *inFlight {
 	return &inFlight{callsMax: callsMax, bytesMax: bytesMax, freed: make(chan struct{}, 1)}
 }
 
-// begin waits for room and takes it. One goroutine at a time calls it.
+// begin waits for capacity and counts a batch. It must not be called concurrently.
 func (f *inFlight) begin(ctx context.Context, calls, bytes int) error {
 	for {
 		f.mu.Lock()
@@ -44,7 +44,7 @@ func (f *inFlight) begin(ctx context.Context, calls, bytes int) error {
 	}
 }
 
-// end gives the room of one call back.
+// end releases the capacity of one call.
 func (f *inFlight) end(bytes int) {
 	f.mu.Lock()
 	full := f.calls >= f.callsMax || f.bytes >= f.bytesMax

@@ -37,7 +37,7 @@ type Guard struct {
 
 func (g *Guard) isLeader() bool { return g.Raft.Status().Leader == g.MemberID }
 
-// Full tells whether not even the smallest write fits any more.
+// Full reports whether even the smallest write would exceed the quota.
 func (g *Guard) Full() bool { return g.usage().Full(g.QuotaBytes) }
 
 func (g *Guard) usage() quota.Usage {
@@ -45,11 +45,13 @@ func (g *Guard) usage() quota.Usage {
 	return quota.Usage{InUse: g.Store.SizeInUse() + pending, File: g.Store.Size() + pending, FileMax: g.Store.SizeMax()}
 }
 
-// ErrFull says that a write does not fit on this member, which is to be told to everybody before the write gets etcd's error.
+// ErrFull means that a write exceeds this member's quota. The caller raises the NOSPACE alarm before it
+// returns etcd's error to the client.
 var ErrFull = errors.New("the write exceeds the quota")
 
-// CheckSpace refuses a write of a cost that does not fit, before anything else is looked at, as etcd does. What this node would
-// not propose anyway is refused elsewhere. Only the quota raises an alarm: a lack of disk space ends by itself.
+// CheckSpace rejects a write whose cost in bytes does not fit on the disk or in the quota. As in etcd,
+// it comes before the request is validated. Only the leader returns ErrFull, since a follower redirects
+// the write anyway. Low disk space raises no alarm, because that condition clears automatically.
 func (g *Guard) CheckSpace(cost int64) error {
 	if cost > 0 && g.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
@@ -63,11 +65,11 @@ func (g *Guard) CheckSpace(cost int64) error {
 	return ErrFull
 }
 
-// alarmed returns why a write may not be proposed while alarms are raised, or nil.
+// CheckAlarms returns the error for a write that an active alarm bars, or nil. cost is the write's
+// size as the quota counts it.
 //
-// Apply is what refuses such a write for certain, on every node alike. This refuses it before it costs an entry of the log, and only on the
-// leader: another node may not have heard yet that an alarm was taken back, and sends the write on anyway.
-// cost is what it may add to the database, as the quota reckons.
+// Apply makes the binding decision on every node. This check only saves a log entry, and runs only on
+// the leader: a follower may not know yet that an alarm was cleared, and redirects the write anyway.
 func (g *Guard) CheckAlarms(method consensusv1.Method, cost int64) error {
 	if alarms := g.Node.Alarms(); len(alarms) > 0 && g.isLeader() {
 		return barred(alarms, method, cost)
@@ -75,9 +77,10 @@ func (g *Guard) CheckAlarms(method consensusv1.Method, cost int64) error {
 	return nil
 }
 
-// barred gives etcd's answer to a call under the alarms that are raised. With a corrupt member nothing may be written, so that the difference
-// does not spread; reads, keepalives and everything about members and alarms go on. With a member that has no space what takes space may
-// not be written, and what frees it goes on; so a disk that is nearly full is not filled up by entries that apply would refuse.
+// barred returns etcd's error for a write under the given alarms. CORRUPT bars all writes to keys and
+// leases, so that the difference does not spread; reads, keepalives, member changes and alarms still
+// work. NOSPACE bars only writes that use space, so that entries which apply would reject do not fill
+// the disk.
 func barred(alarms apply.Alarms, method consensusv1.Method, cost int64) error {
 	if methods.ByID(method).BarredByCorrupt && alarms.Has(pb.AlarmType_CORRUPT) {
 		return rpctypes.ErrGRPCCorrupt

@@ -10,12 +10,12 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// NoSpaceRequest is the request that raises a member's alarm.
+// NoSpaceRequest returns the request that raises a member's NOSPACE alarm.
 func NoSpaceRequest(member uint64) *pb.AlarmRequest {
 	return &pb.AlarmRequest{MemberID: member, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 }
 
-// NoSpaceRaised tells whether this member's NOSPACE alarm is raised, as far as this node has applied.
+// NoSpaceRaised reports whether this member's NOSPACE alarm is raised in the applied state.
 func (g *Guard) NoSpaceRaised() bool {
 	view, err := g.Node.Current()
 	if err != nil {
@@ -30,8 +30,8 @@ func (g *Guard) NoSpaceRaised() bool {
 	return false
 }
 
-// RaiseNoSpace raises this member's NOSPACE alarm by a proposal of this node's, which must lead, and waits for it. If it is raised
-// already nothing happens.
+// RaiseNoSpace proposes this member's NOSPACE alarm, unless it is already raised, and waits for the
+// outcome. This node must be the leader.
 func (g *Guard) RaiseNoSpace(ctx context.Context) error {
 	raised := make(chan error, 1)
 	g.StartNoSpace(func(err error) { raised <- err })
@@ -43,7 +43,7 @@ func (g *Guard) RaiseNoSpace(ctx context.Context) error {
 	}
 }
 
-// StartNoSpace calls done once the alarm is raised, or could not be.
+// StartNoSpace is RaiseNoSpace with a callback. Concurrent callers share one proposal.
 func (g *Guard) StartNoSpace(done func(error)) {
 	if g.NoSpaceRaised() {
 		done(nil)

@@ -23,27 +23,27 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// Limits are what a node refuses by, etcd's flags of the same names.
+// Limits are a node's request limits and timeouts. Most correspond to flags of etcd.
 type Limits struct {
-	// TxnOpsMax bounds the operations of a transaction, RequestBytesMax a write request.
+	// TxnOpsMax limits the operations in a transaction, and RequestBytesMax the size of a write.
 	TxnOpsMax       int
 	RequestBytesMax int
-	// LeaseTTLMinS is the shortest TTL that is granted, in seconds; shorter ones are raised to it.
+	// LeaseTTLMinS is the minimum lease TTL in seconds. Shorter TTLs are raised to it.
 	LeaseTTLMinS int64
-	// RequestTimeout bounds a linearizable read, and a write from its proposal on.
+	// RequestTimeout limits a linearizable read, and a write once it is proposed.
 	RequestTimeout time.Duration
-	// StrictReconfig refuses changes of the member list that would put the quorum at risk.
+	// StrictReconfig rejects member changes that would put the quorum at risk.
 	StrictReconfig bool
-	// HealthInterval is how long a member must have been connected to count for that check; etcd's is 5 s.
+	// HealthInterval is how long a member must have been connected to count for that check.
 	HealthInterval time.Duration
-	// CatchUpTimeout is how long an answer about this member waits for what was acknowledged elsewhere.
+	// CatchUpTimeout is how long a request about this member waits for acknowledged writes.
 	CatchUpTimeout time.Duration
 }
 
-// TooLarge tells whether a write is over the limit. etcd measures what it would propose: the request with its tag and length,
-// and a header that holds the id of the proposal. So does this.
+// TooLarge reports whether a write exceeds RequestBytesMax. Like etcd, it measures the proposal:
+// the request with its tag and length, plus a header that holds the proposal's ID.
 func (l Limits) TooLarge(request []byte) bool {
-	const envelopeBytes = 14 // the tag, and a header of 13 bytes around an id of nine (ten for half of all members)
+	const envelopeBytes = 14 // the tag and a 13-byte header with a 9-byte ID (10 on half of etcd's members)
 	return envelopeBytes+protowire.SizeBytes(len(request)) > l.RequestBytesMax
 }
 
@@ -62,16 +62,17 @@ type Backend struct {
 	Tracer   trace.Tracer
 }
 
-// header makes the header of an answer whose state had the given revision.
+// Header returns a response header with the given revision and the current term.
 func (b *Backend) Header(revision int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{
 		ClusterId: b.ClusterID, MemberId: b.MemberID, Revision: revision, RaftTerm: b.Raft.Status().Term,
 	}
 }
 
+// Leads reports whether this node is the leader.
 func (b *Backend) Leads() bool { return b.LedTerm() != 0 }
 
-// ledTerm is the term in which this node leads, or 0 if it does not.
+// LedTerm returns the term in which this node leads, or 0 if it is not the leader.
 func (b *Backend) LedTerm() uint64 {
 	if status := b.Raft.Status(); status.Leader == b.MemberID {
 		return status.Term
@@ -79,7 +80,7 @@ func (b *Backend) LedTerm() uint64 {
 	return 0
 }
 
-// patience is how long a read may wait: no longer than its caller does.
+// Timeout returns how long a call may wait: Limits.RequestTimeout, or the caller's if shorter.
 func (b *Backend) Timeout(call *consensusv1.Call) time.Duration {
 	if ms := call.GetTimeoutMs(); ms > 0 {
 		return min(b.Limits.RequestTimeout, time.Duration(ms)*time.Millisecond)
@@ -87,8 +88,9 @@ func (b *Backend) Timeout(call *consensusv1.Call) time.Duration {
 	return b.Limits.RequestTimeout
 }
 
-// viewFor waits for the view that a streamed answer begins with: a linearizable one, or one of at least the revision that the
-// caller has seen, and of the one that it asks for, if there is that. The caller of viewFor releases it.
+// ViewFor returns the view that a streamed response starts from. The view is linearizable if linear
+// is set. Otherwise it includes the revision that the client has seen, and the asked revision if the
+// cluster has it. The caller must release the view.
 func (b *Backend) ViewFor(ctx context.Context, call *consensusv1.Call, linear bool, asked int64) (*node.View, error) {
 	bounded, cancel := context.WithTimeout(ctx, b.Timeout(call))
 	defer cancel()
@@ -101,7 +103,7 @@ func (b *Backend) ViewFor(ctx context.Context, call *consensusv1.Call, linear bo
 	}
 	newer, err := b.Node.Linearize(bounded)
 	if err != nil {
-		return view, nil // it is told that the revision is in the future
+		return view, nil // the client gets a future-revision error
 	}
 	view.Release()
 	return newer, nil
@@ -129,7 +131,7 @@ func (b *Backend) LinearView(ctx context.Context) (*node.View, error) {
 	return b.Node.Linearize(bounded)
 }
 
-// errNotLeader tells a service that it must ask another node.
+// NotLeader returns the error that makes another Holdfast service try a different node.
 func (b *Backend) NotLeader() error {
 	return status.Errorf(codes.FailedPrecondition, "member %x does not lead", b.MemberID)
 }

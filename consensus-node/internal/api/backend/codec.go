@@ -11,8 +11,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// sendPart hands one message of a streamed answer on; revision is what its reader has seen with it, 0 for none. It waits for its reader, so
-// whoever calls it holds no view meanwhile, or bounds the wait. It keeps nothing of the message.
+// SendFunc sends one message of a streamed response and does not retain it. revision is the revision
+// that the message shows, or 0. It blocks on a slow reader, so the caller must hold no view during
+// the call, or limit the wait.
 type SendFunc func(message proto.Message, revision int64) error
 
 // Message constrains a type parameter to *T, a generated protobuf message.
@@ -21,7 +22,7 @@ type Message[T any] interface {
 	proto.Message
 }
 
-// decode reads a call's request.
+// Decode decodes a call's request. Its error is a DecodeError.
 func Decode[T any, M Message[T]](call *consensusv1.Call) (M, error) {
 	request := M(new(T))
 	if err := proto.Unmarshal(call.GetRequest(), request); err != nil {
@@ -30,7 +31,7 @@ func Decode[T any, M Message[T]](call *consensusv1.Call) (M, error) {
 	return request, nil
 }
 
-// unreadable is what gRPC answers for etcd, whose requests it decodes before etcd sees them.
+// DecodeError returns the error that etcd's gRPC server gives for an undecodable request.
 func DecodeError(call *consensusv1.Call, err error) error {
 	if methods.ByID(call.GetMethod()).ServerStreams {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
@@ -38,12 +39,12 @@ func DecodeError(call *consensusv1.Call, err error) error {
 	return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 }
 
-// marshal encodes a response in memory of its own, which whoever sends it may give back.
+// Marshal encodes a response into a buffer from Buffers. The sender may return the buffer.
 func (b *Backend) Marshal(response proto.Message) ([]byte, error) {
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b.Buffers.Take(proto.Size(response)), response)
 }
 
-// answer encodes a response.
+// Answer returns the answer that carries a response.
 func (b *Backend) Answer(call *consensusv1.Call, response proto.Message, revision int64) *consensusv1.Answer {
 	data, err := b.Marshal(response)
 	if err != nil {
@@ -61,7 +62,7 @@ func (b *Backend) Applied(call *consensusv1.Call, outcome propose.Outcome) *cons
 	return b.Answer(call, outcome.Response, outcome.Revision)
 }
 
-// headerOf finds the header of one of etcd's responses.
+// HeaderOf returns the header of an etcd response, or nil if it has none.
 func HeaderOf(response proto.Message) *pb.ResponseHeader {
 	if r, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok {
 		return r.GetHeader()

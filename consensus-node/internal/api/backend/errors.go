@@ -16,26 +16,28 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// failed encodes an error as the client will see it.
+// Failed returns the answer that carries err as the client sees it.
 func (b *Backend) Failed(ctx context.Context, call *consensusv1.Call, err error) *consensusv1.Answer {
 	st := status.Convert(b.MapError(ctx, call.GetMethod().String(), err))
 	return &consensusv1.Answer{Id: call.GetId(), Code: uint32(st.Code()), Message: st.Message()}
 }
 
-// mapped gives the client's error, with a line in the log for what is kept back.
+// MapError converts err to the client's error, and logs internal errors that it hides.
 func (b *Backend) MapError(ctx context.Context, method string, err error) error {
 	return failure.Edge{Logger: b.Logger}.Map(ctx, method, waitError(err))
 }
 
-// elsewhere encodes that nothing was done with a call here, and who may do it; leader is 0 if nobody is known.
+// Redirect returns the answer to a call that was not run and may be sent to another member. leader
+// is 0 if unknown.
 func (b *Backend) Redirect(ctx context.Context, call *consensusv1.Call, leader uint64) *consensusv1.Answer {
 	answer := b.Failed(ctx, call, rpctypes.ErrGRPCNotLeader)
 	answer.NotProposed, answer.Leader = true, leader
 	return answer
 }
 
-// refused encodes the failure of a write that did not happen and never will. It may be sent elsewhere where only this node's
-// part in the cluster was in the way, and here again where there was no room; a time-out is the client's to know.
+// Refused returns the answer to a write that was not applied and never will be. The proxy may retry
+// it on another member if only this node's role was the obstacle, or here after backpressure. A
+// timeout goes to the client.
 func (b *Backend) Refused(ctx context.Context, call *consensusv1.Call, err error) *consensusv1.Answer {
 	var notLeader *raftnode.NotLeaderError
 	switch {
@@ -53,7 +55,7 @@ func (b *Backend) Refused(ctx context.Context, call *consensusv1.Call, err error
 	return b.Failed(ctx, call, err)
 }
 
-// waitError gives the client's error for a call whose wait ended, or that the store could not serve.
+// waitError converts the error of an interrupted wait or of the store to the client's error.
 func waitError(err error) error {
 	if errors.Is(err, raftnode.ErrStopped) || errors.Is(err, store.ErrClosed) {
 		return rpctypes.ErrGRPCStopped
@@ -67,7 +69,7 @@ func waitError(err error) error {
 	return failure.FromWait(err)
 }
 
-// endOfStream turns the normal ends of a stream into none.
+// EndOfStream returns nil if err is a normal end of a stream, and err otherwise.
 func EndOfStream(err error) error {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, context.Canceled) {
 		return nil

@@ -6,23 +6,24 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Observer is told what the calls come to, for metrics. It must not block.
+// Observer receives the outcomes of calls, for metrics. Its methods must not block.
 type Observer interface {
-	// Request tells how long a write or a read took from its arrival to its answer. What another node may be asked instead is none.
+	// Request reports the time from a call's arrival to its answer. Redirected calls are excluded.
 	Request(kind RequestKind, failed bool, took time.Duration)
-	// Ranged tells how long a read of a range took once its view was there, Ops what other reads of keys did.
+	// Ranged reports the time to read a range from a view, and Ops the operations of a read-only
+	// transaction.
 	Ranged(failed bool, took time.Duration)
 	Ops(ops mvcc.Ops)
-	// Hashed tells how long it took to hash the database, or the keys up to a revision.
+	// Hashed reports the time to hash the database or, if keys is set, the keys up to a revision.
 	Hashed(keys bool, took time.Duration)
-	// Promoted tells that a learner was promoted, or in etcd's words why not.
+	// Promoted reports a learner's promotion. refusal is etcd's error text, or empty on success.
 	Promoted(refusal string)
 }
 
-// RequestKind is what etcd tells requests apart by.
+// RequestKind is the request type in etcd's latency metrics.
 type RequestKind int
 
-// The kinds that are told of.
+// The kinds of request. RequestOther is not reported.
 const (
 	RequestOther RequestKind = iota
 	RequestRange
@@ -34,11 +35,11 @@ const (
 	RequestLeaseGrant
 	RequestLeaseRevoke
 	RequestAlarm
-	// RequestKinds is how many there are.
+	// RequestKinds is the number of kinds.
 	RequestKinds
 )
 
-// String is etcd's name of the kind.
+// String returns etcd's name for the kind.
 func (k RequestKind) String() string {
 	return [RequestKinds]string{
 		RequestRange: "Range", RequestReadonlyTxn: "ReadonlyTxn", RequestPut: "Put", RequestDeleteRange: "DeleteRange", RequestTxn: "Txn",

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// startSpan begins a child of the call's span, or gives nil where the call is not sampled: then nothing is paid.
+// StartSpan starts a child of the call's span. It returns nil, without allocating, if the call is
+// not sampled.
 func (b *Backend) StartSpan(call *consensusv1.Call, name string) trace.Span {
 	if len(call.GetSpanContext()) == 0 {
 		return nil
@@ -22,15 +23,15 @@ func (b *Backend) StartSpan(call *consensusv1.Call, name string) trace.Span {
 		return nil
 	}
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
-	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // endSpan or run ends it
+	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // the caller ends it
 		trace.WithAttributes(attribute.String("rpc.system", "grpc"), attribute.String("holdfast.method", call.GetMethod().String())))
 	return span //nolint:spancheck // as above
 }
 
-// encodeSpan gives the bytes that travel beside the revisions that a span's write makes.
+// EncodeSpan returns the span context that the change feed carries with the write's revisions.
 func EncodeSpan(span trace.Span) []byte { return telemetry.EncodeSpanContext(span.SpanContext()) }
 
-// endSpan ends the span of a write with its outcome.
+// EndSpan ends the span of a write and records its outcome.
 func EndSpan(span trace.Span, outcome propose.Outcome) {
 	span.SetAttributes(attribute.Int64("holdfast.revision", outcome.Revision), attribute.Bool("holdfast.proposed", !outcome.NotProposed))
 	if outcome.Err != nil {

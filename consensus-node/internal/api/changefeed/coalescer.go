@@ -6,24 +6,25 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Readings share a message up to so many bytes, and up to the first that ends so long after the last message.
+// Reads share a message until it has coalesceBytes, or coalesceDelay has passed since the last one.
 const (
 	coalesceBytes = 64 << 10
 	coalesceDelay = 100 * time.Millisecond
 )
 
-// gathered joins readings that found little. Each message wakes a hub, a proxy and the clients, which costs more than its events do.
+// coalescer merges small results into one message. Each message wakes a hub, a proxy and clients,
+// which costs more than its events do.
 type coalescer struct {
 	send     func(from, to int64, revisions []*feedv1.Revision) error
 	bytesMax int
 
-	from, to  int64 // the interval that was read and not sent
+	from, to  int64 // the revisions that were read but not sent
 	revisions []*feedv1.Revision
 	bytes     int
-	sent      time.Time // the first reading goes at once
+	sent      time.Time // zero at first, so the first result is sent immediately
 }
 
-// add takes what was found up to a revision. What is more than bytesMax stays a message of its own.
+// add appends the results up to revision to. A result larger than bytesMax gets its own message.
 func (c *coalescer) add(revisions []*feedv1.Revision, to int64) error {
 	bytes := 0
 	for _, revision := range revisions {
@@ -41,7 +42,7 @@ func (c *coalescer) add(revisions []*feedv1.Revision, to int64) error {
 	return c.flush()
 }
 
-// flush sends what was read, if anything.
+// flush sends the pending results, if any.
 func (c *coalescer) flush() error {
 	if c.from == c.to {
 		return nil

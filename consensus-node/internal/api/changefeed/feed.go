@@ -10,7 +10,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// feedBytesMax bounds the revisions in one message of a direct stream; a larger single revision goes by history.
+// feedBytesMax limits one message of a direct stream. A larger revision is fetched through History.
 const feedBytesMax = 1 << 20
 
 // Source implements the Feed, History and PreviousValues calls of the Consensus service.
@@ -27,7 +27,7 @@ func New(b *backend.Backend, ring *outbox.Ring, publisher outbox.Speaker) *Sourc
 	return &Source{backend: b, ring: ring, publisher: publisher, throttle: newThrottle(head, runtime.GOMAXPROCS(0))}
 }
 
-// Feed streams what this node applies, from now on, or from an earlier change of leases.
+// Feed streams the changes that this node applies from now on. Lease changes can start earlier.
 func (s *Source) Feed(request *consensusv1.FeedRequest, stream consensusv1.Consensus_FeedServer) error {
 	cursor := s.ring.Cursor(s.publisher, feedBytesMax)
 	if request.AfterLeaseSequence != nil {

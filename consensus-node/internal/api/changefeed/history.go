@@ -21,8 +21,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// History streams past changes: those of few keys as the index knows them, others from the ring while it holds them, else from the MVCC
-// history.
+// History streams past changes. It finds the changes of a few keys through the key index. Others
+// come from the ring while it holds them, and otherwise from the MVCC history.
 func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1.Consensus_HistoryServer) error {
 	view, err := s.backend.Node.AtRevision(stream.Context(), request.GetUpToRevision())
 	if err != nil {
@@ -46,19 +46,19 @@ func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1
 	return s.backend.MapError(stream.Context(), "History", h.run(stream.Context(), request.GetAfterRevision()))
 }
 
-// historyStepMax bounds the revisions that one step reads one by one from the store, to about as much as historyStep.
+// historyStepMax limits the revisions that one step scans in the store, to take about historyStep.
 const historyStepMax = 500
 
-// history is one History call on its way.
+// history is the state of one History call.
 type history struct {
 	source   *Source
 	stream   consensusv1.Consensus_HistoryServer
-	wanted   *mvcc.Ranges // nil: all keys
-	useIndex bool         // wanted has so few keys that the index is asked, as far as is known
-	past     *mvcc.Past   // what it knows; nil: ask
+	wanted   *mvcc.Ranges // nil means all keys
+	useIndex bool         // wanted is not known to have too many keys for the index
+	past     *mvcc.Past   // the index's result, or nil if it must be queried
 	upTo     int64
 	bytesMax int
-	head     int64 // of the store, after the last reading
+	head     int64 // the head revision after the last read
 }
 
 func (h *history) run(ctx context.Context, position int64) error {
@@ -74,7 +74,7 @@ func (h *history) run(ctx context.Context, position int64) error {
 			return next - position, revisions, err
 		}
 		var err error
-		if h.wanted == nil { // what a hub misses of the live changes is not kept waiting
+		if h.wanted == nil { // a hub that fills a gap in the live feed is not throttled
 			_, _, err = read()
 		} else {
 			err = h.source.throttle.do(ctx, h, read)
@@ -82,7 +82,7 @@ func (h *history) run(ctx context.Context, position int64) error {
 		if err != nil {
 			return cmp.Or(out.flush(), err)
 		}
-		// Without a view in the hand, and when it is others' turn: the follower may be slow to take the message.
+		// Send without holding a view or the throttle's turn, because the receiver may be slow.
 		if err := out.add(revisions, next); err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (h *history) run(ctx context.Context, position int64) error {
 	return out.flush()
 }
 
-// next gives one reading of the revisions behind a position, and up to where it goes.
+// next reads one step of revisions after position, and returns them with the position reached.
 func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 	if h.useIndex {
 		if revisions, reached, ok, err := h.fromIndex(position); ok || err != nil {
@@ -108,7 +108,8 @@ func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 	return h.fromStore(position)
 }
 
-// fromIndex reads what happened to few keys. It is false where there are more, and where history was compacted: the ring may still hold it.
+// fromIndex reads the changes of a few keys. ok is false if there are too many keys, or if the
+// history was compacted, in which case the ring may still hold it.
 func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reached int64, ok bool, err error) {
 	view, err := h.source.backend.Node.Current()
 	if err != nil {
@@ -121,7 +122,7 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 	}
 	if !ok && err == nil {
 		if h.past, err = view.KV.Past(h.wanted, position+1, min(h.upTo, view.KV.Revision())); h.past == nil {
-			h.useIndex = err != nil // too many keys stay too many; what is compacted lies behind soon
+			h.useIndex = err != nil // too many keys is permanent; the position soon passes a compaction
 			if errors.Is(err, rpctypes.ErrGRPCCompacted) {
 				err = nil
 			}
@@ -135,8 +136,8 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 	return m.revisions, reached, ok, err
 }
 
-// fromStore reads some revisions from the MVCC history, up to where the ring begins. What lies below the compact revision is gone;
-// the change at the compact revision itself is kept, a deletion too.
+// fromStore reads one step from the MVCC history, stopping where the ring begins. Changes below the
+// compact revision are gone. The change at that revision is kept, even if it is a deletion.
 func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
 	view, err := h.source.backend.Node.Current()
 	if err != nil {
@@ -157,13 +158,13 @@ func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
 	return m.revisions, reached, err
 }
 
-// message gathers revisions up to a bound in bytes, and at least one.
+// message collects revisions up to bytesMax, but at least one.
 type message struct {
 	revisions       []*feedv1.Revision
 	bytes, bytesMax int
 }
 
-// add takes a revision, or says that there is no room for it.
+// add appends a revision and reports whether it fit.
 func (m *message) add(revision *feedv1.Revision) bool {
 	size := revision.SizeVT()
 	if m.bytes > 0 && m.bytes+size > m.bytesMax {
@@ -174,7 +175,8 @@ func (m *message) add(revision *feedv1.Revision) bool {
 	return true
 }
 
-// fill adds what comes next in a past, and begins no second revision after the given time. reached and ok are those of Past.Next.
+// fill adds the next revisions of past. After until it stops, once the message has a revision.
+// reached and ok are the results of Past.Next.
 func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reached int64, ok bool, err error) {
 	reached, ok = past.Next(view.KV, func(changes []mvcc.Change) bool {
 		if m.bytes > 0 && time.Now().After(until) {
@@ -187,7 +189,7 @@ func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reach
 	return reached, ok, err
 }
 
-// storedRevision makes the feed's form of the changes of one revision. Key-values are copied as they are stored.
+// storedRevision converts one revision's changes to the feed's format, without decoding key-values.
 func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revision, error) {
 	revision := &feedv1.Revision{Revision: changes[0].Rev.Main, Events: make([]*feedv1.Event, len(changes))}
 	for i, c := range changes {
@@ -206,7 +208,7 @@ func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revisio
 	return revision, nil
 }
 
-// feedRevision makes the feed's form of a revision read from the store.
+// feedRevision converts a revision scanned from the store to the feed's format.
 func feedRevision(rev int64, events []mvcc.Event) *feedv1.Revision {
 	revision := &feedv1.Revision{Revision: rev, Events: make([]*feedv1.Event, len(events))}
 	for i, event := range events {
@@ -218,8 +220,8 @@ func feedRevision(rev int64, events []mvcc.Event) *feedv1.Revision {
 	return revision
 }
 
-// send sends the revisions of an interval. One that is longer than a message goes in parts: there is no bound to what one deletion changes, and gRPC
-// has one.
+// send sends the revisions in (from, to]. A revision larger than a message is sent in parts: one
+// deletion can change any number of keys, but gRPC limits the message size.
 func (h *history) send(from, to int64, revisions []*feedv1.Revision) error {
 	if len(revisions) == 1 {
 		if parts := splitRevision(revisions[0], h.bytesMax); len(parts) > 1 {
@@ -239,11 +241,11 @@ func (h *history) send(from, to int64, revisions []*feedv1.Revision) error {
 func (h *history) message(from, to int64, revisions []*feedv1.Revision) *feedv1.Message {
 	message := h.source.ring.Cursor(h.source.publisher, h.bytesMax).Heartbeat()
 	message.PreviousRevision, message.LastRevision, message.Revisions = from, to, revisions
-	message.HeadRevision = max(message.GetHeadRevision(), to) // the store may be ahead of the ring for a moment
+	message.HeadRevision = max(message.GetHeadRevision(), to) // the store may briefly be ahead of the ring
 	return message
 }
 
-// splitRevision cuts a revision between its events into parts of at most so many bytes, and at least one event.
+// splitRevision splits a revision into parts of at most bytesMax, each with at least one event.
 func splitRevision(r *feedv1.Revision, bytesMax int) (parts []*feedv1.Revision) {
 	events := r.GetEvents()
 	first, bytes := 0, 0

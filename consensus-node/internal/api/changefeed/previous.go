@@ -14,10 +14,11 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// previousBytesMax bounds the values of one answer to a look-up, beside its last one.
+// previousBytesMax limits the values in one response. The last value may exceed it.
 const previousBytesMax = 4 << 20
 
-// PreviousValues looks key-values up by exactly (key, mod revision): those of the first keys that were asked for, and at least one.
+// PreviousValues looks up key-values by key and exact mod revision. It answers for a prefix of the
+// requested keys, and for at least one.
 func (s *Source) PreviousValues(ctx context.Context, request *consensusv1.PreviousValuesRequest) (*consensusv1.PreviousValuesResponse, error) {
 	newest := int64(0)
 	for _, key := range request.GetKeys() {
@@ -37,7 +38,7 @@ func (s *Source) PreviousValues(ctx context.Context, request *consensusv1.Previo
 	return &consensusv1.PreviousValuesResponse{Kvs: kvs}, nil
 }
 
-// valuesAt gives the encoded key-values of as many keys as make an answer, while somebody waits for it.
+// valuesAt returns the encoded key-values of as many keys as fit in a response. It stops with ctx.
 func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (kvs [][]byte, err error) {
 	size := 0
 	for _, key := range keys {
@@ -62,7 +63,7 @@ func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (
 	return kvs, nil
 }
 
-// valueAt gives the key-value that a change at exactly that revision left, or nil if compaction has dropped it.
+// valueAt returns the key-value written at exactly modRevision, or nil if compaction removed it.
 func valueAt(view *node.View, key []byte, modRevision int64) (*mvccpb.KeyValue, error) {
 	at := max(modRevision, view.KV.CompactRevision())
 	response, err := view.KV.Range(&pb.RangeRequest{Key: key, Revision: at}, view.Values)
@@ -80,13 +81,13 @@ func valueAt(view *node.View, key []byte, modRevision int64) (*mvccpb.KeyValue, 
 	return storedAt(view.Values, key, modRevision)
 }
 
-// storedAt looks through all that a revision changed. The index does not tell what is compacted, but that stays in the database for a while, and a
-// watch that was told of the next change just before the compaction still wants it.
+// storedAt scans a revision's changes for a key. The index omits compacted changes, but they stay in
+// the database for a while, and a watch that got the next change just before the compaction needs them.
 func storedAt(changes mvcc.Changes, key []byte, modRevision int64) (found *mvccpb.KeyValue, err error) {
 	from, to := mvcc.Revision{Main: modRevision}, mvcc.Revision{Main: modRevision, Sub: math.MaxInt64}
 	err = changes.Scan(from, to, func(_ mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 		if !tombstone && bytes.Equal(kv.GetKey(), key) {
-			found = proto.CloneOf(kv) // it is ours only now
+			found = proto.CloneOf(kv) // kv is valid only during the callback
 		}
 		return nil
 	})

@@ -9,35 +9,38 @@ import (
 )
 
 const (
-	// historyStep is how long one reading of a watch's past may take. Entries that come meanwhile wait for the processor.
+	// historyStep limits one history read, because new entries wait for the CPU during it.
 	historyStep = time.Millisecond / 4
-	// After a reading there is a rest for the reading itself, pauseFactorMin times as long, and one for what the hub, the proxy and the network do
-	// with what it found: pausePerEvent for each event and pausePerByte for each byte. So what waited for a disk, or passed over other keys,
-	// goes on soon. Together they are at most pauseFactorMax times the reading, and pauseMax. That is for one processor: with
-	// more the rest is shorter by as many times, so that the past has about the same share of them.
+	// A read is followed by a pause of pauseFactorMin times its duration, plus pausePerEvent and
+	// pausePerByte for the work that its results cause in the hub, the proxy and the network. A read
+	// that mostly waited for the disk or skipped other keys therefore resumes soon. The pause is at most
+	// pauseFactorMax times the read and at most pauseMax. It is divided by the number of processors, so
+	// that history gets about the same share of the CPU on any machine.
 	pauseFactorMin = 8
 	pauseFactorMax = 80
 	pausePerEvent  = 100 * time.Microsecond
 	pausePerByte   = 500 * time.Nanosecond
 	pauseMax       = 25 * time.Millisecond
-	// catchUpFactor is how many times as many revisions must be told as come.
+	// A reader pauses only if it covers at least catchUpFactor times as many revisions as arrive.
 	catchUpFactor = 4
-	// busyRate is how many revisions a second make it worth to rest, as seen over busyWindow at least: writes that wait make no revisions, and
-	// need a rest most.
+	// busyRate is the revisions per second from which reads pause. It is measured over at least
+	// busyWindow, because delayed writes produce no revisions and need the pause most.
 	busyRate   = 100
 	busyWindow = 100 * time.Millisecond
-	// turnTimeout is how long a reader waits for its turn: one revision may take long to read, and a hub gives up a node that says nothing.
+	// turnTimeout limits the wait for a turn. One revision can take long to read, and a hub abandons a
+	// silent node.
 	turnTimeout = 500 * time.Millisecond
 )
 
-// throttle has those who read the past for watches do so one after the other. While many entries come there is a rest after each reading, in
-// which nobody reads: a hundred that rested at the same time would leave no room for entries.
+// throttle runs history reads for watches one at a time. Under write load each read is followed by a
+// pause that applies to all readers; separate pauses of many readers would leave no CPU for writes.
 type throttle struct {
-	turn       chan struct{} // holds a token while it is somebody's turn
-	head       func() int64  // the last revision
+	turn       chan struct{} // holds a token during a reader's turn
+	head       func() int64  // returns the latest revision
 	processors int
 
-	// What who has the turn needs: when there is to be another reading; and whether many revisions come, as of when, and of which revision.
+	// Guarded by turn: the earliest start of the next read, and whether the write rate was high when
+	// last measured, with the time and head revision of that measurement.
 	next time.Time
 	busy bool
 	asOf time.Time
@@ -48,8 +51,8 @@ func newThrottle(head func() int64, processors int) throttle {
 	return throttle{turn: make(chan struct{}, 1), head: head, processors: processors, busy: true, asOf: time.Now()}
 }
 
-// do waits for a turn and for the end of the rest before it, and has something read. The past must be over one day, so there is no rest after it where
-// the revisions that were told are not many more than came since the reader's last reading.
+// do waits for a turn and for the current pause to end, then calls read. A reader must eventually
+// catch up, so no pause follows a read that barely outpaced the new revisions.
 func (p *throttle) do(ctx context.Context, h *history, read func() (covered int64, found []*feedv1.Revision, err error)) error {
 	timeout := time.NewTimer(turnTimeout)
 	defer timeout.Stop()
@@ -83,7 +86,7 @@ func (p *throttle) do(ctx context.Context, h *history, read func() (covered int6
 	return nil
 }
 
-// pauseAfter is how long nobody reads after a reading that took so long and found these.
+// pauseAfter returns the pause for a read with the given duration and results.
 func pauseAfter(took time.Duration, found []*feedv1.Revision) time.Duration {
 	pause := pauseFactorMin * took
 	for _, revision := range found {

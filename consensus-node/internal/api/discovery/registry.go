@@ -13,15 +13,15 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// Ended Join streams are remembered for so long, and at most so many, so that `holdfast status` can
+// Up to endedMax ended Join streams are remembered for endedRetention, so that `holdfast status` can
 // show a crashed service as down.
 const (
 	endedRetention = 5 * time.Minute
 	endedMax       = 1024
 )
 
-// Registry holds which services are joined to this node, and which were recently. It is soft state: a
-// service is joined for as long as its Join stream lives.
+// Registry tracks the services that are or recently were joined to this node. It is soft state: a
+// service is joined while its Join stream is open. It is safe for concurrent use.
 type Registry struct {
 	mu       sync.Mutex
 	next     uint64
@@ -35,7 +35,7 @@ type Registry struct {
 type registration struct {
 	announced *consensusv1.Announcement
 	at        time.Time
-	endedAt   time.Time // zero while the stream lives
+	endedAt   time.Time // zero while the stream is open
 	// listed is the announcement without its health, for Topology.
 	listed *consensusv1.Announcement
 }
@@ -46,19 +46,19 @@ func newRegistration(a *consensusv1.Announcement) registration {
 	return registration{announced: a, at: time.Now(), listed: listed}
 }
 
-// NewRegistry makes an empty registry.
+// NewRegistry returns an empty registry.
 func NewRegistry() *Registry {
 	return &Registry{services: map[uint64]registration{}, changed: make(chan struct{})}
 }
 
-// Changed wakes every Join stream: what a Topology says may have changed. It does not block.
+// Changed wakes every Join stream because the topology may have changed. It does not block.
 func (r *Registry) Changed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.wake()
 }
 
-// SetBusy has the node say that it has no processor time to spare, or has again.
+// SetBusy sets whether the topology reports that this node has no spare CPU time.
 func (r *Registry) SetBusy(busy bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,7 +77,7 @@ func (r *Registry) wake() {
 	r.changed = make(chan struct{})
 }
 
-// watch gives a channel that is closed at the next change.
+// watch returns a channel that is closed at the next change.
 func (r *Registry) watch() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,7 +93,7 @@ func (r *Registry) add(a *consensusv1.Announcement) uint64 {
 	return r.next
 }
 
-// set replaces what a service said of itself, unless its stream has ended: a last message may be read after that.
+// set replaces a service's announcement. It ignores one that is read after the stream has ended.
 func (r *Registry) set(id uint64, a *consensusv1.Announcement) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,8 +135,8 @@ func (r *Registry) registrations() []*statusv1.Registration {
 	return all
 }
 
-// list gives the announced services in a stable order; of a service that is joined twice (it comes back before its old stream
-// is seen to be dead) the latest start counts.
+// list returns the announced services in a stable order. A service that rejoins before its old stream
+// has ended is listed once, with its latest run.
 func (r *Registry) list() []*consensusv1.Announcement {
 	type identity struct {
 		kind consensusv1.ServiceKind

@@ -30,11 +30,12 @@ func New(b *backend.Backend, registry *Registry) *Service {
 	return &Service{backend: b, registry: registry}
 }
 
-// topologyInterval is how often a caller of Join hears of this node though nothing has changed: a network that drops packets ends no
-// stream, and what a node that has gone silent said last must not count for long.
+// topologyInterval is how often an unchanged topology is sent again. Packet loss does not end a stream,
+// so receivers need this heartbeat to expire the topology of a silent node.
 const topologyInterval = time.Second
 
-// Join registers the caller for as long as its stream lives and tells it the topology: at once, at each change and every topologyInterval.
+// Join registers the caller while its stream is open. It sends the topology immediately, after each
+// change and every topologyInterval.
 func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -98,7 +99,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
 	}
-	// A node that is not in its list has just joined, and its list is one of long ago; or it was removed.
+	// A node that is missing from its own list has just joined and has a stale list, or was removed.
 	if _, ok := view.Members.Get(s.backend.MemberID); !ok {
 		return topology, nil
 	}

@@ -30,7 +30,7 @@ func New(b *backend.Backend, silence func(ctx context.Context, member, term uint
 	return &Coordinator{backend: b, tracker: newTracker(clock.Boottime{}.Now), silence: silence}
 }
 
-// RunLeases follows leadership and changes the view when it is due, until the context ends.
+// RunLeases follows leadership and proposes view changes when they are due, until ctx ends.
 func (c *Coordinator) RunLeases(ctx context.Context) error {
 	ticker := clock.Boottime{}.NewTicker(liveness.Margin / 2)
 	defer ticker.Stop()
@@ -42,7 +42,7 @@ func (c *Coordinator) RunLeases(ctx context.Context) error {
 		c.tracker.observeCurrent(c.backend.Node, c.backend.Raft.Status().Leader != 0)
 		runner.follow(ctx, term, c.inherit)
 		if term != 0 {
-			_ = c.changeView(ctx, term) // the next tick tries again
+			_ = c.changeView(ctx, term) // the next tick retries
 		} else {
 			c.tracker.at(0, func(*liveness.Keeper, time.Duration) {})
 		}
@@ -55,7 +55,7 @@ func (c *Coordinator) RunLeases(ctx context.Context) error {
 	}
 }
 
-// leading has something run once for each term in which this node leads, as long as it does.
+// termRunner runs a function once per term in which this node leads, and cancels it when that ends.
 type termRunner struct {
 	term    uint64
 	cancel  context.CancelFunc
@@ -80,7 +80,8 @@ func (r *termRunner) end() {
 	r.running.Wait()
 }
 
-// inherit finds out since when no earlier leader can have confirmed a heartbeat. Without an answer the start of the leadership counts.
+// inherit determines the last time at which an earlier leader could have confirmed a heartbeat. If
+// that fails, the start of this leadership is used.
 func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 	at, err := c.backend.Raft.Inherited(ctx, term, c.silence)
 	if err != nil {
@@ -92,9 +93,10 @@ func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 	c.tracker.at(term, func(keeper *liveness.Keeper, _ time.Duration) { keeper.Inherit(at) })
 }
 
-// changeView proposes the change of view that is due under the leadership of a term, if any, and waits for its outcome. A change that is
-// lost is decided anew. The error says that one may still be on its way, and that nobody may be confirmed: an instance that it removes for
-// its silence may have spoken since, and others take its leases over as if it had acknowledged nothing after that.
+// changeView proposes the view change that is due in term, if any, and waits for its outcome. A lost
+// change is decided again. An error means that a change may still be in flight, so no heartbeat may be
+// confirmed: the change could remove the sender for its earlier silence, and other instances would
+// take over its leases as if it had renewed none since.
 func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	bounded, cancel := context.WithTimeout(ctx, c.backend.Limits.RequestTimeout)
 	defer cancel()
@@ -118,7 +120,7 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	ended := make(chan error, 1)
 	c.backend.Packer.Submit(propose.Write{
 		Command: &journalv1.Command{Command: &journalv1.Command_ViewChange{ViewChange: change}},
-		// Only in the term it was decided in: under another leader in between an instance that is to go may have been confirmed.
+		// Valid only in this term: another leader may since have confirmed an instance that it removes.
 		Term: term,
 		Done: func(outcome propose.Outcome) {
 			if outcome.Err != nil {
@@ -136,8 +138,9 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	}
 }
 
-// LeaseHeartbeat confirms an instance: only after a read-index round that began after the heartbeat arrived, and only if this node
-// led all the time, so that what it heard counts for whoever decides about the instance next.
+// LeaseHeartbeat confirms an instance. It does so only after a read index round that began after the
+// heartbeat arrived, and only if this node led throughout, so that the next decision about the
+// instance takes the heartbeat into account.
 func (c *Coordinator) LeaseHeartbeat(
 	ctx context.Context, request *consensusv1.LeaseHeartbeatRequest,
 ) (*consensusv1.LeaseHeartbeatResponse, error) {
@@ -152,7 +155,7 @@ func (c *Coordinator) LeaseHeartbeat(
 	c.tracker.at(term, func(keeper *liveness.Keeper, now time.Duration) {
 		keeper.Heartbeat(now, instance, request.GetLeave())
 	})
-	// A confirmation that takes longer than the right it gives is of no use.
+	// A confirmation is useless if it takes longer than the ownership that it grants.
 	bounded, cancel := context.WithTimeout(ctx, liveness.Removal)
 	defer cancel()
 	if err := c.changeView(bounded, term); err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// ExpireLeases proposes revokes that an owner decided on, in as many entries as their keys need: what is applied at once holds up all writes.
+// ExpireLeases proposes the revocations that an owner decided on. It splits them into entries by key
+// count, because a large entry delays all other writes.
 func (c *Coordinator) ExpireLeases(ctx context.Context, request *consensusv1.ExpireLeasesRequest) (*consensusv1.ExpireLeasesResponse, error) {
 	view, err := c.backend.Node.Current()
 	if err != nil {
@@ -24,7 +25,7 @@ func (c *Coordinator) ExpireLeases(ctx context.Context, request *consensusv1.Exp
 	view.Release()
 	response := &consensusv1.ExpireLeasesResponse{}
 	for _, ids := range pieces {
-		// An error leaves the outcome of those before open too: the owner proposes all of them again.
+		// An error also hides the outcomes of earlier pieces, so the owner retries all of them.
 		answer, err := c.expireLeases(ctx, request, ids)
 		if err != nil {
 			return nil, err
@@ -34,10 +35,11 @@ func (c *Coordinator) ExpireLeases(ctx context.Context, request *consensusv1.Exp
 	return response, nil
 }
 
-// expiredKeysMax bounds the keys that one entry deletes with their leases, unless a single lease has more. A lease without keys counts as one.
+// expiredKeysMax limits the keys that one entry deletes, unless a single lease has more. A lease
+// without keys counts as one key.
 const expiredKeysMax = 1024
 
-// expiries cuts leases into the pieces that go into one entry each. keys counts those of a lease up to a most.
+// splitExpiries splits leases into one piece per entry. keys counts a lease's keys up to a limit.
 func splitExpiries(ids []int64, keys func(id int64, most int) int) (pieces [][]int64) {
 	begin, sum := 0, 0
 	for i, id := range ids {
@@ -77,13 +79,13 @@ func (c *Coordinator) expireLeases(
 	return response, nil
 }
 
-// startOwnerSpan begins a child of the span that a lease-service sent with its call, or gives nil if it sent none that is sampled.
+// startOwnerSpan starts a child of the lease-service's span, or returns nil if it is not sampled.
 func (c *Coordinator) startOwnerSpan(ctx context.Context, name string, leases int) trace.Span {
 	parent := trace.SpanContextFromContext(telemetry.Incoming(ctx))
 	if !parent.IsSampled() {
 		return nil
 	}
-	_, span := c.backend.Tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), parent), name, //nolint:spancheck // endSpan ends it
+	_, span := c.backend.Tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), parent), name, //nolint:spancheck // the caller ends it
 		trace.WithSpanKind(trace.SpanKindServer),
 		trace.WithAttributes(attribute.String("rpc.system", "grpc"), attribute.Int("holdfast.lease.count", leases)))
 	return span //nolint:spancheck // as above
@@ -110,7 +112,7 @@ func (c *Coordinator) CheckpointLeases(
 	return response, nil
 }
 
-// ReadLeases says which leases exist, at a read index taken after the call arrived.
+// ReadLeases returns the TTLs of the given leases, 0 for a missing one, from a linearizable view.
 func (c *Coordinator) ReadLeases(ctx context.Context, request *consensusv1.ReadLeasesRequest) (*consensusv1.ReadLeasesResponse, error) {
 	view, err := c.backend.LinearView(ctx)
 	if err != nil {
@@ -126,10 +128,10 @@ func (c *Coordinator) ReadLeases(ctx context.Context, request *consensusv1.ReadL
 	return response, nil
 }
 
-// leasePageMax bounds one page of the lease table.
+// leasePageMax limits the leases in one page of the lease table.
 const leasePageMax = 10_000
 
-// LeaseTable reads the lease table in pages.
+// LeaseTable returns one page of the lease table.
 func (c *Coordinator) LeaseTable(ctx context.Context, request *consensusv1.LeaseTableRequest) (*consensusv1.LeaseTableResponse, error) {
 	if request.GetLeaderOnly() && !c.backend.Leads() {
 		return nil, c.backend.NotLeader()

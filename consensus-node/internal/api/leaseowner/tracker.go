@@ -17,36 +17,37 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// Leases is the leader's judgement of who is alive among the lease-service instances, shared by the calls that feed it and the
-// loop that acts on it.
+// tracker holds the leader's knowledge of which lease-service instances are alive. Heartbeats update
+// it, and RunLeases acts on it.
 type tracker struct {
 	now func() time.Duration
 
 	mu     sync.Mutex
 	keeper *liveness.Keeper
-	term   uint64 // the term in which this node leads, as far as the keeper was told, or 0
-	// open is the last change of view if nobody knows what became of its proposal, and opened the term that it was decided in.
+	term   uint64 // the term in which the keeper assumes that this node leads, or 0
+	// pending is the last view change if its outcome is unknown, and pendingTerm its term.
 	pending     *journalv1.ViewChange
 	pendingTerm uint64
-	// changing holds a token from the decision on a change of view to the end of its proposal, whoever still waits for that.
+	// changing holds a token from the decision on a view change until its proposal ends, even if the
+	// caller has stopped waiting.
 	changing chan struct{}
 	timeline liveness.Timeline
 }
 
-// newTracker makes it; now reads a clock that goes on while the machine sleeps.
+// newTracker returns a tracker. now must read a clock that advances while the machine is suspended.
 func newTracker(now func() time.Duration) *tracker {
 	return &tracker{now: now, keeper: liveness.New(), changing: make(chan struct{}, 1)}
 }
 
-// at runs f on the keeper as of the given leadership (0: this node does not lead). Whoever uses the keeper says so first: between two
-// of its own terms another leader may have confirmed heartbeats that this keeper never saw, and what it heard before
-// must not decide.
+// at calls f with the keeper set to the given term, which is 0 if this node does not lead. Every use
+// of the keeper goes through it: between two terms of this node, another leader may have confirmed
+// heartbeats that the keeper never saw, so its older observations must be discarded.
 func (t *tracker) at(term uint64, f func(keeper *liveness.Keeper, now time.Duration)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
 	if term < t.term && term != 0 {
-		return // asked by someone who read the leadership before it was lost and won again
+		return // the caller read the term before leadership was lost and regained
 	}
 	if term != t.term {
 		t.term = term
@@ -98,9 +99,10 @@ func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.L
 	return response
 }
 
-// due gives the change of view to propose in a term, if any. One whose outcome is open is due again, whatever was heard since, until the
-// view has moved on: its earlier proposal is before the later one in the log or nowhere, so the outcome of that one settles both. In
-// another term it is no matter: a leader confirms nothing before it has applied what its log has of earlier terms, and the rest is lost.
+// due returns the view change to propose in term, or nil. A change with an unknown outcome stays due
+// until the view advances, regardless of later heartbeats: its earlier proposal either precedes the new
+// one in the log or is lost, so the new outcome settles both. It is dropped in a later term, because a
+// leader applies all surviving entries of earlier terms before it confirms anything.
 func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewChange) {
 	t.at(term, func(keeper *liveness.Keeper, now time.Duration) {
 		if t.pendingTerm != term || t.pending.GetFromEpoch() != view.GetEpoch() {
@@ -113,20 +115,21 @@ func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewCha
 	return change
 }
 
-// errOutcomeUnknown refuses to confirm anybody for now.
+// errOutcomeUnknown rejects heartbeats while a view change may still be applied.
 var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: it is not known yet what became of a change of the lease view")
 
-// ended takes in how the proposal of a change ended that was due in a term. The error is errOutcomeUnknown, if the change may still come true.
+// ended records the outcome of proposing a change. It returns errOutcomeUnknown if the change may
+// still be applied.
 func (t *tracker) ended(term uint64, change *journalv1.ViewChange, outcome propose.Outcome) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case outcome.Err == nil, errors.Is(outcome.Err, lease.ErrEpoch), errors.Is(outcome.Err, lease.ErrInstances):
-		t.pending = nil // apply has said so
+		t.pending = nil // apply has decided
 	case !outcome.NotProposed:
 		t.pending, t.pendingTerm = change, term
 	}
-	if t.pending != nil { // by this proposal or an earlier one
+	if t.pending != nil { // from this proposal or an earlier one
 		return errOutcomeUnknown
 	}
 	return nil

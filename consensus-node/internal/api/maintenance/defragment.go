@@ -14,14 +14,14 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// defragment goes on if its caller does not wait any longer, as etcd's does: it ends with the database at the latest. Callers who come while
-// one is under way share the next.
+// Defragment defragments the database. As in etcd, it continues if the caller stops waiting, until it
+// finishes or the database closes. Callers that arrive during a run share the next one.
 func (s *Service) Defragment(ctx context.Context, _ *consensusv1.Call, _ *pb.DefragmentRequest) (proto.Message, error) {
 	err := s.defragmenting.do(ctx, func() error { return s.defragmentOnce(context.WithoutCancel(ctx)) })
 	if err != nil {
 		return nil, err
 	}
-	return &pb.DefragmentResponse{}, nil // without a header, as etcd's
+	return &pb.DefragmentResponse{}, nil // etcd sets no header either
 }
 
 func (s *Service) defragmentOnce(ctx context.Context) error {
@@ -40,8 +40,9 @@ func (s *Service) defragmentOnce(ctx context.Context) error {
 	return nil
 }
 
-// compacted waits until the compaction at a revision is done, and committed: no crash brings back what was dropped, and the space is
-// free. If apply refused it since the revision was compacted before, the last compaction is waited for, as in etcd, and the refusal given then.
+// AwaitCompaction waits until the compaction at revision is finished and committed, so that its space
+// is free and a crash cannot undo it. outcome is the result of apply. If the revision was already
+// compacted, it waits for the latest compaction and then returns that error, as etcd does.
 func (s *Service) AwaitCompaction(ctx context.Context, revision int64, outcome error) error {
 	if errors.Is(outcome, rpctypes.ErrGRPCCompacted) {
 		view, err := s.backend.Node.Current()

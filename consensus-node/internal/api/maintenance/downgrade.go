@@ -15,11 +15,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
-// errNoDowngrade answers where etcd would begin one.
+// errNoDowngrade is returned where etcd would start a downgrade.
 var errNoDowngrade = status.Error(codes.Unimplemented, "holdfast: a downgrade is not implemented: there is no older version of Holdfast to go to")
 
-// downgrade has etcd's answers for what etcd refuses, for whether the cluster version allows a target, and for a cancellation when nothing
-// is in progress, which nothing ever is.
+// Downgrade matches etcd for invalid requests, for validating a target, and for cancelling when no
+// downgrade is in progress. It never starts one.
 func (s *Service) Downgrade(ctx context.Context, _ *consensusv1.Call, request *pb.DowngradeRequest) (proto.Message, error) {
 	switch action := request.GetAction(); action {
 	case pb.DowngradeRequest_VALIDATE, pb.DowngradeRequest_ENABLE:
@@ -41,9 +41,9 @@ func (s *Service) Downgrade(ctx context.Context, _ *consensusv1.Call, request *p
 	return &pb.DowngradeResponse{Header: s.backend.Header(view.KV.Revision()), Version: shortVersion(version.ClusterAPI)}, nil
 }
 
-// checkDowngrade refuses a target: etcd goes back by one minor version and no other.
+// checkDowngrade accepts only the previous minor version as a target, as etcd does.
 func checkDowngrade(text string) error {
-	if end := strings.IndexAny(text, "-+"); end > 0 { // a pre-release or build counts as its version
+	if end := strings.IndexAny(text, "-+"); end > 0 { // ignore a pre-release or build suffix
 		text = text[:end]
 	}
 	target, err := member.ParseVersion(text)
@@ -60,7 +60,7 @@ func checkDowngrade(text string) error {
 	return nil
 }
 
-// shortVersion is the major and minor part.
+// shortVersion returns the major and minor parts of a version.
 func shortVersion(text string) string {
 	parts := strings.SplitN(text, ".", 3)
 	return strings.Join(parts[:min(len(parts), 2)], ".")

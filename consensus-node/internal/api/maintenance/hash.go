@@ -61,8 +61,8 @@ func (s *Service) HashKV(ctx context.Context, call *consensusv1.Call, request *p
 	}, nil
 }
 
-// lockHash waits until no other hash is made: each keeps a processor busy for as long as it takes to read all that is stored. No view may be held
-// meanwhile, which would keep what the database has dropped since.
+// lockHash waits until no other hash is running, since each uses a CPU for a full scan of the database.
+// The caller must hold no view while it waits, because that would pin freed pages.
 func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
 	select {
 	case s.hashing <- struct{}{}:
@@ -72,8 +72,9 @@ func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// catchUp waits until this member has what the caller has seen, and then for what was acknowledged before the call, as caughtUp does. For a
-// revision that this member does not know it waits as readAhead does.
+// catchUp waits for the revision that the client has seen, and then briefly for acknowledged writes.
+// If this member does not have the given revision yet and there is a leader, the second wait may take
+// the call's whole timeout.
 func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision int64) error {
 	bounded, cancel := context.WithTimeout(ctx, s.backend.Timeout(call))
 	defer cancel()
@@ -90,5 +91,5 @@ func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision 
 	if view, err = s.backend.Node.Linearize(bounded); err == nil {
 		view.Release()
 	}
-	return nil // else there is what there is
+	return nil // on failure, use the local state
 }

@@ -69,7 +69,7 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View)
 	return response, nil
 }
 
-// errTransferTimeout is etcd's text, under the code that etcd gives to what its table of errors does not hold.
+// errTransferTimeout has etcd's text, and the code that etcd uses for errors outside its error table.
 var errTransferTimeout = status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")
 
 // MoveLeader transfers leadership to another voter and waits until it leads.
@@ -82,7 +82,7 @@ func (s *Service) MoveLeader(ctx context.Context, request *pb.MoveLeaderRequest,
 	if !ok || target.Learner {
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
-	response := &pb.MoveLeaderResponse{} // without a header, as etcd's
+	response := &pb.MoveLeaderResponse{} // etcd sets no header either
 	if target.ID == raft.ID {
 		return response, nil
 	}
@@ -94,7 +94,7 @@ func (s *Service) MoveLeader(ctx context.Context, request *pb.MoveLeaderRequest,
 	case err != nil:
 		return nil, errTransferTimeout
 	}
-	if next, err := s.backend.Raft.NextLeader(bounded, raft.Term); err != nil || next != target.ID { // it was asked to lead, and may have lost
+	if next, err := s.backend.Raft.NextLeader(bounded, raft.Term); err != nil || next != target.ID { // the target may have lost the election
 		return nil, errTransferTimeout
 	}
 	return response, nil

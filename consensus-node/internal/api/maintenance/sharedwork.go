@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// sharedWork is work that many may ask for and that only one does at a time. Who asks while it is under way gets the next run, together with
-// all others who ask until that begins: callers who give up and come again make no queue of work.
+// sharedWork runs one job at a time for many callers. All callers that arrive during a run share the
+// next run, so callers that time out and retry do not build a backlog.
 type sharedWork struct {
 	mu   sync.Mutex
-	busy bool       // a goroutine is at work
-	next *sharedRun // that has not begun, nil if nobody waits for one
+	busy bool       // a goroutine is running the job
+	next *sharedRun // not started yet; nil if no caller is waiting
 }
 
 type sharedRun struct {
@@ -18,7 +18,7 @@ type sharedRun struct {
 	err  error
 }
 
-// do has the work done from a moment after the call, and gives its error. The work goes on if ctx ends before.
+// do waits for a run that starts after the call and returns its error. The run outlives ctx.
 func (s *sharedWork) do(ctx context.Context, work func() error) error {
 	s.mu.Lock()
 	if s.next == nil {
@@ -38,7 +38,7 @@ func (s *sharedWork) do(ctx context.Context, work func() error) error {
 	}
 }
 
-// work makes one run after the other until nobody waits.
+// work runs the job repeatedly until no caller is waiting.
 func (s *sharedWork) work(work func() error) {
 	for run := s.begin(); run != nil; run = s.begin() {
 		run.err = work()

@@ -21,26 +21,26 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 )
 
-// snapshotChunkBytes is how much of the database goes into one message, as in etcd.
+// snapshotChunkBytes is the size of the database chunk in one message, as in etcd.
 const snapshotChunkBytes = 32 << 10
 
-// While entries come the sender rests after each pauseEveryBytes for pauseFactor as long as these took, but no longer than pauseMax: reading,
-// hashing and sending at full speed would take the processor from those entries.
+// While entries are being applied, the sender pauses after every pauseEveryBytes for pauseFactor times
+// as long as those took, up to pauseMax. Sending at full speed would take CPU time from writes.
 const (
 	pauseEveryBytes = 256 << 10
 	pauseFactor     = 8
 	pauseMax        = 30 * time.Millisecond
 )
 
-// snapshotStallMax is how long the client of a snapshot may take nothing. The pages that are freed while it is sent cannot be used again: one
-// backup to a disk that hangs would fill the quota.
+// snapshotStallMax is how long a snapshot's client may read nothing. Pages freed during a snapshot
+// cannot be reused, so one backup to a hung disk would otherwise exhaust the quota.
 const snapshotStallMax = time.Minute
 
-// Snapshot streams the database as of one transaction, and then its SHA-256. What is written meanwhile is not in it and
-// does not wait for it. It needs the memory of one chunk, and the disk space of what is rewritten while it lasts. What is
-// Holdfast's own stays in: etcd and etcdutl pass over buckets that they do not know.
+// Snapshot streams the database as of one transaction, followed by its SHA-256. Concurrent writes are
+// neither included nor blocked. It needs the memory of one chunk, and disk space for the pages that are
+// rewritten meanwhile. Holdfast's own buckets are included; etcd and etcdutl ignore them.
 //
-// The database is verified while it is sent. If it is damaged the stream ends with an error before the SHA-256.
+// The database is verified while it is sent. If it is damaged, the stream fails before the SHA-256.
 func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
 	if _, err := backend.Decode[pb.SnapshotRequest](call); err != nil {
 		return err
@@ -86,9 +86,10 @@ func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send bac
 	return nil
 }
 
-// awaitAcknowledged waits until this member has what the caller has seen, and all that was acknowledged before the call: the leader answers a write
-// before the others hear of the commit. If that takes too long, there is what there is: backups are wanted most when a cluster is in trouble. Half
-// of the caller's patience is left to the first message, and more where nobody leads.
+// awaitAcknowledged waits for the revision that the client has seen, and then for all writes
+// acknowledged before the call, which a follower may not have applied yet. If the second wait times out,
+// the local state is used, because backups matter most when a cluster is unhealthy. That wait takes at
+// most half of the call's timeout, and less without a leader, to leave time for the first message.
 func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) error {
 	view, err := s.backend.ViewFor(ctx, call, false, 0)
 	if err != nil {
@@ -109,28 +110,28 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	return nil
 }
 
-// snapshotWriter cuts the image into messages.
+// snapshotWriter splits a database snapshot into messages.
 type snapshotWriter struct {
 	send    backend.SendFunc
 	hash    hash.Hash
 	chunk   []byte
-	left    int64 // of the image, not sent yet
+	left    int64 // bytes not sent yet
 	version string
 
-	// applied is the index of the last applied entry, pause waits.
+	// applied returns the index of the last applied entry, and pause sleeps.
 	applied  func() uint64
 	pause    func(time.Duration) error
-	unpaused int       // bytes since the last rest
-	since    time.Time // that it was over
-	index    uint64    // then
+	unpaused int       // bytes sent since the last throttle call
+	since    time.Time // when that call returned
+	index    uint64    // the applied index at that call
 }
 
 var _ io.Writer = (*snapshotWriter)(nil)
 
-// Write sends whole chunks as they fill.
+// Write sends each chunk when it is full.
 func (w *snapshotWriter) Write(data []byte) (int, error) {
 	for remaining := data; len(remaining) > 0; {
-		if w.chunk == nil { // the last one belongs to its reader
+		if w.chunk == nil { // the receiver owns the previous chunk
 			w.chunk = make([]byte, 0, snapshotChunkBytes)
 		}
 		n := min(len(remaining), snapshotChunkBytes-len(w.chunk))
@@ -145,7 +146,7 @@ func (w *snapshotWriter) Write(data []byte) (int, error) {
 }
 
 func (w *snapshotWriter) flush() error {
-	_, _ = w.hash.Write(w.chunk) // it cannot fail
+	_, _ = w.hash.Write(w.chunk) // a hash never fails
 	w.left -= int64(len(w.chunk))
 	if w.left < 0 {
 		return fmt.Errorf("the image of the database is %d bytes longer than it said", -w.left)
@@ -161,7 +162,7 @@ func (w *snapshotWriter) flush() error {
 	return w.throttle()
 }
 
-// rest makes way for entries, if some have come since the last rest.
+// throttle pauses if entries were applied since its last call.
 func (w *snapshotWriter) throttle() error {
 	index := w.applied()
 	if index != w.index {
@@ -173,7 +174,7 @@ func (w *snapshotWriter) throttle() error {
 	return nil
 }
 
-// appliedIndex is that of the last entry that is applied here, 0 when the node is closed.
+// appliedIndex returns the index of the last applied entry, or 0 if the node is closed.
 func (s *Service) appliedIndex() uint64 {
 	view, err := s.backend.Node.Current()
 	if err != nil {
@@ -183,7 +184,7 @@ func (s *Service) appliedIndex() uint64 {
 	return view.Index
 }
 
-// finish sends the rest and the hash.
+// finish sends the last chunk and the hash.
 func (w *snapshotWriter) finish() error {
 	if len(w.chunk) > 0 {
 		if err := w.flush(); err != nil {

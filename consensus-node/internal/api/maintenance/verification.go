@@ -18,7 +18,7 @@ type verification struct {
 	err    error // valid once done is closed
 }
 
-// startVerification starts to verify image. The caller calls stop before it closes the image.
+// startVerification starts to verify a snapshot. The caller must call stop before closing the snapshot.
 func startVerification(ctx context.Context, snapshot *store.Image) *verification {
 	ctx, cancel := context.WithCancel(ctx)
 	v := &verification{cancel: cancel, done: make(chan struct{})}

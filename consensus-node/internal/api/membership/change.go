@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// Change is a change of the member list that somebody asks for.
+// Change is a requested change of the member list.
 type Change struct {
 	kind    member.Kind
 	context *journalv1.MemberContext
@@ -46,7 +46,7 @@ func Promote(request *pb.MemberPromoteRequest) (*Change, error) {
 	return &Change{member.Promote, &journalv1.MemberContext{MemberId: request.GetID()}}, nil
 }
 
-// checkPeerURLs applies the rules of a member's own flags, and gives the texts without the white space around them.
+// checkPeerURLs validates URLs by the rules of a member's own flags, and returns them trimmed.
 func checkPeerURLs(texts []string) ([]string, error) {
 	if len(texts) == 0 {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
@@ -57,8 +57,9 @@ func checkPeerURLs(texts []string) ([]string, error) {
 		if err != nil {
 			return nil, rpctypes.ErrGRPCMemberBadURLs
 		}
-		// etcd takes more than that. A member could neither be started with such a URL, nor remove itself from the quorum that lacks it.
-		if advertised := config.NewURLs(config.Advertise); advertised.Set(u.String()) != nil || len(advertised.List()) != 1 { // an empty text is no URL
+		// etcd accepts more. A member could not start with such a URL, and the quorum that lacks it might
+		// be unable to remove it.
+		if advertised := config.NewURLs(config.Advertise); advertised.Set(u.String()) != nil || len(advertised.List()) != 1 { // an empty string yields no URL
 			return nil, rpctypes.ErrGRPCMemberBadURLs
 		}
 		urls = append(urls, u.String())

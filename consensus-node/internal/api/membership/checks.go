@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// checkChange makes etcd's checks before a change is proposed. What remains (whether the member is there, whether a URL is taken) is
-// checked when it is applied.
+// checkChange runs etcd's checks before a change is proposed. Apply checks the remaining conditions:
+// whether the member exists and whether a URL is in use.
 func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 	view, err := m.backend.Node.Current()
 	if err != nil {
@@ -31,13 +31,13 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 			return err
 		}
 	}
-	if change.context.GetMemberId() == 0 { // which means something else to raft
+	if change.context.GetMemberId() == 0 { // Raft gives ID 0 a special meaning
 		return rpctypes.ErrGRPCMemberNotFound
 	}
 	return nil
 }
 
-// checkReconfig refuses what could leave the cluster without a quorum.
+// checkReconfig rejects a change that could leave the cluster without a quorum.
 func (m *Manager) checkReconfig(list *member.List, change *Change) error {
 	if err := list.CheckQuorum(change.kind, change.context); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (m *Manager) awaitLearner(ctx context.Context, id uint64) {
 	}
 }
 
-// checkLearner refuses the promotion of a member that has less than nine tenths of the leader's log.
+// checkLearner rejects the promotion of a member that has less than 90% of the leader's log.
 func (m *Manager) checkLearner(ctx context.Context, id uint64) error {
 	peers, err := m.backend.Raft.Peers(ctx)
 	if err != nil {
@@ -86,8 +86,8 @@ func (m *Manager) checkLearner(ctx context.Context, id uint64) error {
 	return nil
 }
 
-// checkHealthyToAdd refuses a new member unless enough voters have been connected to make a quorum with it being down. One voter alone may
-// always grow.
+// checkHealthyToAdd rejects a new member unless the connected voters form a quorum without it. A
+// cluster with a single voter may always grow.
 func (m *Manager) checkHealthyToAdd(list *member.List) error {
 	voters, _ := list.Voters()
 	if voters > 1 && m.connected(list) < (voters+1)/2+1 {
@@ -96,8 +96,8 @@ func (m *Manager) checkHealthyToAdd(list *member.List) error {
 	return nil
 }
 
-// checkHealthyToRemove refuses the removal of a voter that is up if too few others have been connected. One that is down is no part of
-// the quorum that is at work.
+// checkHealthyToRemove rejects the removal of a connected voter if too few others are connected. A
+// disconnected voter is not part of the working quorum, so it can always be removed.
 func (m *Manager) checkHealthyToRemove(list *member.List, id uint64) error {
 	if peer, _ := list.Get(id); peer.Learner || id != m.backend.MemberID && m.activeSince(id).IsZero() {
 		return nil
@@ -109,7 +109,7 @@ func (m *Manager) checkHealthyToRemove(list *member.List, id uint64) error {
 	return nil
 }
 
-// connected counts the voters that have been connected for long enough, this member among them.
+// connected counts this member and the voters that have been connected for Limits.HealthInterval.
 func (m *Manager) connected(list *member.List) int {
 	n := 0
 	for _, peer := range list.Members() {

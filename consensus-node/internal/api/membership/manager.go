@@ -47,7 +47,7 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 	if change.kind == member.Promote {
 		m.awaitLearner(bounded, change.context.GetMemberId())
 	}
-	select { // raft takes one at a time
+	select { // Raft accepts one change at a time
 	case m.changing <- struct{}{}:
 		defer func() { <-m.changing }()
 	case <-bounded.Done():
@@ -60,7 +60,7 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 		return m.backend.Refused(ctx, call, err)
 	}
 	if change.kind == member.Remove && change.context.GetMemberId() == m.backend.MemberID {
-		// A leader that is to go hands over first, so that the others need no election. Whoever leads next removes it.
+		// Transfer leadership first to avoid an election. The next leader removes this member.
 		if err := m.backend.Raft.HandOver(bounded); err != nil {
 			m.backend.Logger.Info("leadership was not handed over before this member is removed", "error", err)
 		}
@@ -79,8 +79,8 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 	}
 }
 
-// proposeChange proposes the change until raft takes it: it refuses one until it knows that the last one, or whatever was on its way when
-// this node began to lead, is applied.
+// proposeChange retries the proposal until Raft accepts it. Raft rejects a change until the previous
+// change, and every entry from before this node's leadership, has been applied.
 func (m *Manager) proposeChange(ctx context.Context, change *Change) propose.Outcome {
 	const shortest, longest = time.Millisecond, 100 * time.Millisecond
 	for wait := shortest; ; wait = min(2*wait, longest) {

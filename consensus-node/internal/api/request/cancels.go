@@ -9,20 +9,21 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// Cancels are reads that may touch many keys, large writes, and what waits for work of any length, each with an id by which its caller gives it up.
-// Otherwise clients that lose patience and come again would have the node make ever more large answers at a time, or fill the log, for nobody. The
-// others are over before anybody could. The zero value is ready.
+// Cancels lets a proxy cancel its expensive calls by ID: reads of many keys, large writes and calls
+// that wait for long-running work. Without it, clients that time out and retry would pile up large
+// responses or log entries that no client wants. Other calls finish too quickly to cancel. The zero
+// value is ready to use.
 type Cancels struct {
 	lastID  atomic.Uint64
 	mu      sync.Mutex
 	cancels map[uint64]context.CancelFunc
 }
 
-// newID gives an id, where the callers do not choose them.
+// newID returns an ID for a caller that does not choose its own.
 func (c *Cancels) newID() uint64 { return c.lastID.Add(1) }
 
-// await gives a call a context of its own. It ends after the timeout, if that is not 0, and with end. A call that has one already may get another
-// within that.
+// await returns a context for one call. It ends on Cancel, or after timeout unless that is 0. A call
+// that already has a context may get a nested one; Cancel ends both.
 func (c *Cancels) await(parent context.Context, id uint64, timeout time.Duration) context.Context {
 	var ctx context.Context
 	var cancel context.CancelFunc
@@ -44,7 +45,7 @@ func (c *Cancels) await(parent context.Context, id uint64, timeout time.Duration
 	return ctx
 }
 
-// begin gives a read such a context, for the time that the caller still waits.
+// begin gives a read its own context, which ends when the caller's timeout does.
 func (c *Cancels) begin(id uint64, r read) read {
 	left := callerTimeout(r.call)
 	if left > 0 {
@@ -54,7 +55,7 @@ func (c *Cancels) begin(id uint64, r read) read {
 	return r
 }
 
-// alone gives one of the calls that came together an arrival with such a context. It ends with the answer too.
+// isolate returns an arrival with its own context for one call. The answer also ends the context.
 func (c *Cancels) isolate(id uint64, shared *arrival, timeout time.Duration) *arrival {
 	return &arrival{
 		dispatcher: shared.dispatcher, ctx: c.await(shared.ctx, id, timeout), began: shared.began, long: c, origin: shared.origin, role: shared.role,
@@ -65,12 +66,12 @@ func (c *Cancels) isolate(id uint64, shared *arrival, timeout time.Duration) *ar
 	}
 }
 
-// waits is for how long the caller waits for the answer, 0 if that is not known.
+// callerTimeout returns how long the caller waits for the answer, or 0 if that is unknown.
 func callerTimeout(call *consensusv1.Call) time.Duration {
 	return time.Duration(call.GetTimeoutMs()) * time.Millisecond
 }
 
-// end ends the context of a call. Ids of other calls, and of those that were answered, mean nothing.
+// Cancel ends a call's context. It ignores unknown and answered calls.
 func (c *Cancels) Cancel(id uint64) {
 	c.mu.Lock()
 	cancel := c.cancels[id]

@@ -64,14 +64,15 @@ func New(cfg Config) *Dispatcher {
 	return d
 }
 
-// reply takes the one answer to a call. It does not block.
+// Reply receives the single answer to a call. It must not block.
 type Reply func(*consensusv1.Call, *consensusv1.Answer)
 
-// largeRequest is from how many bytes on a request is checked beside those that came with it. A transaction of 2 MB may have a million parts.
+// largeRequest is the size in bytes above which a request is parsed on its own goroutine. A 2 MB
+// transaction can have a million operations.
 const largeRequest = 16 << 10
 
-// dispatch starts the calls of one batch. Writes are queued in their order, but for large ones; the linearizable reads share one read index. The
-// long ones among them can be given up by their ids.
+// Dispatch starts the calls of one batch. Writes are queued in order, except large ones, and
+// linearizable reads share one read index. Expensive calls can be cancelled through long.
 func (d *Dispatcher) Dispatch(ctx context.Context, calls []*consensusv1.Call, long *Cancels, answer Reply) {
 	d.arrive(ctx, fromProxy, long, answer).startAll(calls) //nolint:contextcheck // the arrival carries ctx
 }
@@ -104,7 +105,8 @@ func (a *arrival) startAll(calls []*consensusv1.Call) {
 	}
 }
 
-// startLarge starts a call while others are received. Only a few are checked at a time: one may take a hundred times its bytes meanwhile.
+// startLarge starts a large call without blocking its stream. Only a few are parsed at a time, because
+// parsing can use a hundred times the request's size in memory.
 func (a *arrival) startLarge(call *consensusv1.Call) {
 	d := a.dispatcher
 	select {
@@ -124,9 +126,9 @@ func (a *arrival) startLarge(call *consensusv1.Call) {
 	}
 }
 
-// Take starts one call of this process's own proxy, and answers it when its outcome is there: before it returns where nothing is to be
-// waited for. Between the two there is no stream, so there are no batches either; what the calls of many clients can share they share all
-// the same. It goes on when its client has gone, unless Cancel is called with the id.
+// Take starts one call of the proxy in this process and answers it, possibly before returning. There is
+// no stream and no batch, but concurrent calls still share log entries and read indexes. The call
+// continues after its client has gone unless Cancel is called with the returned ID.
 func (d *Dispatcher) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *consensusv1.Answer)) (id uint64) {
 	a := d.arrive(context.Background(), fromProxy, &d.long, answer)
 	id = d.long.newID()
@@ -148,26 +150,26 @@ func (d *Dispatcher) Take(call *consensusv1.Call, answer func(*consensusv1.Call,
 	return id
 }
 
-// Cancel tells that nobody waits for the answer to a call any more, which Take gave the id. It is answered all the same, maybe with an error.
+// Cancel abandons a call started by Take. The call is still answered, possibly with an error.
 func (d *Dispatcher) Cancel(id uint64) { d.long.Cancel(id) }
 
-// arrival is calls that came together.
+// arrival is the state shared by calls that arrived together.
 type arrival struct {
 	dispatcher *Dispatcher
-	ctx        context.Context // of the stream that they came on
+	ctx        context.Context // the context of their stream
 	began      time.Time
 	answer     Reply
-	long       *Cancels // of the stream
+	long       *Cancels // shared by the stream
 	origin     origin
 	role       role
-	one        [1]read // room for the read of a call that came alone
+	one        [1]read // avoids allocating a slice for a single read
 }
 
 func (d *Dispatcher) arrive(ctx context.Context, from origin, long *Cancels, answer Reply) *arrival {
 	return &arrival{dispatcher: d, ctx: ctx, began: time.Now(), answer: answer, long: long, origin: from, role: d.role()}
 }
 
-// start starts a call, unless it is a read: then it gives back what is to be read.
+// start admits, parses and starts a call. A read is returned instead, for the caller to schedule.
 func (a *arrival) start(call *consensusv1.Call) read {
 	d := a.dispatcher
 	var work work
@@ -191,7 +193,7 @@ func (a *arrival) start(call *consensusv1.Call) read {
 		a.long.isolate(call.GetId(), a, 0).startTask(call, work.task)
 	default:
 		linear, mayLag := work.linear, false
-		if linear || work.keys != (keyRead{}) { // not what is asked about this member
+		if linear || work.keys != (keyRead{}) { // requests about this member are served even if it lags
 			if d.lag.redirects() {
 				a.answer(call, d.backend.Redirect(a.ctx, call, d.backend.Raft.Status().Leader))
 				return read{}
@@ -220,10 +222,11 @@ func (a *arrival) startTask(call *consensusv1.Call, run taskFunc) {
 	}
 }
 
-// waitingMax bounds the calls that wait for work of any length on this member. Each is one of the calls in flight, and those are for everybody.
+// waitingMax limits the calls that wait for long-running work, so that they cannot use up the
+// in-flight limit that all clients share.
 const waitingMax = 1 << 10
 
-// wait has what may take any time run, unless too many do already.
+// wait starts run on a new goroutine. It returns false if waitingMax are already running.
 func (d *Dispatcher) wait(run func()) bool {
 	select {
 	case d.waiting <- struct{}{}:
@@ -237,8 +240,8 @@ func (d *Dispatcher) wait(run func()) bool {
 	}
 }
 
-// answerRead answers a read, and answerWrite a write, and tells the observer. A write that was applied has not failed, whatever came of it: as in
-// etcd this is about those that time out.
+// answerRead and answerWrite answer a call and report it to the observer. As in etcd, a write counts
+// as failed only if it timed out, not if apply returned an error.
 func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer) {
 	a.observe(a.dispatcher.handlers[call.GetMethod()].readKind, answer, answer.GetCode() != uint32(codes.OK))
 	a.answer(call, answer)

@@ -79,7 +79,8 @@ func (d *Dispatcher) parse(call *consensusv1.Call) (work, error) {
 	return work{}, status.Errorf(codes.Unimplemented, "%s is not implemented yet", call.GetMethod())
 }
 
-// parseCheck parses another call and does no more. Of what is found only the request's own faults count: this member's alarms may be out of date.
+// parseCheck parses another call without running it. It reports only errors in the request itself,
+// because this member's alarms may be out of date.
 func (d *Dispatcher) parseCheck(call *consensusv1.Call) (work, error) {
 	checked := &consensusv1.Call{Method: call.GetChecked(), Request: call.GetRequest()}
 	var err error
@@ -91,7 +92,7 @@ func (d *Dispatcher) parseCheck(call *consensusv1.Call) (work, error) {
 	return work{read: func(ctx context.Context, _ *node.View) (proto.Message, error) {
 		if err != nil && !errors.Is(err, writeguard.ErrFull) {
 			fault := d.backend.Failed(ctx, checked, err)
-			if code := codes.Code(fault.GetCode()); code == codes.InvalidArgument || code == codes.Internal { // the latter cannot be read
+			if code := codes.Code(fault.GetCode()); code == codes.InvalidArgument || code == codes.Internal { // Internal means undecodable
 				return fault, nil
 			}
 		}
@@ -113,23 +114,23 @@ func revisionOf(response proto.Message) int64 {
 	return backend.HeaderOf(response).GetRevision()
 }
 
-// work is what a call comes down to: a write, or a read that is linearizable or not.
+// work is a parsed call: a write, a read, a task or a member change.
 type work struct {
 	write     *journalv1.Command
 	exclusive bool
-	// after runs once the outcome of the write is there, nil or why it failed, and gives the one to answer with; nil for most.
+	// after, if set, runs after apply with the write's error, and returns the error for the client.
 	after func(ctx context.Context, outcome error) error
 
-	// A read has one of these.
+	// A read sets either keys or read.
 	keys   keyRead
 	read   readFunc
 	linear bool
-	// task is work on this member that may take any time. It gets no view.
+	// task is long-running work on this member.
 	task taskFunc
-	// long reads may touch many keys and get a goroutine of their own. Of a keyRead the keys tell that.
+	// long gives a read its own goroutine. For a keyRead, the number of keys decides instead.
 	long bool
 
-	// change is a change of the member list, which has a path of its own.
+	// change is a change of the member list.
 	change *membership.Change
 }
 

@@ -13,27 +13,28 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// From so many keys on a read is long: fewer take about as much time as to give it a goroutine and a context. So it is if it wants a further
-// value when it has so many bytes.
+// A read is long if it visits manyKeys keys, or needs another value after reading manyBytes. A smaller
+// read costs about as much as creating a goroutine and a context for it.
 const (
 	manyKeys  = 16
 	manyBytes = 64 << 10
 )
 
-// errLong ends a read that was taken for short. It is made again as a long one.
+// errLong aborts a read that turned out to be long, so that it restarts on its own goroutine.
 var errLong = errors.New("the read is a long one")
 
-// keyRead is a range or a read-only transaction, whichever is set. The zero value stands for reads of other things.
+// keyRead is either a range or a read-only transaction. It is zero for all other reads.
 type keyRead struct {
 	one *pb.RangeRequest
 	txn *pb.TxnRequest
 }
 
-// several tells whether it may be of more than one key.
+// multiKey reports whether the read can cover more than one key.
 func (k keyRead) multiKey() bool { return k.txn != nil || len(k.one.GetRangeEnd()) > 0 }
 
-// many tells whether it visits many of these keys, or may once they are at the revision that the call waits for. Whatever its limit, a range visits
-// all of its own: they are counted, and sorted before the limit cuts. keys is nil where the node has stopped.
+// visitsMany reports whether the read visits manyKeys keys, or may do so at the revision that the call
+// waits for. A range visits all of its keys regardless of its limit, to count and sort them. keys is nil
+// if the node has stopped.
 func (k keyRead) visitsMany(keys *mvcc.View, call *consensusv1.Call) bool {
 	if !k.multiKey() || keys == nil {
 		return false
@@ -58,12 +59,12 @@ func (k keyRead) visitsMany(keys *mvcc.View, call *consensusv1.Call) bool {
 	return left <= 0 || call.GetMinRevision() > keys.Revision()
 }
 
-// readKeys is the readFunc of a keyRead. Unless it is long it may end with errLong.
+// readKeys runs a keyRead and returns the encoded response. Unless long is set, it may return errLong.
 func (d *Dispatcher) readKeys(ctx context.Context, view *node.View, k keyRead, long bool) (data []byte, revision int64, err error) {
-	if !long && k.visitsMany(view.KV, nil) { // they have become so since it came
+	if !long && k.visitsMany(view.KV, nil) { // keys were added since the call arrived
 		return nil, 0, errLong
 	}
-	encoder := d.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds nothing else
+	encoder := d.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds only encoders
 	defer d.encoders.Put(encoder)
 	values := mvcc.Encoded(view.Values)
 	if k.multiKey() {
@@ -87,10 +88,10 @@ func (d *Dispatcher) readKeys(ctx context.Context, view *node.View, k keyRead, l
 	return data, revision, err
 }
 
-// keyValues are the values for a read of several keys. They fail when its context has ended, at which etcd looks before each value too, and when a
-// short read has had enough.
+// keyValues supplies the values of a multi-key read. Like etcd, it checks the context before each
+// value. It returns errLong once a short read has read manyBytes.
 type keyValues struct {
-	ctx    context.Context //nolint:containedctx // of the read
+	ctx    context.Context //nolint:containedctx // the read's context
 	values mvcc.Encoded
 	long   bool
 	bytes  int

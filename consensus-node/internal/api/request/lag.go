@@ -12,21 +12,22 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// catchUpTimeout is how long the first reads after a start wait for this member to catch up before others are asked instead.
+// catchUpTimeout is how long the first reads after a start wait before they are redirected.
 const catchUpTimeout = 2 * time.Second
 
-// lag is whether this member has caught up, since its start, with what was acknowledged before. That takes minutes if it needs an image, and its own
-// state is of the time before it ended until then. etcd's members serve nobody meanwhile; this one leaves reads to the leader. Without a leader it
-// answers serializable reads from what it has: whoever asks then has no better place. A member with a storage fault
-// leaves reads to the leader in the same way.
+// lag tracks whether this member has caught up with the writes acknowledged before it started, which
+// takes minutes if it needs a snapshot. etcd serves no clients during that time; this member redirects
+// reads to the leader. Without a leader it serves serializable reads from its own state, since clients
+// have no better option. A member with a storage fault redirects reads in the same way.
 type lag struct {
 	backend  *backend.Backend
-	caughtUp atomic.Bool // it has caught up
-	late     atomic.Bool // it was too late for the first reads
-	probing  atomic.Bool // whether it is over yet
+	caughtUp atomic.Bool
+	late     atomic.Bool // it did not catch up in time for the first reads
+	probing  atomic.Bool // a goroutine is checking whether it has caught up
 }
 
-// unsure says that another member leads and may know more. Serializable reads wait as linearizable ones do then.
+// mayLag reports whether another member leads and this one is not known to have caught up.
+// Serializable reads then wait like linearizable ones.
 func (l *lag) mayLag() bool {
 	if l.backend.Raft.Fault() != nil { // it may stop applying, and must catch up again when it recovers
 		l.caughtUp.Store(false)
@@ -39,7 +40,8 @@ func (l *lag) mayLag() bool {
 	return leader != 0 && leader != l.backend.MemberID
 }
 
-// refuses says that reads go to the leader. Now and then it has somebody look whether that may end.
+// redirects reports whether reads go to the leader. If so, it probes in the background whether this
+// member has caught up.
 func (l *lag) redirects() bool {
 	if !l.mayLag() || !l.late.Load() {
 		return false
@@ -56,7 +58,7 @@ func (l *lag) redirects() bool {
 	return true
 }
 
-// viewOf is viewFor, but for a member that may lag.
+// view is Backend.ViewFor for a member that may lag.
 func (l *lag) view(ctx context.Context, call *consensusv1.Call, linear bool, asked int64) (*node.View, error) {
 	if !l.mayLag() {
 		return l.backend.ViewFor(ctx, call, linear, asked)
@@ -64,7 +66,7 @@ func (l *lag) view(ctx context.Context, call *consensusv1.Call, linear bool, ask
 	if l.backend.Raft.Fault() != nil {
 		return nil, rpctypes.ErrGRPCNotLeader
 	}
-	bounded, cancel := context.WithTimeout(ctx, catchUpTimeout/2) // who waits for the stream asks elsewhere soon
+	bounded, cancel := context.WithTimeout(ctx, catchUpTimeout/2) // the proxy soon tries another member
 	defer cancel()
 	view, err := l.backend.ViewFor(bounded, call, true, asked)
 	if err == nil {

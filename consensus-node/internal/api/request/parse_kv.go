@@ -24,7 +24,7 @@ type parser struct {
 	ids         *idSource
 }
 
-// writing makes a write of a command after the checks that all writes share. cost is what it may add to the database.
+// write runs the checks that writes to keys and leases share. cost is the size that the quota counts.
 func (p *parser) write(call *consensusv1.Call, command *journalv1.Command, exclusive bool, cost int64) (work, error) {
 	if p.backend.Limits.TooLarge(call.GetRequest()) {
 		return work{}, rpctypes.ErrGRPCRequestTooLarge
@@ -65,7 +65,7 @@ func (p *parser) deleteRange(call *consensusv1.Call, request *pb.DeleteRangeRequ
 	if err := mvcc.CheckDelete(request); err != nil {
 		return work{}, err
 	}
-	// A range may hold any number of keys, so it goes alone into its entry.
+	// A range can cover any number of keys, so it gets its own entry.
 	exclusive := len(request.GetRangeEnd()) > 0
 	return p.write(call, &journalv1.Command{Command: &journalv1.Command_DeleteRange{DeleteRange: call.GetRequest()}}, exclusive, 0)
 }
@@ -99,11 +99,11 @@ func (p *parser) txn(call *consensusv1.Call) (work, error) {
 	return p.write(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
 }
 
-// opsPackedMax is how many operations a transaction may have that shares its entry with others.
+// opsPackedMax is the most operations in a transaction that shares its entry with other writes.
 const opsPackedMax = 32
 
-// countOps counts the operations of both branches and of all that is nested in them. One on a range counts for more than opsPackedMax, and so does a
-// comparison with one: it may hold any number of keys.
+// countOps counts the operations in both branches, including nested ones. An operation or comparison on
+// a range counts as more than opsPackedMax, because it can cover any number of keys.
 func countOps(request *pb.TxnRequest) (ops int) {
 	for _, compare := range request.GetCompare() {
 		if len(compare.GetRangeEnd()) > 0 {

@@ -71,8 +71,8 @@ func (p *parser) leases(call *consensusv1.Call, _ *pb.LeaseLeasesRequest) (work,
 	}}, nil
 }
 
-// idSource makes ids that no other node and no earlier run of this node makes: 16 bits of the member, 40 bits of the start
-// in milliseconds, 8 bits and what overflows from them counted.
+// idSource generates IDs that are unique across members and restarts: 16 bits of the member ID, 40 bits
+// of the start time in milliseconds, and an 8-bit counter that overflows into the time.
 type idSource struct {
 	base uint64
 	next atomic.Uint64
@@ -88,7 +88,7 @@ func newIDSource(member uint64) *idSource {
 	return &idSource{base: member<<memberShift | started<<timeShift}
 }
 
-// leaseID gives a positive id.
+// leaseID returns a positive ID.
 func (src *idSource) leaseID() int64 {
 	const positive = 1<<63 - 1
 	for {

@@ -23,10 +23,10 @@ import (
 // rangeChunkKeys is how many keys the first message of a RangeStream holds, as in etcd.
 const rangeChunkKeys = 10
 
-// sendRange streams a range in pages at one revision. No view is held while a page is sent, so a compaction may overtake it; then
-// it ends with ErrGRPCCompacted, as etcd's does.
+// sendRange streams a range in pages at one revision. It holds no view while it sends a page, so a
+// compaction can overtake it. The stream then fails with ErrGRPCCompacted, as in etcd.
 func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
-	if d.lag.redirects() { //nolint:contextcheck // what it finds out is for all reads
+	if d.lag.redirects() { //nolint:contextcheck // the probe serves all reads
 		return rpctypes.ErrGRPCNotLeader
 	}
 	request, err := parseRangeStream(call)
@@ -93,17 +93,17 @@ func parseRangeStream(call *consensusv1.Call) (*pb.RangeRequest, error) {
 	return request, mvcc.CheckRangeStream(request)
 }
 
-// rangePages cuts one range into pages. The last one alone has count and more, and is to get the header; all of them merged are the
-// answer of Range.
+// rangePages splits a range into pages that merge into the response of Range. Only the last page has
+// Count and More, and the caller adds the header to it.
 type rangePages struct {
-	request  *pb.RangeRequest // what is left
-	revision int64            // that was the newest at the start
-	limit    int64            // of the whole range
+	request  *pb.RangeRequest // the remaining range
+	revision int64            // the latest revision at the start
+	limit    int64            // for the whole range
 	sent     int64
-	// targetBytes is the size that a page tends to. None is larger than twice that unless its one key-value is.
+	// targetBytes is the intended page size. Only a page with one key-value can exceed twice that.
 	targetBytes int
 	done        bool
-	encoded     []byte // has room for the values of a page, which are sent when the next one is read
+	encoded     []byte // value buffer, reused after the page is sent
 }
 
 func newRangePages(request *pb.RangeRequest, revision int64, targetBytes int) *rangePages {
@@ -136,7 +136,7 @@ func (r *rangePages) next(view *node.View) (*pb.RangeResponse, error) {
 	page, last, size := &pb.RangeResponse{Kvs: response.GetKvs()}, []byte(nil), 0
 	if values.taken > 0 {
 		page.Kvs = nil
-		page.ProtoReflect().SetUnknown(values.encoded) // in their wire form they are the same
+		page.ProtoReflect().SetUnknown(values.encoded) // identical on the wire
 		size = len(values.encoded)
 		last, err = values.lastKey()
 	} else if n := len(page.GetKvs()); n > 0 {
@@ -156,7 +156,7 @@ func (r *rangePages) next(view *node.View) (*pb.RangeResponse, error) {
 	return page, nil
 }
 
-// finish fills in what the last page alone says.
+// finish sets the fields that only the last page has.
 func (r *rangePages) finish(view *node.View, page *pb.RangeResponse, more bool) error {
 	page.More, page.Count = more, r.sent
 	if !more {
@@ -172,7 +172,7 @@ func (r *rangePages) finish(view *node.View, page *pb.RangeResponse, more bool) 
 	return nil
 }
 
-// read reads up to the limit of keys, and fewer if they take too many bytes.
+// read reads up to the request's limit of keys, or fewer if their values are too large.
 func (r *rangePages) read(view *node.View) (*pb.RangeResponse, *pageValues, error) {
 	for {
 		values := &pageValues{stored: view.Values, left: 2 * r.targetBytes, encoded: r.encoded[:0]}
@@ -188,7 +188,7 @@ func (r *rangePages) read(view *node.View) (*pb.RangeResponse, *pageValues, erro
 	}
 }
 
-// trim cuts a page of keys alone, which come from the index and are not counted as values are.
+// trim limits the size of a keys-only page, which comes from the index and bypasses pageValues.
 func (r *rangePages) trim(response *pb.RangeResponse) {
 	left := 2 * r.targetBytes
 	for i, kv := range response.GetKvs() {
@@ -200,8 +200,8 @@ func (r *rangePages) trim(response *pb.RangeResponse) {
 	}
 }
 
-// nextLimit doubles or halves the number of keys in a page towards the size that pages should have, as etcd does. It is never 0,
-// which would mean no limit.
+// nextLimit doubles or halves the keys per page to approach the target size, as etcd does. It never
+// returns 0, which would mean no limit.
 func nextLimit(limit int64, size, target int) int64 {
 	switch {
 	case size < target/2:
@@ -212,27 +212,28 @@ func nextLimit(limit int64, size, target int) int64 {
 	return max(limit, 1)
 }
 
-// pageValues stops a page whose values take too many bytes. etcd's pages have no such bound: many small keys followed by many
-// large ones make one that is larger than the memory.
+// pageValues ends a page when its values get too large. etcd has no such limit, so many small values
+// followed by many large ones can produce a page that does not fit in memory.
 type pageValues struct {
 	stored mvcc.Encoded
 	left   int
 	taken  int64
-	// encoded are those that were taken, as fields of a RangeResponse in its wire form: as they are stored. last is where the last one begins.
+	// encoded holds the stored values as RangeResponse fields in wire format. last is the offset of the
+	// last one.
 	encoded []byte
 	last    int
 }
 
-// errPageFull tells that the values taken so far are a page.
+// errPageFull means that the values taken so far fill a page.
 var errPageFull = errors.New("the page is full")
 
-// takenValue stands for each value that pageValues has taken.
+// takenValue is the placeholder for a value that pageValues has encoded.
 var takenValue = &mvccpb.KeyValue{}
 
-// responseKvs is the number of that field of a RangeResponse.
+// responseKvs is the field number of RangeResponse.Kvs.
 const responseKvs protowire.Number = 2
 
-// Value takes what there is room for, one in any case. What it returns only counts.
+// Value appends a value to the page if it fits or is the first, and returns a placeholder.
 func (p *pageValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	data, err := p.stored.Encoded(rev)
 	if err != nil {
@@ -248,7 +249,7 @@ func (p *pageValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return takenValue, nil
 }
 
-// lastKey is the key of the last value that was taken.
+// lastKey returns the key of the page's last value.
 func (p *pageValues) lastKey() ([]byte, error) {
 	field := p.encoded[p.last:]
 	_, _, tag := protowire.ConsumeTag(field)

@@ -18,13 +18,13 @@ type read struct {
 	*arrival
 	call   *consensusv1.Call
 	keys   keyRead
-	run    readFunc // of what reads no keys
+	run    readFunc // set if keys is not
 	linear bool
-	mayLag bool // it is linear only as long as this member may lag, see lag
+	mayLag bool // the read is linear only while this member may lag
 	long   bool
 }
 
-// from gives what a readFunc does.
+// from runs the read and returns the encoded response and its revision.
 func (r read) from(view *node.View) ([]byte, int64, error) {
 	if r.run == nil {
 		return r.dispatcher.readKeys(r.ctx, view, r.keys, r.long)
@@ -37,15 +37,15 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	return data, revisionOf(response), err
 }
 
-// readRound gathers linearizable reads: those that come until the reads before them are answered share the next read index. The busier the
-// processor the fewer are asked for, and each costs work on a majority of members.
+// readRound batches linearizable reads: all that arrive while one round is being answered share the next
+// read index. A busier node therefore requests fewer, and each costs work on a majority of members.
 type readRound struct {
 	mu      sync.Mutex
 	waiting []read
 	running bool
 }
 
-// add says whether the caller is to begin.
+// add queues reads and reports whether the caller must start a round.
 func (q *readRound) add(reads []read) (begin bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -55,7 +55,7 @@ func (q *readRound) add(reads []read) (begin bool) {
 	return begin
 }
 
-// take gives those that wait; if there are none, the next who comes will begin.
+// take returns the queued reads. If there are none, the next add starts a round.
 func (q *readRound) take() []read {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,7 +64,7 @@ func (q *readRound) take() []read {
 	return reads
 }
 
-// readLinear answers reads from a view that holds everything acknowledged before the call.
+// readLinear answers reads from a view that includes every write acknowledged before the call.
 func (d *Dispatcher) readLinear(reads ...read) {
 	if d.round.add(reads) {
 		go func() {
@@ -75,7 +75,8 @@ func (d *Dispatcher) readLinear(reads ...read) {
 	}
 }
 
-// readRound answers reads that share a read index. One that may be long gets a goroutine of its own, so that it does not hold up the others.
+// readRound answers reads that share a read index. A long read gets its own goroutine, so that it does
+// not delay the others.
 func (d *Dispatcher) readRound(reads []read) {
 	timeout, mayLag := d.backend.Limits.RequestTimeout, d.lag.mayLag()
 	if mayLag {
@@ -113,7 +114,8 @@ func (d *Dispatcher) readRound(reads []read) {
 	}
 }
 
-// readWithoutBarrier answers those reads from what this member has that were linear only as long as it may lag, and gives the others back.
+// readWithoutBarrier serves locally the reads that were linear only because of possible lag, and
+// returns the others.
 func (d *Dispatcher) readWithoutBarrier(reads []read) []read {
 	return slices.DeleteFunc(reads, func(r read) bool {
 		if r.mayLag {
@@ -130,7 +132,7 @@ func (d *Dispatcher) failReads(reads []read, err error) {
 	}
 }
 
-// readCurrent answers one read from a newer view than its batch was given, which is as linearizable.
+// readCurrent answers a read from the current view, which is at least as recent as its batch's.
 func (d *Dispatcher) readCurrent(r read) {
 	view, err := d.backend.Node.Current()
 	if err != nil {
@@ -141,7 +143,7 @@ func (d *Dispatcher) readCurrent(r read) {
 	d.run(r, view)
 }
 
-// readLocal answers serializable reads. Those that are long or have to wait get a goroutine of their own.
+// readLocal answers serializable reads. One that is long or must wait gets its own goroutine.
 func (d *Dispatcher) readLocal(reads []read) {
 	view, err := d.backend.Node.Current()
 	if err != nil {
@@ -158,7 +160,7 @@ func (d *Dispatcher) readLocal(reads []read) {
 	}
 }
 
-// readSerializable answers a serializable read, never from before the revision that the caller has seen.
+// readSerializable answers a serializable read once this member has the revision that the client saw.
 func (d *Dispatcher) readSerializable(r read) {
 	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
 	defer cancel()
@@ -171,8 +173,8 @@ func (d *Dispatcher) readSerializable(r read) {
 	d.run(r, view)
 }
 
-// readAhead answers a serializable read at a revision that this member does not know, though the caller may have it from another: followers hear of
-// a commit a little later. Software transactions read so.
+// readAhead answers a serializable read at a revision that this member does not have yet. The client may
+// know it from another member, since followers learn of commits later. STM clients read this way.
 func (d *Dispatcher) readAhead(r read, future error) {
 	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
 	defer cancel()

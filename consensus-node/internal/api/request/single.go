@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Single answers one call of a client of another member's admin address.
+// Single answers one call that another member forwarded from its admin port.
 func (d *Dispatcher) Single(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
 	return d.await(ctx, fromProxy, call)
 }
@@ -29,8 +29,8 @@ func (d *Dispatcher) await(ctx context.Context, from origin, call *consensusv1.C
 	}
 }
 
-// ServeAdmin answers a call here or, if only the leader may and this node does not lead, has the leader answer it, as etcd's followers do. It
-// is sent on for as long as whoever refuses it is certain that nothing happened.
+// ServeAdmin answers a unary call from the admin port. If only the leader can serve it, it is forwarded,
+// as by an etcd follower. It is retried for as long as it is certain that the call was not run.
 func (d *Dispatcher) ServeAdmin(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
 	return d.retry(ctx, call, func(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
 		return d.await(ctx, fromAdmin, call)
@@ -48,7 +48,7 @@ func (d *Dispatcher) retry(
 	}
 	answer, err := here(work, call)
 	for err == nil && answer.GetNotProposed() {
-		const pause = 20 * time.Millisecond // for the next leader to be known
+		const pause = 20 * time.Millisecond // wait for the next leader
 		leader := answer.GetLeader()
 		if leader == 0 {
 			leader = d.backend.Raft.Status().Leader
@@ -58,7 +58,7 @@ func (d *Dispatcher) retry(
 			answer, err = here(work, call)
 		case leader != 0:
 			if answer, err = d.forward(work, leader, call); err != nil {
-				return nil, rpctypes.ErrGRPCTimeoutDueToLeaderFail // it may have arrived
+				return nil, rpctypes.ErrGRPCTimeoutDueToLeaderFail // the leader may have received it
 			}
 		}
 		if err != nil || !answer.GetNotProposed() {

@@ -11,7 +11,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// Stream serves one call whose answer is a stream.
+// Stream serves a proxy's call that has a streamed response.
 func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.Consensus_StreamServer) error {
 	if want := request.GetClusterId(); want != 0 && want != d.backend.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", d.backend.ClusterID, want)
@@ -25,7 +25,7 @@ func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.
 	})
 }
 
-// ServeStream carries out one call; its error is the client's.
+// ServeStream runs a call that has a streamed response, and returns the error for the client.
 func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
 	span := d.backend.StartSpan(call, "holdfast.consensus/stream")
 	if span != nil {

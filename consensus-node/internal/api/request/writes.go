@@ -10,15 +10,16 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// largeWrite is from how many bytes on a write can be given up while it waits for its entry: many such fill the queue for longer than clients wait.
-// They may wait there for half of the time that is left: the other half is for the log, which is slow when there is a queue.
+// largeWrite is the size in bytes above which a queued write can be cancelled. Many such writes can fill
+// the queue for longer than clients wait. Each may stay queued for half of its timeout; the other half is
+// for the log, which is slow under that load.
 const largeWrite = 4 << 10
 
-// submit queues a write and answers it when its outcome is there.
+// submit queues a write and answers it when its outcome is known.
 func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 	write := propose.Write{Command: w.write, Exclusive: w.exclusive}
 	large := len(call.GetRequest()) > largeWrite && w.after == nil
-	if w.after != nil { // for as long as somebody waits for it
+	if w.after != nil { // the wait ends when the caller cancels
 		a = a.long.isolate(call.GetId(), a, 0)
 	}
 	if large {
@@ -46,7 +47,7 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 				}
 				a.answerWrite(call, d.applied(call, outcome))
 			})
-			if !taken { // it was done, or refused, all the same: too many requests would say that it was not
+			if !taken { // "too many requests" would wrongly imply that the write was not applied
 				a.answerWrite(call, d.backend.Failed(a.ctx, call, cmp.Or(outcome.Err, rpctypes.ErrGRPCTimeout)))
 			}
 		case outcome.Err != nil:
@@ -58,11 +59,11 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 	d.backend.Packer.Submit(write)
 }
 
-// applied encodes the response of a write that apply carried out.
+// applied returns the answer to an applied write.
 func (d *Dispatcher) applied(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
 	answer := d.backend.Applied(call, outcome)
 	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_REVOKE {
-		if view, err := d.backend.Node.Current(); err == nil { // published before the outcome is told
+		if view, err := d.backend.Node.Current(); err == nil { // the view is published before the outcome
 			answer.LeaseEpoch = view.Leases.Cluster().GetEpoch()
 			view.Release()
 		}
