@@ -79,9 +79,9 @@ func newAnswerQueue() *credit.Lane[*consensusv1.Answer] {
 func (s *Server) checkHello(hello *consensusv1.Hello) error {
 	switch {
 	case hello == nil:
-		return status.Error(codes.InvalidArgument, "the first message of a Calls stream carries no hello")
+		return status.Error(codes.InvalidArgument, "the first message of a Calls stream has no hello")
 	case hello.GetVersion() != ProtocolVersion:
-		return status.Errorf(codes.FailedPrecondition, "protocol version %d is not spoken here, %d is", hello.GetVersion(), ProtocolVersion)
+		return status.Errorf(codes.FailedPrecondition, "protocol version %d is not supported; this node uses version %d", hello.GetVersion(), ProtocolVersion)
 	case hello.GetClusterId() != 0 && hello.GetClusterId() != s.backend.ClusterID:
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", s.backend.ClusterID, hello.GetClusterId())
 	}
@@ -152,7 +152,7 @@ func (c *callStream) receive(ctx context.Context, batch *consensusv1.CallBatch) 
 func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) {
 	c.inFlight.end(len(call.GetRequest()))
 	if len(answer.GetResponse()) > answerBytesMax { // sending it would break the stream for all calls
-		answer = withheld(call, "the answer is larger than a message can be")
+		answer = withheld(call, "the response exceeds the maximum message size")
 	}
 	if err := c.queue.Put(answer); !errors.Is(err, credit.ErrFull) {
 		return
@@ -161,7 +161,7 @@ func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) 
 	if c.server.deferredBytes.Add(bytes) > deferredBytesMax {
 		c.server.deferredBytes.Add(-bytes)
 		if len(answer.GetResponse()) > answerLimits.SmallBytes {
-			answer = withheld(call, "too many large answers wait for their proxies")
+			answer = withheld(call, "too many large responses are waiting to be sent")
 		}
 		if err := c.queue.Put(answer); errors.Is(err, credit.ErrFull) { // full even for small answers
 			c.abort()
@@ -174,9 +174,9 @@ func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) 
 // withheld returns the error that replaces a large answer. A read is rejected. A write has been
 // applied and must not look rejected, so its client gets the code for an unknown outcome.
 func withheld(call *consensusv1.Call, why string) *consensusv1.Answer {
-	code, message := codes.ResourceExhausted, "holdfast: "+why+": ask for less at a time"
+	code, message := codes.ResourceExhausted, "holdfast: "+why+": request less data at a time"
 	if wrote(call) {
-		code, message = codes.Unavailable, "holdfast: the write was carried out, but "+why
+		code, message = codes.Unavailable, "holdfast: the write was applied, but "+why
 	}
 	return &consensusv1.Answer{Id: call.GetId(), Code: uint32(code), Message: message}
 }
@@ -205,7 +205,7 @@ func (c *callStream) deferAnswer(answer *consensusv1.Answer, bytes int64) {
 
 func (c *callStream) abort() {
 	select {
-	case c.overflow <- status.Error(codes.ResourceExhausted, "this proxy does not take its answers"):
+	case c.overflow <- status.Error(codes.ResourceExhausted, "the proxy has stopped reading responses"):
 	default: // the stream is already ending
 	}
 }

@@ -133,7 +133,7 @@ func (b *Backend) LinearView(ctx context.Context) (*node.View, error) {
 
 // NotLeader returns the error that makes another Holdfast service try a different node.
 func (b *Backend) NotLeader() error {
-	return status.Errorf(codes.FailedPrecondition, "member %x does not lead", b.MemberID)
+	return status.Errorf(codes.FailedPrecondition, "member %x is not the leader", b.MemberID)
 }
 
 // ProposeAsLeader proposes a command for another Holdfast service and waits for its outcome. It

@@ -86,7 +86,7 @@ func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 	at, err := c.backend.Raft.Inherited(ctx, term, c.silence)
 	if err != nil {
 		if ctx.Err() == nil {
-			c.backend.Logger.Debug("not known since when no earlier leader confirmed anything", "term", term, "error", err)
+			c.backend.Logger.Debug("failed to determine when earlier leaders last confirmed a heartbeat", "term", term, "error", err)
 		}
 		return
 	}
@@ -124,7 +124,7 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 		Term: term,
 		Done: func(outcome propose.Outcome) {
 			if outcome.Err != nil {
-				c.backend.Logger.Warn("the view of the lease-service was not changed", "epoch", cluster.GetEpoch(), "error", outcome.Err)
+				c.backend.Logger.Warn("failed to change the lease-service view", "epoch", cluster.GetEpoch(), "error", outcome.Err)
 			}
 			ended <- c.tracker.ended(term, change, outcome)
 			<-c.tracker.changing

@@ -74,7 +74,7 @@ func (c *Coordinator) expireLeases(
 	}
 	response, ok := outcome.Response.(*consensusv1.ExpireLeasesResponse)
 	if !ok {
-		return nil, status.Error(codes.Internal, "apply gave no outcome of the expiry")
+		return nil, status.Error(codes.Internal, "apply returned no result for the expiry")
 	}
 	return response, nil
 }
@@ -106,7 +106,7 @@ func (c *Coordinator) CheckpointLeases(
 	}
 	response, ok := outcome.Response.(*consensusv1.CheckpointLeasesResponse)
 	if !ok {
-		return nil, status.Error(codes.Internal, "apply gave no outcome of the checkpoint")
+		return nil, status.Error(codes.Internal, "apply returned no result for the checkpoint")
 	}
 	c.tracker.observeCurrent(c.backend.Node, true)
 	return response, nil

@@ -116,7 +116,7 @@ func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewCha
 }
 
 // errOutcomeUnknown rejects heartbeats while a view change may still be applied.
-var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: it is not known yet what became of a change of the lease view")
+var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: the outcome of a lease-service view change is not known yet")
 
 // ended records the outcome of proposing a change. It returns errOutcomeUnknown if the change may
 // still be applied.

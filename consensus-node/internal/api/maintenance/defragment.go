@@ -27,15 +27,15 @@ func (s *Service) Defragment(ctx context.Context, _ *consensusv1.Call, _ *pb.Def
 func (s *Service) defragmentOnce(ctx context.Context) error {
 	release, err := s.claimCopy(s.backend.Store.SizeInUse())
 	if err != nil {
-		return status.Errorf(codes.ResourceExhausted, "holdfast: %v: make room on it, and defragment then", err)
+		return status.Errorf(codes.ResourceExhausted, "holdfast: %v: make room on it and retry the defragmentation", err)
 	}
 	defer release()
 	before, start := s.backend.Store.Size(), time.Now()
 	if err := s.backend.Store.Defragment(ctx); err != nil {
-		s.backend.Logger.Warn("the database was not defragmented", "error", err)
+		s.backend.Logger.Warn("defragmentation failed", "error", err)
 		return err
 	}
-	s.backend.Logger.Info("the database is defragmented",
+	s.backend.Logger.Info("defragmentation finished",
 		"bytes_before", before, "bytes_after", s.backend.Store.Size(), "took", time.Since(start).String())
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // errNoDowngrade is returned where etcd would start a downgrade.
-var errNoDowngrade = status.Error(codes.Unimplemented, "holdfast: a downgrade is not implemented: there is no older version of Holdfast to go to")
+var errNoDowngrade = status.Error(codes.Unimplemented, "holdfast: downgrade is not implemented: there is no older version of Holdfast")
 
 // Downgrade matches etcd for invalid requests, for validating a target, and for cancelling when no
 // downgrade is in progress. It never starts one.

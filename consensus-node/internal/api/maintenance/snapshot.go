@@ -149,7 +149,7 @@ func (w *snapshotWriter) flush() error {
 	_, _ = w.hash.Write(w.chunk) // a hash never fails
 	w.left -= int64(len(w.chunk))
 	if w.left < 0 {
-		return fmt.Errorf("the image of the database is %d bytes longer than it said", -w.left)
+		return fmt.Errorf("database snapshot is %d bytes longer than its reported size", -w.left)
 	}
 	chunk := w.chunk
 	w.chunk = nil
@@ -192,7 +192,7 @@ func (w *snapshotWriter) finish() error {
 		}
 	}
 	if w.left != 0 {
-		return fmt.Errorf("the image of the database is %d bytes shorter than it said", w.left)
+		return fmt.Errorf("database snapshot is %d bytes shorter than its reported size", w.left)
 	}
 	return w.send(&pb.SnapshotResponse{Blob: w.hash.Sum(nil), Version: w.version}, 0)
 }

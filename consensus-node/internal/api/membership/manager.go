@@ -62,7 +62,7 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 	if change.kind == member.Remove && change.context.GetMemberId() == m.backend.MemberID {
 		// Transfer leadership first to avoid an election. The next leader removes this member.
 		if err := m.backend.Raft.HandOver(bounded); err != nil {
-			m.backend.Logger.Info("leadership was not handed over before this member is removed", "error", err)
+			m.backend.Logger.Info("failed to transfer leadership before removing this member", "error", err)
 		}
 		if !m.backend.Leads() {
 			return m.backend.Redirect(ctx, call, m.backend.Raft.Status().Leader)

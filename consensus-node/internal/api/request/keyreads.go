@@ -21,7 +21,7 @@ const (
 )
 
 // errLong aborts a read that turned out to be long, so that it restarts on its own goroutine.
-var errLong = errors.New("the read is a long one")
+var errLong = errors.New("read is too large to run inline")
 
 // keyRead is either a range or a read-only transaction. It is zero for all other reads.
 type keyRead struct {
