@@ -1,51 +1,18 @@
 package writeguard
 
 import (
-	"context"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// NoSpaceRequest returns the request that raises a member's NOSPACE alarm.
-func NoSpaceRequest(member uint64) *pb.AlarmRequest {
-	return &pb.AlarmRequest{MemberID: member, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
-}
-
-// NoSpaceRaised reports whether this member's NOSPACE alarm is raised in the applied state.
-func (g *Guard) NoSpaceRaised() bool {
-	view, err := g.Node.Current()
-	if err != nil {
-		return false
-	}
-	defer view.Release()
-	for _, alarm := range view.Alarms {
-		if alarm.Type == pb.AlarmType_NOSPACE && alarm.Member == g.MemberID {
-			return true
-		}
-	}
-	return false
-}
-
-// RaiseNoSpace proposes this member's NOSPACE alarm, unless it is already raised, and waits for the
-// outcome. This node must be the leader.
-func (g *Guard) RaiseNoSpace(ctx context.Context) error {
-	raised := make(chan error, 1)
-	g.StartNoSpace(func(err error) { raised <- err })
-	select {
-	case err := <-raised:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// StartNoSpace is RaiseNoSpace with a callback. Concurrent callers share one proposal.
-func (g *Guard) StartNoSpace(done func(error)) {
-	if g.NoSpaceRaised() {
+// RaiseNoSpace proposes this member's NOSPACE alarm, unless it is already raised, and calls done with
+// the outcome. Concurrent callers share one proposal. This node must be the leader.
+func (g *Guard) RaiseNoSpace(done func(error)) {
+	if g.Node.Alarms().Holds(apply.Alarm{Member: g.MemberID, Type: pb.AlarmType_NOSPACE}) {
 		done(nil)
 		return
 	}
@@ -56,7 +23,7 @@ func (g *Guard) StartNoSpace(done func(error)) {
 	if !first {
 		return
 	}
-	request, err := proto.Marshal(NoSpaceRequest(g.MemberID))
+	request, err := proto.Marshal(&pb.AlarmRequest{MemberID: g.MemberID, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE})
 	if err != nil {
 		g.raised(err)
 		return

@@ -181,7 +181,7 @@ func (a *arrival) start(call *consensusv1.Call) read {
 	case errors.Is(err, errRedirect):
 		a.answer(call, d.backend.Redirect(a.ctx, call, 0))
 	case errors.Is(err, writeguard.ErrFull): // as in etcd, the alarm is raised before the client gets the error
-		d.guard.StartNoSpace(func(error) { a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCNoSpace)) })
+		d.guard.RaiseNoSpace(func(error) { a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCNoSpace)) })
 	case err != nil:
 		a.answer(call, d.backend.Failed(a.ctx, call, err))
 	case work.write != nil:
