@@ -13,45 +13,50 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// Config is what a proxy is told. Flags have etcd's names and defaults where the thing is etcd's.
+// Config configures a proxy. Flags that have an etcd equivalent use etcd's name and default.
 type Config struct {
-	// Name stands in the announcements and logs of the other services.
+	// Name identifies the proxy in announcements and in the logs of other services.
 	Name string
-	// ListenClientURLs are bound unless Dependencies bring listeners.
+	// ListenClientURLs are bound unless Dependencies supplies listeners.
 	ListenClientURLs *config.URLs
-	// AdvertiseClientURLs are told when the proxy is ready.
+	// AdvertiseClientURLs are logged when the proxy is ready.
 	AdvertiseClientURLs *config.URLs
-	// ConsensusEndpoints are peer URLs of consensus nodes, in order of preference for serializable reads; further
-	// members are learned from them.
+	// ConsensusEndpoints lists peer URLs of consensus nodes, in order of preference for
+	// serializable reads. Other members are discovered through them.
 	ConsensusEndpoints []string
-	// Own is the host:port of the consensus node in whose process the proxy runs; empty for a process of its own. That node
-	// answers reads, and what is asked of one member. The lease-service there has the Name of the proxy.
+	// Own is the host:port of the consensus node in the proxy's process, or empty if the proxy runs
+	// as a separate process. That node serves reads and per-member requests. The lease-service in
+	// that process has the same Name as the proxy.
 	Own string
-	// ElectionMs is the election timeout of the cluster in milliseconds: it bounds calls and, three times over, streams
-	// that require a leader.
+	// ElectionMs is the cluster's election timeout in milliseconds. The request timeout is derived
+	// from it, and streams that require a leader end after three election timeouts without one.
 	ElectionMs uint
-	// RequestBytesMax is the largest request in bytes, without gRPC's overhead.
+	// RequestBytesMax is the maximum request size in bytes, excluding gRPC's overhead.
 	RequestBytesMax uint
-	// WatchBufferBytes bounds the events that wait for one client stream.
+	// WatchBufferBytes limits the size of the events buffered for one client stream.
 	WatchBufferBytes uint
-	// WatchNotifyInterval is the time between notices to idle watches that asked for them.
+	// WatchNotifyInterval is the interval between progress notifications to idle watches that
+	// requested them.
 	WatchNotifyInterval time.Duration
-	// RemovalTime is how long a lease-service that is not heard of may acknowledge keepalives; 0 is the cluster's
-	// default.
+	// RemovalTime is how long a lease-service may acknowledge keepalives after losing contact with
+	// the consensus tier. 0 selects the cluster's default.
 	RemovalTime time.Duration
 	Metrics     *config.Choice
-	// DrainDelay is how long a proxy that is to end goes on as ever after its health says no: what balances calls must notice before
-	// connections are asked to go.
+	// DrainDelay is how long a stopping proxy keeps serving normally after its health checks start
+	// to fail, so that load balancers notice before clients are asked to reconnect.
 	DrainDelay time.Duration
-	// StreamsMax bounds the calls and streams of one client connection at a time; 0 is no bound.
+	// StreamsMax limits the concurrent calls and streams of one client connection. 0 means no
+	// limit.
 	StreamsMax uint32
-	// DrainTimeout bounds how long calls and streams may go on after that; 0 is the server's default.
+	// DrainTimeout limits how long calls and streams may continue after DrainDelay. 0 selects the
+	// server's default.
 	DrainTimeout time.Duration
-	// ConnectionAgeMax is when a client is asked to connect again; 0 is never. ConnectionGrace is how long its streams may stay; 0 is
-	// without bound.
+	// ConnectionAgeMax is the connection age at which a client is asked to reconnect; 0 means
+	// never. ConnectionGrace is how long its streams may then continue; 0 means no limit.
 	ConnectionAgeMax, ConnectionGrace time.Duration
 
-	// What follows is declared by DeclareProcess, for a proxy that is a process of its own.
+	// The remaining fields are declared by DeclareProcess, for a proxy that runs as a separate
+	// process.
 
 	ListenMetricsURLs *config.URLs
 	Profiles          bool // serve profiles on the client and metrics URLs
@@ -61,26 +66,27 @@ type Config struct {
 	endpoints         *config.URLs
 }
 
-// Defaults that etcd has too, and our own.
+// Defaults and limits. Some match etcd's.
 const (
 	defaultClientURL    = "http://localhost:2379"
 	defaultElectionMs   = 1000
 	defaultRequestBytes = 1_572_864
 	defaultWatchBuffer  = 16 << 20
-	// requestOverhead is what gRPC may add to a request, as etcd allows it.
+	// requestOverhead is the allowance for gRPC's overhead on a request, as in etcd.
 	requestOverhead = 512 << 10
-	// requestBytesMost leaves room, in the 64 MiB that a node takes as one message, for requestOverhead and for what goes with a call. A larger
-	// message ends the stream and every call on it.
+	// requestBytesMost leaves space for requestOverhead and the call's other fields within a node's
+	// 64 MiB message limit. A larger message would end the stream and every call on it.
 	requestBytesMost = 62 << 20
-	// requestBase and two election timeouts bound a call, as in etcd.
+	// requestBase plus two election timeouts is the request timeout, as in etcd.
 	requestBase = 5 * time.Second
-	// defaultDrain is what a stop takes where clients watch.
+	// defaultDrain is the default drain timeout. Shutdown takes this long if clients have open
+	// watches.
 	defaultDrain = time.Second
-	// watchBufferMin is room for one response.
+	// watchBufferMin is enough for one response.
 	watchBufferMin = 1 << 20
 )
 
-// NewConfig gives the defaults.
+// NewConfig returns the default configuration.
 func NewConfig() *Config {
 	return &Config{
 		ListenClientURLs:    config.NewURLs(config.Listen, defaultClientURL),
@@ -96,7 +102,7 @@ func NewConfig() *Config {
 	}
 }
 
-// DeclareClients declares the flags of the client side, which standalone has too.
+// DeclareClients declares the client-facing flags, which standalone also has.
 func (c *Config) DeclareClients(set *config.Set) {
 	set.Group("Clients", func(f *pflag.FlagSet) {
 		f.Var(c.ListenClientURLs, "listen-client-urls", "URLs to listen on for client requests.")
@@ -109,7 +115,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 	})
 }
 
-// DeclareProcess declares the flags of a proxy that is a process of its own.
+// DeclareProcess declares the flags of a proxy that runs as a separate process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Proxy", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "Name of this proxy. Defaults to the host name.")
@@ -136,7 +142,8 @@ func (c *Config) processFlags() process.Flags {
 	}
 }
 
-// Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.
+// Finish fills in derived settings and validates the configuration. Errors are of kind
+// failure.Config.
 func (c *Config) Finish() error {
 	if len(c.ConsensusEndpoints) == 0 && c.endpoints != nil {
 		c.ConsensusEndpoints = c.endpoints.Strings()
@@ -161,7 +168,7 @@ func (c *Config) Finish() error {
 	case c.WatchBufferBytes < watchBufferMin:
 		return failure.New(failure.Config, fmt.Sprintf("--watch-buffer-bytes must be at least %d", watchBufferMin))
 	}
-	// The heartbeat is the nodes' business; here the election timeout alone counts.
+	// The proxy has no heartbeat interval, so check only the election timeout.
 	return config.CheckElection(1, c.ElectionMs)
 }
 
