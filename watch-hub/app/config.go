@@ -12,18 +12,22 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// Config is what a watch-hub is told. Flags have etcd's names where the thing is etcd's.
+// Config configures a watch-hub. Flags that have an etcd equivalent use etcd's name.
 type Config struct {
-	// Name is told to proxies and nodes; no two hubs may share one. Empty takes the host's name.
+	// Name identifies the hub to proxies and nodes, and must be unique. It defaults to the
+	// hostname.
 	Name string
-	// ConsensusEndpoints are peer URLs, or host:port, of consensus nodes; further members are learned from them.
+	// ConsensusEndpoints lists consensus nodes by peer URL or host:port. Other members are
+	// discovered through them.
 	ConsensusEndpoints []string
-	// Address is where proxies reach the hub, host:port. Empty takes the first advertised, else the first listened, peer URL.
+	// Address is the host:port at which proxies reach the hub. It defaults to the first advertised
+	// peer URL, or else the first listen URL.
 	Address string
-	// WatchBufferBytes bounds the newest changes kept in memory.
+	// WatchBufferBytes limits the size of the recent changes kept in memory.
 	WatchBufferBytes uint
 
-	// What follows is declared by DeclareProcess, for a hub that is a process of its own.
+	// The remaining fields are declared by DeclareProcess, for a hub that runs as a separate
+	// process.
 
 	ListenPeerURLs    *config.URLs
 	AdvertisePeerURLs *config.URLs
@@ -39,11 +43,11 @@ const (
 	defaultPeerURL     = "http://localhost:2380"
 	defaultWatchBuffer = 64 << 20
 
-	// WatchBufferBytesMin is the least that Config.WatchBufferBytes may be.
+	// WatchBufferBytesMin is the minimum value of Config.WatchBufferBytes.
 	WatchBufferBytesMin = 1 << 20
 )
 
-// NewConfig gives the defaults.
+// NewConfig returns the default configuration.
 func NewConfig() *Config {
 	return &Config{
 		WatchBufferBytes:  defaultWatchBuffer,
@@ -55,7 +59,7 @@ func NewConfig() *Config {
 	}
 }
 
-// DeclareProcess declares the flags of a hub that is a process of its own.
+// DeclareProcess declares the flags of a hub that runs as a separate process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Watch-hub", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "Unique name of this watch-hub. Defaults to the host name.")
@@ -75,7 +79,8 @@ func (c *Config) processFlags() process.Flags {
 	}
 }
 
-// Finish fills in what depends on other settings and checks them. The error is of kind failure.Config.
+// Finish fills in derived settings and validates the configuration. Errors are of kind
+// failure.Config.
 func (c *Config) Finish() error {
 	if len(c.ConsensusEndpoints) == 0 && c.endpoints != nil {
 		c.ConsensusEndpoints = c.endpoints.Strings()
@@ -99,8 +104,8 @@ func (c *Config) Finish() error {
 	return nil
 }
 
-// finishAddress finds where proxies reach the hub. An address that stands for all of the host's is no use to others, so the
-// host's name takes its place.
+// finishAddress sets the address at which proxies reach the hub. Other hosts cannot dial a wildcard
+// address, so it is replaced by the hostname.
 func (c *Config) finishAddress() error {
 	if advertised := c.AdvertisePeerURLs.HostPorts(); len(advertised) > 0 {
 		c.Address = advertised[0]

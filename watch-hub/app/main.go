@@ -51,7 +51,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	h.Register(peers)
 	peers.SetServing(true)
 	metrics := p.Network.Serve(grpcserver.Config{Logger: p.Logger, HTTP: h.HTTP(telemetry.MetricsHandler(p.Metrics))}, metricsListeners...)
-	// The server starts before the hub announces its address, and stops after the hub has sent its proxies away.
+	// The server starts before the hub announces its address, and stops after the hub has drained.
 	parts := append([]lifecycle.Part{peers.Part("peer server")}, h.Parts()...)
 	return p.Run(ctx, 0, append(parts, metrics.Part("metrics server"))...)
 }
