@@ -24,6 +24,16 @@ func TestImports(t *testing.T) {
 			Allowed: []string{"internal/raftnode", "internal/datadir"}, TestsMay: true,
 			Because: "only the Raft loop drives Raft; datadir bootstraps it and forces a new cluster offline",
 		},
+		{
+			Import:  "github.com/holdfastdb/holdfast/consensus-node/internal/api",
+			Allowed: []string{"app", "internal/api", "internal/metrics"},
+			Because: "the API is the top layer; only the wiring and the metrics that observe it depend on it",
+		},
+		{
+			Import: "github.com/holdfastdb/holdfast/consensus-node", In: []string{"internal/api/admin"},
+			Except:  []string{"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"},
+			Because: "the admin port reaches the node only through the request path, so that it cannot skip admission",
+		},
 	}
 	pure := []string{
 		"internal/mvcc", "internal/apply", "internal/lease", "internal/member", "internal/liveness", "internal/quota", "internal/compactor",

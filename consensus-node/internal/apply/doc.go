@@ -27,7 +27,7 @@
 //     View. After a configuration change, first set the Batch's ConfState to the one Raft returned.
 //  5. Call CompactStep between entries while Compacting is true. Only its own batches depend on
 //     when it is called.
-//  6. Add the cluster and member IDs to response headers at the edge.
+//  6. Add the cluster and member IDs to response headers in the API layer.
 //
 // The contents of a Result are shared with the Machine, the store and the feed, and must not be
 // modified.

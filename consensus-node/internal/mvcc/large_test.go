@@ -38,7 +38,7 @@ func deleteOp(key, end string) *pb.RequestOp {
 	}}
 }
 
-// runLarge runs a transaction that the edge lets pass.
+// runLarge runs a transaction that the API layer accepts.
 func runLarge(t *testing.T, s *State, b *bucket, ops []*pb.RequestOp) Effects {
 	t.Helper()
 	before := used(t)

@@ -27,7 +27,7 @@
 //
 // The simulation does not cover the goroutines of raftnode.Run, with their waiting and the pause
 // before a snapshot is resent (tested in raftnode); the encoding of messages, streams and snapshots
-// (tested in transport); package edge; the outbox's readers; the operating system under the database
+// (tested in transport); package api; the outbox's readers; the operating system under the database
 // file; or wall-clock time.
 //
 // A step is atomic except for its disk operations. A crash can occur between steps, in the middle of
