@@ -111,11 +111,6 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// UseRaft replaces Config.Raft.
-//
-// Deprecated: Set Config.Raft.
-func (n *Node) UseRaft(raft Raft) { n.cfg.Raft = raft }
-
 // Run performs compaction steps and refreshes the published view until ctx ends.
 func (n *Node) Run(ctx context.Context) error {
 	pause := time.NewTimer(0)
