@@ -2,6 +2,7 @@ package app
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -149,7 +150,9 @@ func (c *Config) processFlags() process.Flags {
 
 // Finish fills in the defaults that depend on other flags and validates the settings. It writes
 // nothing, but may resolve host names. Call it before Join and Open.
-func (c *Config) Finish() error {
+func (c *Config) Finish() error { return c.finish(context.Background()) }
+
+func (c *Config) finish(ctx context.Context) error {
 	if rate := c.SnapshotBytesPerSecond; rate > 0 && rate < snapshotRateLeast {
 		return failure.New(failure.Config, fmt.Sprintf(
 			"--snapshot-send-bytes-per-second=%d is too low: use at least %d, or 0 for no limit", rate, snapshotRateLeast))
@@ -168,7 +171,7 @@ func (c *Config) Finish() error {
 		return err
 	}
 	flags := c.flags()
-	err := flags.Finish()
+	err := flags.Finish(ctx)
 	c.DataDir, c.etcdDataDir, c.InitialCluster = flags.Dir.Path, flags.Dir.EtcdDefault, flags.Cluster
 	return err
 }

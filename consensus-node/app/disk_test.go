@@ -34,7 +34,7 @@ func diskChild(how string) int {
 		if _, err := set.Parse(config.Source{Args: []string{"--data-dir=data"}}); err != nil {
 			return err
 		}
-		if err := cfg.Finish(); err != nil {
+		if err := cfg.finish(ctx); err != nil {
 			return err
 		}
 		disk := faultfs.New(1)

@@ -34,7 +34,8 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 		Name: Program, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
 		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareMember(set); cfg.DeclareProcess(set) },
-		Finish:  func(config.Outcome) error { return cfg.Finish() },
+		// A signal must not turn a host name lookup into a configuration error.
+		Finish: func(config.Outcome) error { return cfg.finish(context.WithoutCancel(ctx)) },
 	}.Main(ctx, src, stdout, stderr)
 }
 

@@ -78,10 +78,15 @@ func (c Cluster) PeerURLs(except string) []string {
 // advertised peer URLs match the listed ones (see SameURLs), and no two members share a URL. The
 // error is of kind failure.Config.
 func (c Cluster) CheckNew(name string, advertised *URLs) error {
+	return c.CheckNewContext(context.Background(), name, advertised)
+}
+
+// CheckNewContext is CheckNew with a context that can cancel its host name lookups.
+func (c Cluster) CheckNewContext(ctx context.Context, name string, advertised *URLs) error {
 	if err := c.CheckExisting(name); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	if peer, err := unmatched(ctx, c.Strings(name), advertised.Strings()); peer != "" {
 		return bad("--initial-cluster has %s=%s, which is not in --initial-advertise-peer-urls=%s: the two must match%s",

@@ -48,7 +48,7 @@ type Flags struct {
 
 // Finish fills in the default data directory and cluster, and checks that the flags agree. It may
 // resolve host names.
-func (f *Flags) Finish() error {
+func (f *Flags) Finish(ctx context.Context) error {
 	if f.Name == "" {
 		return refuse("--name is empty: give this member a name")
 	}
@@ -65,7 +65,7 @@ func (f *Flags) Finish() error {
 	case f.Existing:
 		return cluster.CheckExisting(f.Name)
 	}
-	if err := cluster.CheckNew(f.Name, f.PeerURLs); err != nil {
+	if err := cluster.CheckNewContext(ctx, f.Name, f.PeerURLs); err != nil {
 		return err
 	}
 	// The two flags may spell the same address differently. The member list will have this spelling.

@@ -80,7 +80,7 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 }
 
 // plan validates the flags as etcdutl does, by the rules for a server's first start.
-func (r *restoreFlags) plan(file string) (restore.Plan, error) {
+func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, error) {
 	switch {
 	case r.walDir != "":
 		return restore.Plan{}, failure.New(failure.Config, "flag --wal-dir is an etcd flag that Holdfast does not support yet")
@@ -92,7 +92,7 @@ func (r *restoreFlags) plan(file string) (restore.Plan, error) {
 		return restore.Plan{}, failure.New(failure.Config, "--initial-memory-map-size is larger than any address space")
 	}
 	flags := bootstrap.Flags{Name: r.name, Dir: datadir.Dir{Path: r.dataDir}, Cluster: r.cluster, Token: r.token, PeerURLs: r.peers}
-	if err := flags.Finish(); err != nil {
+	if err := flags.Finish(ctx); err != nil {
 		return restore.Plan{}, err
 	}
 	m, err := flags.Member()
@@ -116,7 +116,7 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 	if err != nil || file == "" {
 		return err
 	}
-	plan, err := r.plan(file)
+	plan, err := r.plan(ctx, file)
 	if err != nil {
 		return err
 	}
