@@ -71,7 +71,9 @@ func Open(path string, opts Options) (*Store, error) {
 	}
 	f, err := openFile(path, opts)
 	if errors.Is(err, fs.ErrNotExist) {
-		f, err = createFile(path, opts)
+		if f, err = createFile(path, opts); err == nil {
+			f.removeMarker()
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -99,6 +101,7 @@ func (s *Store) start(f *file) error {
 	if err != nil {
 		return err
 	}
+	f.loadMarker()
 	s.use(f, b, last)
 	return nil
 }
@@ -106,6 +109,9 @@ func (s *Store) start(f *file) error {
 // use makes f, with its base and last revision, the Store's current file. The caller holds mu or
 // has exclusive access.
 func (s *Store) use(f *file, b *base, last mvcc.Revision) {
+	if s.file != nil {
+		f.removeMarker() // it was about the replaced file
+	}
 	s.file, s.base, s.lastRev, s.applied = f, b, last, b.meta.Index
 	s.durable.Store(b.meta.Index)
 	s.generation.Store(b.generation)

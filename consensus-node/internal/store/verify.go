@@ -57,6 +57,9 @@ func (i *Image) Verify(ctx context.Context) error {
 		return ErrClosed
 	}
 	f := i.base.file
+	if known := f.damage.Load(); known != nil && errors.Is(*known, errChangedBefore) {
+		return *known // the checksum includes the changed bytes
+	}
 	file := interruptible{ReaderAt: f.handle, stopped: func() error {
 		if f.ending.Load() {
 			return ErrClosed
@@ -65,10 +68,12 @@ func (i *Image) Verify(ctx context.Context) error {
 	}}
 	sum, err := verify(file, i.base.tx, i.checkRows)
 	if err == nil && sum != i.base.sum {
-		err = errors.New("stored key-values have changed on disk since they were written")
+		err = errors.Join(errChanged, f.writeMarker())
 	}
 	if err == nil {
-		f.damage.Store(nil)
+		if f.damage.Swap(nil) != nil {
+			f.removeMarker()
+		}
 		return nil
 	}
 	if stopped := file.stopped(); stopped != nil {

@@ -1,0 +1,50 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+// markerSuffix names an empty file beside a database whose values were found changed. Without it a
+// restart would forget that damage, because the checksum is computed again from the changed content.
+// Open detects all other damage by itself.
+const markerSuffix = ".damaged"
+
+var (
+	errChanged       = errors.New("stored key-values have changed on disk since they were written")
+	errChangedBefore = errors.New("an earlier run found that stored key-values had changed on disk")
+)
+
+// isCurrent reports whether f is still the file at its path, and has not been replaced.
+func (f *file) isCurrent() bool {
+	opened, errOpened := f.handle.Stat()
+	named, errNamed := os.Stat(f.path)
+	return errOpened == nil && errNamed == nil && os.SameFile(opened, named)
+}
+
+func (f *file) writeMarker() error {
+	if !f.isCurrent() {
+		return nil
+	}
+	if err := os.WriteFile(f.path+markerSuffix, nil, 0o600); err != nil {
+		return fmt.Errorf("a restart will forget this: %w", err)
+	}
+	return syncDir(f.path)
+}
+
+// loadMarker makes f report the damage that an earlier run found.
+func (f *file) loadMarker() {
+	if _, err := os.Stat(f.path + markerSuffix); !errors.Is(err, fs.ErrNotExist) {
+		err = damaged(f.path, fmt.Errorf("%w (deleting %s accepts them as they are)", errChangedBefore, f.path+markerSuffix))
+		f.damage.Store(&err)
+	}
+}
+
+// removeMarker ignores errors: a marker that stays errs on the safe side.
+func (f *file) removeMarker() {
+	if f.isCurrent() {
+		_ = os.Remove(f.path + markerSuffix)
+	}
+}
