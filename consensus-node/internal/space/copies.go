@@ -19,21 +19,23 @@ type copies struct {
 
 // ClaimCopy reserves space for a copy of the database until release is called, or returns an error
 // if the copy would leave the member low on space. A copy that is smaller than the database frees
-// space in the end, so it may use half of the reserve, or all of it if space is already low: nothing
-// else shrinks a database that has filled its volume.
+// space in the end, so it may use half of the reserve. A member that is low already takes any copy
+// that fits: nothing else shrinks its database, or lets it catch up when the quorum needs it.
 func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	needed := bytes
 	if volume, err := m.cfg.Volume(); err == nil { // otherwise let the copy try
 		reserve := Reserve(volume)
-		needed += reserve / copyMarginShare
 		available := volume.FreeBytes - (m.copies.claimed - m.copies.writtenBytes(m.cfg.Database.Path()))
-		switch smaller := needed < m.cfg.Database.Size(); {
-		case !smaller:
-			available -= reserve
-		case !m.state.Low:
+		needed += reserve / copyMarginShare
+		switch {
+		case m.state.Low:
+			needed = min(needed, 2*bytes)
+		case needed < m.cfg.Database.Size():
 			available -= reserve / 2
+		default:
+			available -= reserve
 		}
 		if available < needed {
 			return nil, fmt.Errorf("the disk has %d bytes available and a copy of the database needs %d", max(available, 0), needed)

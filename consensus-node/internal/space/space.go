@@ -2,8 +2,8 @@
 // on disk space, and shares the remaining space between the copies of the database that a
 // defragmentation and a received snapshot write.
 //
-// A member is low on space when less than the reserve is free: an eighth of the volume, at most
-// 64 MiB. The reserve is for writes that are already under way, and for the deletions, compactions
+// A member is low on space when less than the reserve is free: an eighth of the volume, between
+// 10 and 64 MiB. The reserve is for writes that are already under way, and for the deletions, compactions
 // and defragmentation that free space again.
 package space
 
@@ -23,6 +23,8 @@ var ErrLow = errors.New(health.LowDiskSpace)
 const (
 	reserveShare    = 8
 	reserveBytesMax = 64 << 20
+	// One commit rewrites whole pages, each of which can hold several of the largest values.
+	reserveBytesMin = 10 << 20
 	// A member recovers with this share of the reserve on top of it, so that it does not flap.
 	recoveryShare = 4
 	// A check is due each time this share of the reserve has been written to the log.
@@ -38,7 +40,9 @@ const (
 )
 
 // Reserve returns the free space below which a member on the volume is low on space.
-func Reserve(volume vfs.Usage) int64 { return min(volume.TotalBytes/reserveShare, reserveBytesMax) }
+func Reserve(volume vfs.Usage) int64 {
+	return min(max(volume.TotalBytes/reserveShare, reserveBytesMin), volume.TotalBytes/2, reserveBytesMax)
+}
 
 // Database is the part of the store that a Monitor reads; see package store.
 type Database interface {

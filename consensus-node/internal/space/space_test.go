@@ -128,3 +128,14 @@ func TestABurstIsAdmittedOnlyAsFarAsItFits(t *testing.T) {
 	require.False(t, m.Admits(mib+1, backlog(9*mib)))
 	require.True(t, m.Admits(20*mib, backlog(0)))
 }
+
+// The member may be needed for the quorum, and it is below its reserve either way.
+func TestALowMemberTakesASnapshotThatFits(t *testing.T) {
+	disk := &fake{volume: usage(5*mib, 256*mib), size: 32 << 10, inUse: 32 << 10, path: filepath.Join(t.TempDir(), "db")}
+	m := disk.monitor()
+	require.True(t, check(t, m).Low)
+	_, err := m.ClaimCopy(3 * mib)
+	require.Error(t, err, "too little would be left")
+	_, err = m.ClaimCopy(2 * mib)
+	require.NoError(t, err)
+}
