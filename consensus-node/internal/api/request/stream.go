@@ -36,7 +36,7 @@ func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, se
 		if stream := d.handler(call.GetMethod()).stream; stream != nil {
 			err = stream(ctx, call, send)
 		} else {
-			err = status.Errorf(codes.Unimplemented, "%s has no streamed response", call.GetMethod())
+			err = status.Errorf(codes.Unimplemented, "%s is no call with a streamed answer", call.GetMethod())
 		}
 	}
 	return d.backend.MapError(ctx, call.GetMethod().String(), err)
