@@ -164,7 +164,7 @@ func TestSplitMembersFail(t *testing.T) {
 	address = framework.HostPort(t, c.PeerURL("n1"))
 	services := []string{"proxy1", "hub1", "lease1"}
 	for _, name := range services {
-		awaitHealth(t, metricsURL(c, name), http.StatusServiceUnavailable, "^no consensus node reached: "+address+": [^;]*connection refused")
+		awaitHealth(t, metricsURL(c, name), http.StatusServiceUnavailable, "^no consensus node reached: (.*; )?"+address+": [^;]*connection refused")
 		awaitLog(t, c, name+`.*consensus node is unreachable.*`+address+`.*connection refused`)
 	}
 	c.StartAll(t, "n1", "n2", "n3")

@@ -27,7 +27,8 @@ import (
 const usage = `Usage: holdfast status [flags]
 
 Lists every member and service instance with its role, version, lag and health.
-Exits with 1 if any is down, if there is no leader, or if no endpoint answers.
+Exits with 1 if any is down, if there is no leader, watch-hub or lease-service,
+or if no endpoint answers.
 
 `
 
@@ -153,7 +154,7 @@ func fetch(ctx context.Context, endpoint cluster.Endpoint) (*statusv1.OverviewRe
 	return nil, errors.New("not the client port of a Holdfast release that has this command; try `etcdctl endpoint status`")
 }
 
-// verdict returns an error if an instance is down or there is no leader.
+// verdict returns an error if an instance is down or a role is missing.
 func verdict(overview *statusv1.OverviewResponse) error {
 	var problems []string
 	if down := countDown(overview); down > 0 {
@@ -162,6 +163,12 @@ func verdict(overview *statusv1.OverviewResponse) error {
 	if !hasLeader(overview) {
 		problems = append(problems, "no leader")
 	}
+	if !hasRole(overview, statusv1.Role_ROLE_WATCH_HUB) {
+		problems = append(problems, "no watch-hub")
+	}
+	if !hasRole(overview, statusv1.Role_ROLE_LEASE_SERVICE) {
+		problems = append(problems, "no lease-service")
+	}
 	if problems == nil {
 		return nil
 	}
@@ -169,7 +176,11 @@ func verdict(overview *statusv1.OverviewResponse) error {
 }
 
 func hasLeader(overview *statusv1.OverviewResponse) bool {
-	return slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool { return i.GetRole() == statusv1.Role_ROLE_LEADER })
+	return hasRole(overview, statusv1.Role_ROLE_LEADER)
+}
+
+func hasRole(overview *statusv1.OverviewResponse, role statusv1.Role) bool {
+	return slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool { return i.GetRole() == role })
 }
 
 func countDown(overview *statusv1.OverviewResponse) (down int) {

@@ -63,7 +63,7 @@ func TestOutput(t *testing.T) {
 		Name: "a\x1b[2J\n\tb\u202e", Role: statusv1.Role_ROLE_WATCH_HUB, Health: statusv1.Health_HEALTH_DOWN, Reason: "x\ry",
 	})
 	out, err := run(t, "--endpoints", "http://"+endpoint)
-	require.EqualError(t, err, "1 of 2 instances down")
+	require.EqualError(t, err, "1 of 2 instances down, no lease-service")
 	require.Equal(t, 1, failure.ExitCode(err))
 	require.Equal(t, `NAME                 ROLE       ID  ADDRESS  VERSION  LAG  HEALTH
 n1                   leader     ab  n1:2380  1.0      0    healthy
@@ -80,8 +80,9 @@ a\x1b[2J\n\tb\u202e  watch-hub  -   -        unknown  -    down (x\ry)
 
 func TestEndpoints(t *testing.T) {
 	silent, old := listen(t).Addr().String(), serve(t)
-	cutOff := serve(t, &statusv1.Instance{Name: "n2", Role: statusv1.Role_ROLE_FOLLOWER, Health: statusv1.Health_HEALTH_UNHEALTHY})
-	out, err := run(t, "--endpoints", strings.Join([]string{silent, old, cutOff, serve(t, leader())}, ","))
+	hub, lease := &statusv1.Instance{Role: statusv1.Role_ROLE_WATCH_HUB}, &statusv1.Instance{Role: statusv1.Role_ROLE_LEASE_SERVICE}
+	cutOff := serve(t, &statusv1.Instance{Name: "n2", Role: statusv1.Role_ROLE_FOLLOWER, Health: statusv1.Health_HEALTH_UNHEALTHY}, hub, lease)
+	out, err := run(t, "--endpoints", strings.Join([]string{silent, old, cutOff, serve(t, leader(), hub, lease)}, ","))
 	require.NoError(t, err)
 	require.Contains(t, out, "leader")
 

@@ -49,7 +49,11 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 		return nil, status.Errorf(codes.Unavailable, "holdfast: no member list is known: %v",
 			cmp.Or(state.Err(), errStarting))
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	timeout := askTimeout
+	if deadline, ok := ctx.Deadline(); ok { // leave time to answer
+		timeout = min(timeout, (time.Until(deadline) / 2).Round(time.Millisecond))
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	members := make([]member, len(state.Members))
 	var asking sync.WaitGroup
@@ -61,7 +65,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 				members[i].Err = nil
 			case m.Err != nil: // the Join stream's error is the more precise one
 			case status.Code(err) == codes.DeadlineExceeded:
-				members[i].Err = fmt.Errorf("no response for %v", askTimeout)
+				members[i].Err = fmt.Errorf("no response for %v", timeout)
 			default:
 				members[i].Err = cluster.Cause(err)
 			}
