@@ -64,8 +64,11 @@ func NewState(endpoints []string, own string) *State {
 // another cluster than the first one that reported.
 func (s *State) Joined(address string, report *consensusv1.Topology) (*State, error) {
 	if s.ClusterID != 0 && report.GetClusterId() != s.ClusterID {
-		return s, fmt.Errorf("node belongs to cluster %016x, expected %016x: check --consensus-endpoints",
-			report.GetClusterId(), s.ClusterID)
+		remedy := "check --consensus-endpoints"
+		if s.own != "" { // a standalone member has no such flag
+			remedy = "whichever of the two is new must be added, and started with an empty --data-dir and --initial-cluster-state existing"
+		}
+		return s, fmt.Errorf("node belongs to cluster %016x, expected %016x: %s", report.GetClusterId(), s.ClusterID, remedy)
 	}
 	next := s.clone()
 	next.ClusterID, next.Term = report.GetClusterId(), max(s.Term, report.GetTerm())

@@ -30,10 +30,15 @@ func TestJoinWithoutExistingStateSaysWhatToDo(t *testing.T) {
 	first, client := member(t, "m1")
 	start(t, dir, nil, "holdfast", first...).await(t, "holdfast: ready")
 	second, _ := member(t, "m2")
-	addLearner(t, client, flag(second, "--listen-peer-urls"))
 	second = append(second, "--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
 
 	p := start(t, dir, nil, "holdfast", second...)
+	require.Equal(t, 1, p.exitCode(t))
+	require.Equal(t, 1, strings.Count(p.output(), "\n"), p.output())
+	require.Contains(t, p.output(), "etcdctl member add m2")
+
+	addLearner(t, client, flag(second, "--listen-peer-urls"))
+	p = start(t, dir, nil, "holdfast", second...)
 	require.Equal(t, 1, p.exitCode(t))
 	require.Equal(t, 1, strings.Count(p.output(), "\n"), p.output())
 	require.Contains(t, p.output(), "start it with --initial-cluster-state existing")

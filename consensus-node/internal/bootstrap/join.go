@@ -36,10 +36,14 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 		return err
 	}
 	clusterID, foreign := member.ClusterID(flagged.Initial), uint64(0)
+	taken := map[uint64]bool{} // initial members' addresses where another cluster runs, by the member there
 	for _, topology := range d.client.Topologies(ctx, cluster.PeerURLs(d.Name)) {
 		members := membersOf(topology)
 		if len(members) > 0 && topology.GetClusterId() != clusterID {
 			foreign = topology.GetClusterId()
+			if topology.GetLeader() != 0 {
+				taken[topology.GetMemberId()] = true
+			}
 		}
 		listed := findByURLs(ctx, members, self.PeerURLs)
 		i := slices.IndexFunc(members, func(m member.Member) bool { return m.ID == self.ID })
@@ -54,6 +58,10 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 			return refuse("member %x (%s) was removed: add it again, with %s, and start it with --initial-cluster-state existing",
 				self.ID, d.Name, addCommand(d.Name, self.PeerURLs))
 		}
+	}
+	if 2*len(taken) >= len(flagged.Initial) { // a new cluster could not get a quorum
+		return refuse("the other members of --initial-cluster belong to the running cluster %x: to join it, run %s and start "+
+			"with --initial-cluster-state existing; to replace it, stop them first", foreign, addCommand(d.Name, self.PeerURLs))
 	}
 	if foreign != 0 {
 		d.log.Warn(fmt.Sprintf("starting a new cluster, but a member of --initial-cluster already belongs to cluster %x; to join that one, "+
