@@ -16,18 +16,18 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// lane is the bus of one standalone process: in memory, or an embedded NATS server where outside subscribers are wanted.
-type lane struct {
+// processBus is the bus of one standalone process: in memory, or an embedded NATS server where outside subscribers are wanted.
+type processBus struct {
 	memory *bus.Memory
 	nats   *server.Server
 	url    string // of the embedded server, with the right to publish
 	logger *slog.Logger
 }
 
-// newLane starts the bus; without an address it stays in memory and nothing listens.
-func newLane(listen string, logger *slog.Logger) (*lane, error) {
+// newProcessBus starts the bus; without an address it stays in memory and nothing listens.
+func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 	if listen == "" {
-		return &lane{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
+		return &processBus{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
 	}
 	host, portText, err := net.SplitHostPort(listen)
 	port, portErr := strconv.Atoi(portText)
@@ -52,17 +52,17 @@ func newLane(listen string, logger *slog.Logger) (*lane, error) {
 		return nil, failure.Wrap(failure.Config, fmt.Sprintf("cannot start the NATS server for --bus-listen %s", listen), err)
 	}
 	go nats.Start()
-	const patience = 5 * time.Second
-	if !nats.ReadyForConnections(patience) {
+	const timeout = 5 * time.Second
+	if !nats.ReadyForConnections(timeout) {
 		nats.Shutdown()
 		return nil, failure.New(failure.Config, fmt.Sprintf("cannot listen on --bus-listen %s: free the port or choose another", listen))
 	}
 	address := url.URL{Scheme: "nats", User: url.UserPassword(speaker.Username, speaker.Password), Host: nats.Addr().String()}
-	return &lane{nats: nats, url: address.String(), logger: logger}, nil
+	return &processBus{nats: nats, url: address.String(), logger: logger}, nil
 }
 
 // connect gives a part its connection.
-func (l *lane) connect(name string) (bus.Bus, error) {
+func (l *processBus) connect(name string) (bus.Bus, error) {
 	if l.memory != nil {
 		return l.memory.Connect(), nil
 	}
@@ -70,7 +70,7 @@ func (l *lane) connect(name string) (bus.Bus, error) {
 }
 
 // close ends the server after its users.
-func (l *lane) close() error {
+func (l *processBus) close() error {
 	if l.nats != nil {
 		l.nats.Shutdown()
 		l.nats.WaitForShutdown()

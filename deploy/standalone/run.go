@@ -54,7 +54,7 @@ type assembly struct {
 	proxy *proxy.Proxy
 
 	settings  *settings
-	changes   *lane
+	changes   *processBus
 	inProcess *direct.Conn
 	buffers   *buffers.Pool // of the node's long answers, from the proxy back to it
 	address   address
@@ -71,7 +71,7 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	if err := cmp.Or(clientErr, peerErr, metricsErr); err != nil {
 		return nil, lifecycle.StartError(ctx, err)
 	}
-	if a.changes, err = newLane(s.busListen, component(a.Logger, "bus")); err != nil {
+	if a.changes, err = newProcessBus(s.busListen, component(a.Logger, "bus")); err != nil {
 		return nil, err
 	}
 	a.Defer(a.changes.close)

@@ -301,13 +301,13 @@ func (p *Proxy) clients() lifecycle.Part {
 // proxy without a node is SERVING only while it reaches the leader, so that a load balancer moves
 // to proxies that still do.
 func (p *Proxy) readiness(ctx context.Context) {
-	for said := false; ; {
+	for announced := false; ; {
 		table, changed := p.topology.Changed()
 		_, serving := table.Route(routing.Write, 0, "")
-		p.server.SetServing((serving || said && p.config.Own != "") && !p.http.Draining())
+		p.server.SetServing((serving || announced && p.config.Own != "") && !p.http.Draining())
 		p.metrics.SetHasLeader(table.HasLeader())
-		if serving && !said {
-			said = true
+		if serving && !announced {
+			announced = true
 			close(p.ready)
 			if p.config.Own == "" { // a standalone process logs this once all its services are ready
 				p.log.Info("ready to serve client requests", "urls", strings.Join(p.config.AdvertiseClientURLs.Strings(), ","))

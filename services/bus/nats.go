@@ -50,8 +50,8 @@ const (
 	closeWithin     = time.Second
 )
 
-// tellEvery is the minimum interval between warnings about the same problem.
-const tellEvery = time.Minute
+// warnInterval is the minimum interval between warnings about the same problem.
+const warnInterval = time.Minute
 
 // natsBus is a connection to nats-server.
 type natsBus struct {
@@ -69,7 +69,7 @@ type natsBus struct {
 
 	mu            sync.Mutex // guards subscriptions; serializes Subscribe, Close and connection events
 	subscriptions map[*natsSubscription]bool
-	told          map[string]time.Time // time of each warning logged in the last minute
+	warnedAt      map[string]time.Time // time of each warning logged in the last minute
 }
 
 // NewNATS returns a Bus backed by NATS. It connects in the background and retries indefinitely, so
@@ -78,7 +78,7 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	b := &natsBus{
 		logger: config.Logger, limits: config.Limits.orDefault(),
 		written: make(chan struct{}), over: make(chan struct{}),
-		subscriptions: map[*natsSubscription]bool{}, told: map[string]time.Time{},
+		subscriptions: map[*natsSubscription]bool{}, warnedAt: map[string]time.Time{},
 	}
 	b.carries.Store(PayloadBytesMax)
 	b.queue = newQueue(b.limits.PublishMessagesMax, b.limits.PublishBytesMax)
@@ -253,13 +253,13 @@ func (b *natsBus) asyncError(_ *nats.Conn, sub *nats.Subscription, err error) {
 func (b *natsBus) warn(trouble, text string, err error) {
 	b.mu.Lock()
 	now := time.Now()
-	maps.DeleteFunc(b.told, func(_ string, at time.Time) bool { return now.Sub(at) >= tellEvery })
-	_, told := b.told[trouble]
-	if !told {
-		b.told[trouble] = now
+	maps.DeleteFunc(b.warnedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= warnInterval })
+	_, warnedAt := b.warnedAt[trouble]
+	if !warnedAt {
+		b.warnedAt[trouble] = now
 	}
 	b.mu.Unlock()
-	if !told {
+	if !warnedAt {
 		b.logger.Warn(text, "error", err)
 	}
 }

@@ -68,18 +68,18 @@ func (s *natsSubscription) receive(m *nats.Msg) {
 			s.dropped = n
 			s.note(SlowConsumer)
 		}
-		s.tellLocked()
+		s.reportGapsLocked()
 		s.handler(Message{Subject: m.Subject, Header: Header(m.Header), Payload: m.Data})
 	}
 	s.mu.Unlock()
-	s.tell()
+	s.reportGaps()
 }
 
 // gap records a gap and reports it. If the handler is running, the handler's goroutine reports the
 // gap when the handler returns.
 func (s *natsSubscription) gap(cause Cause) {
 	s.note(cause)
-	s.tell()
+	s.reportGaps()
 }
 
 func (s *natsSubscription) note(cause Cause) {
@@ -90,11 +90,11 @@ func (s *natsSubscription) note(cause Cause) {
 	}
 }
 
-// tell reports the recorded gaps to onGap. It must be called after releasing s.mu, so that gaps
+// reportGaps reports the recorded gaps to onGap. It must be called after releasing s.mu, so that gaps
 // recorded while the lock was held are not missed.
-func (s *natsSubscription) tell() {
+func (s *natsSubscription) reportGaps() {
 	for s.untold() && s.mu.TryLock() {
-		s.tellLocked()
+		s.reportGapsLocked()
 		s.mu.Unlock()
 	}
 }
@@ -105,7 +105,7 @@ func (s *natsSubscription) untold() bool {
 	return len(s.gaps) > 0
 }
 
-func (s *natsSubscription) tellLocked() {
+func (s *natsSubscription) reportGapsLocked() {
 	s.gapsMu.Lock()
 	gaps := s.gaps
 	s.gaps = nil

@@ -16,18 +16,18 @@ import (
 
 // Minimum heap growth between two collections, as a percentage of the live heap and in bytes.
 const (
-	percentMin = 50
-	roomMin    = 8 << 20
+	percentMin  = 50
+	headroomMin = 8 << 20
 )
 
 // Pace adjusts the heap headroom for the lifetime of the process. The headroom is at least 8 MiB
-// and half the live heap, and at most the larger of roomMax bytes and the live heap. Call it once.
+// and half the live heap, and at most the larger of headroomMax bytes and the live heap. Call it once.
 // It does nothing if GOGC is set. GOMEMLIMIT applies as usual.
-func Pace(roomMax uint64) {
+func Pace(headroomMax uint64) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	p := &pacer{budget: budget{roomMax: max(roomMax, roomMin), room: roomMin}, percent: percentDefault}
+	p := &pacer{budget: budget{headroomMax: max(headroomMax, headroomMin), room: headroomMin}, percent: percentDefault}
 	p.last = p.look()
 	p.next()
 	go settle(&rest{})
@@ -92,7 +92,7 @@ const (
 )
 
 // budget is the current and the maximum heap headroom, in bytes.
-type budget struct{ room, roomMax uint64 }
+type budget struct{ room, headroomMax uint64 }
 
 // after updates the headroom from the CPU seconds that garbage collection (gcS) and user code
 // (otherS) took during passed, and from the live heap in bytes. It reports whether the interval was
@@ -107,20 +107,20 @@ func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) b
 	case gcS > allowed:
 		b.room = b.room / 4 * 5
 	}
-	b.room = max(min(b.room, max(b.roomMax, live)), roomMin, live*percentMin/100)
+	b.room = max(min(b.room, max(b.headroomMax, live)), headroomMin, live*percentMin/100)
 	return true
 }
 
 const (
-	// A process is idle once it has allocated at most quietBytes in each of quietLooks consecutive
-	// intervals of lookEvery.
-	lookEvery  = time.Second
-	quietBytes = 1 << 20
-	quietLooks = 2
-	// Memory is released only if restBytes, or 1/restShare of the live heap if that is more, were
+	// A process is idle once it has allocated at most quietBytes in each of quietChecks consecutive
+	// intervals of checkInterval.
+	checkInterval = time.Second
+	quietBytes    = 1 << 20
+	quietChecks   = 2
+	// Memory is released only if idleBytes, or 1/idleShare of the live heap if that is more, were
 	// allocated since the last release. Scanning a large heap is expensive.
-	restBytes = 1 << 20
-	restShare = 8
+	idleBytes = 1 << 20
+	idleShare = 8
 )
 
 // rest detects an idle process from periodic samples of its total allocation.
@@ -138,7 +138,7 @@ func (r *rest) come(allocated, live uint64) bool {
 		r.quiet++
 	}
 	r.last = allocated
-	if r.quiet < quietLooks || allocated-r.given < max(restBytes, live/restShare) {
+	if r.quiet < quietChecks || allocated-r.given < max(idleBytes, live/idleShare) {
 		return false
 	}
 	r.given = allocated
@@ -147,7 +147,7 @@ func (r *rest) come(allocated, live uint64) bool {
 
 func settle(r *rest) {
 	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
-	for range time.Tick(lookEvery) {
+	for range time.Tick(checkInterval) {
 		metrics.Read(samples)
 		if r.come(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
 			debug.FreeOSMemory()

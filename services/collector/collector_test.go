@@ -22,7 +22,7 @@ func TestPercent(t *testing.T) {
 
 // While collections cost much the room grows to its bound, and while they cost little it shrinks to the least.
 func TestRoomFollowsWhatCollectionsCost(t *testing.T) {
-	b := budget{room: roomMin, roomMax: 100 * mib}
+	b := budget{room: headroomMin, headroomMax: 100 * mib}
 	live := uint64(10 * mib)
 	after := func(passed time.Duration, gcS, otherS float64) int {
 		require.True(t, b.after(passed, live, gcS, otherS))
@@ -44,8 +44,8 @@ func TestRoomFollowsWhatCollectionsCost(t *testing.T) {
 	for range 12 {
 		cheap()
 	}
-	require.Equal(t, roomMin, cheap())
-	require.Equal(t, roomMin, after(long, 0, 0))
+	require.Equal(t, headroomMin, cheap())
+	require.Equal(t, headroomMin, after(long, 0, 0))
 	live = 400 * mib
 	require.Equal(t, 200*mib, cheap(), "half of what is in use")
 	for range 4 {
@@ -58,7 +58,7 @@ func TestRoomFollowsWhatCollectionsCost(t *testing.T) {
 func TestPaceFollowsWhatIsInUse(t *testing.T) {
 	t.Setenv("GOGC", "") // as if it were not set
 	t.Cleanup(func() { debug.SetGCPercent(percentDefault) })
-	Pace(roomMin)
+	Pace(headroomMin)
 	percentNow := func() uint64 {
 		runtime.GC()
 		now := []metrics.Sample{{Name: "/gc/gogc:percent"}}

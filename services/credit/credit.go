@@ -108,8 +108,8 @@ func (l *Lane[T]) Put(item T) error {
 
 // PutLater queues an item, blocking while the queue is full. It returns ErrFull if ctx ends or no
 // item leaves the queue for the duration patience, and ErrClosed after Close.
-func (l *Lane[T]) PutLater(ctx context.Context, patience time.Duration, item T) error {
-	timer := time.NewTimer(patience)
+func (l *Lane[T]) PutLater(ctx context.Context, timeout time.Duration, item T) error {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		l.mu.Lock()
@@ -123,7 +123,7 @@ func (l *Lane[T]) PutLater(ctx context.Context, patience time.Duration, item T) 
 		}
 		select {
 		case <-room:
-			timer.Reset(patience)
+			timer.Reset(timeout)
 		case <-timer.C:
 			return ErrFull
 		case <-ctx.Done():
@@ -233,12 +233,12 @@ func (l *Lane[T]) cut() []T {
 		l.queue = l.queue[n:]
 	}
 	l.queueBytes -= bytes
-	l.tellRoom()
+	l.signalCapacity()
 	return items
 }
 
-// tellRoom wakes the goroutines blocked in PutLater. The caller holds the lock.
-func (l *Lane[T]) tellRoom() {
+// signalCapacity wakes the goroutines blocked in PutLater. The caller holds the lock.
+func (l *Lane[T]) signalCapacity() {
 	if l.room != nil {
 		close(l.room)
 		l.room = nil
@@ -256,7 +256,7 @@ func (l *Lane[T]) Queued() int {
 func (l *Lane[T]) Close() {
 	l.mu.Lock()
 	l.closed = true
-	l.tellRoom()
+	l.signalCapacity()
 	l.mu.Unlock()
 	l.signal()
 }

@@ -13,10 +13,10 @@ var ErrStalled = status.Error(codes.DeadlineExceeded, "holdfast: stream closed b
 // SendWithin calls send, which sends one stream message and blocks while the client is not reading.
 // It returns send's error, or ErrStalled if send takes longer than patience. After ErrStalled the
 // handler must return, which ends the stream and unblocks send.
-func SendWithin(patience time.Duration, send func() error) error {
+func SendWithin(timeout time.Duration, send func() error) error {
 	sent := make(chan error, 1)
 	go func() { sent <- send() }()
-	late := time.NewTimer(patience)
+	late := time.NewTimer(timeout)
 	defer late.Stop()
 	select {
 	case err := <-sent:

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is how long to wait for goroutines to exit.
-const patience = 10 * time.Second
+// timeout is how long to wait for goroutines to exit.
+const timeout = 10 * time.Second
 
 // Main runs the tests and exits, with a failure if they leaked a goroutine. Call it from TestMain.
 func Main(m *testing.M) {
@@ -29,7 +29,7 @@ func Main(m *testing.M) {
 
 // Find waits up to 10 seconds for all other goroutines to exit, except those that options ignore.
 // It returns an error that lists the remaining ones.
-func Find(options ...goleak.Option) error { return find(patience, options...) }
+func Find(options ...goleak.Option) error { return find(timeout, options...) }
 
 func find(within time.Duration, options ...goleak.Option) error {
 	for began := time.Now(); ; {

@@ -163,14 +163,14 @@ func (t *Telemetry) Flush(ctx context.Context) error {
 	return t.sdk.ForceFlush(ctx)
 }
 
-// endPatience is the timeout of End.
-const endPatience = 2 * time.Second
+// endTimeout is the timeout of End.
+const endTimeout = 2 * time.Second
 
 // End calls Shutdown with a short timeout, even if ctx has already ended. Use it at process exit.
 // It logs a failure instead of returning it, because an unreachable receiver must not fail the
 // process.
 func (t *Telemetry) End(ctx context.Context, logger *slog.Logger) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	if err := t.Shutdown(ctx); err != nil {
 		logger.Warn("cannot flush traces at shutdown", "error", err)

@@ -157,8 +157,8 @@ func (h *Hub) check() error {
 
 // status returns the lag and the problem that the hub announces.
 func (h *Hub) status() (lag uint64, problem error) {
-	lag, unfit := h.engine.Lag()
-	if problem = h.check(); problem == nil && unfit {
+	lag, unhealthy := h.engine.Lag()
+	if problem = h.check(); problem == nil && unhealthy {
 		problem = errors.New("lagging, or no up-to-date consensus node is reachable")
 	}
 	return lag, problem

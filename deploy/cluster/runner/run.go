@@ -81,12 +81,12 @@ func (r *run) signal(s os.Signal) error {
 
 // end sends SIGTERM and waits for the process to exit. It sends SIGKILL if patience is closed
 // first.
-func (r *run) end(patience <-chan struct{}) {
+func (r *run) end(timeout <-chan struct{}) {
 	_ = r.signal(syscall.SIGTERM)
 	_ = r.signal(syscall.SIGCONT) // a stopped process must resume to handle SIGTERM
 	select {
 	case <-r.done:
-	case <-patience:
+	case <-timeout:
 		_ = r.signal(syscall.SIGKILL)
 		<-r.done
 	}

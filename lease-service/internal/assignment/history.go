@@ -195,7 +195,7 @@ func (h *History) Settled(id int64) time.Duration {
 			continue
 		}
 		// An owner that keeps the lease is handled at the view in which it loses it.
-		if heir, ok := after.owner(id); ok && heir == owner {
+		if nextOwner, ok := after.owner(id); ok && nextOwner == owner {
 			continue
 		}
 		if !after.released(owner) {

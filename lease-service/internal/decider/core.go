@@ -17,10 +17,10 @@ const RemovalDefault = 2 * time.Second
 
 // Core is the state of one instance. Create one with New.
 type Core struct {
-	self    assignment.Identity
-	history *assignment.History
-	right   assignment.Right
-	clocks  *expiry.Clocks
+	self      assignment.Identity
+	history   *assignment.History
+	ownership assignment.OwnershipLease
+	clocks    *expiry.Clocks
 
 	loaded   bool
 	sequence uint64
@@ -31,10 +31,10 @@ type Core struct {
 	// out is set during an outage: no keepalive could be acknowledged since outSince.
 	out      bool
 	outSince time.Duration
-	// stops holds the renewal blocks of client revokes that may be in flight, oldest first. All
+	// renewalBlocks holds the renewal blocks of client revokes that may be in flight, oldest first. All
 	// blocks of an ID belong to its current lease. stopping is their total number.
-	stops    map[int64][]stop
-	stopping int
+	renewalBlocks map[int64][]stop
+	stopping      int
 	// clears holds the leases whose checkpoint must be cleared before a keepalive is acknowledged.
 	clears   map[int64]bool
 	handover handover
@@ -46,8 +46,8 @@ type Core struct {
 func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift) *Core {
 	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	return &Core{
-		self: identity, history: assignment.NewHistory(identity, RemovalDefault), right: assignment.NewRight(drift), clocks: expiry.New(checkpoint),
-		stops: map[int64][]stop{}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
+		self: identity, history: assignment.NewHistory(identity, RemovalDefault), ownership: assignment.NewOwnershipLease(drift), clocks: expiry.New(checkpoint),
+		renewalBlocks: map[int64][]stop{}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
 
@@ -72,7 +72,7 @@ func (c *Core) Known() int { return c.clocks.Len() }
 // Holds reports whether the instance's ownership lease is valid at now.
 func (c *Core) Holds(now time.Duration) bool {
 	epoch, ok := c.history.Epoch()
-	return ok && c.right.Holds(now, epoch)
+	return ok && c.ownership.Holds(now, epoch)
 }
 
 // Serving reports whether the instance is in the view and has a table and a valid ownership lease.
@@ -82,7 +82,7 @@ func (c *Core) Serving(now time.Duration) bool {
 
 // HeartbeatAge returns the time since the last confirmed heartbeat was sent, and false if there is
 // none or it was invalidated.
-func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.right.Age(now) }
+func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.ownership.Age(now) }
 
 // Confirmed applies a heartbeat response at now.
 func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation) {
@@ -93,14 +93,14 @@ func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation
 		c.retake(now)
 	}
 	c.outages(now) // the ownership lease may have lapsed
-	c.right.Confirm(c.self, confirmation)
+	c.ownership.Confirm(c.self, confirmation)
 	c.outages(now)
 }
 
 // outages tracks the start and end of periods in which no keepalive can be acknowledged, because
 // the ownership lease has lapsed or the table is behind.
 func (c *Core) outages(now time.Duration) {
-	ended, had := c.right.Until()
+	ended, had := c.ownership.Until()
 	switch able := c.Current(now); {
 	case !able && !c.out && had:
 		c.out, c.outSince = true, min(now, ended)
@@ -113,7 +113,7 @@ func (c *Core) outages(now time.Duration) {
 }
 
 // Leave gives up the ownership lease permanently.
-func (c *Core) Leave() { c.right.End() }
+func (c *Core) Leave() { c.ownership.End() }
 
 // Load applies a table read at one lease sequence, and ignores one that is not newer than the
 // current state. After a gap it appends events for the missed changes: the ends of leases that this
@@ -144,7 +144,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 		c.loadLimit(now, entry)
 	}
 	c.clocks.Sweep()
-	c.loadedStops()
+	c.loadedRenewalBlocks()
 	clear(c.clears)
 	if contiguous {
 		c.handOver(now)
@@ -170,7 +170,7 @@ func (c *Core) missing(now time.Duration, sequence uint64, leases []*consensusv1
 			return
 		}
 		event := Event{
-			Kind: leasev1.Kind_KIND_REVOKED, Lease: lease.ID, Sequence: sequence, TTLS: lease.TTLS, RemainingS: restS(now, lease.Deadline),
+			Kind: leasev1.Kind_KIND_REVOKED, Lease: lease.ID, Sequence: sequence, TTLS: lease.TTLS, RemainingS: remainingS(now, lease.Deadline),
 		}
 		if lease.State == expiry.Deciding || lease.State == expiry.Gone {
 			event.Kind = leasev1.Kind_KIND_EXPIRED
@@ -185,7 +185,7 @@ func (c *Core) found(after uint64, leases []*consensusv1.LeaseEntry, events []Ev
 	for _, entry := range leases {
 		if lease, ok := c.clocks.Get(entry.GetId()); ok && lease.State != expiry.Foreign && lease.Granted > after {
 			events = append(events, Event{
-				Kind: leasev1.Kind_KIND_GRANTED, Lease: lease.ID, Sequence: lease.Granted, TTLS: lease.TTLS, RemainingS: lease.RestS(),
+				Kind: leasev1.Kind_KIND_GRANTED, Lease: lease.ID, Sequence: lease.Granted, TTLS: lease.TTLS, RemainingS: lease.InitialTTLS(),
 			})
 		}
 	}
@@ -249,7 +249,7 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 			c.remember(now, event)
 			continue
 		}
-		event.RemainingS = restS(now, lease.Deadline)
+		event.RemainingS = remainingS(now, lease.Deadline)
 		events = append(events, event)
 	}
 	return events
@@ -314,7 +314,7 @@ func (c *Core) fence() {
 // outage, a lease that was already overdue stays overdue.
 func (c *Core) restore(now, since time.Duration) {
 	c.clocks.Each(func(lease expiry.Lease) {
-		full := expiry.Deadline(c.base(now, lease.ID), lease.RestS())
+		full := expiry.Deadline(c.base(now, lease.ID), lease.InitialTTLS())
 		extend := func(end time.Duration) time.Duration {
 			switch {
 			case now >= expiry.Deadline(since, lease.TTLS):
@@ -356,7 +356,7 @@ func (c *Core) base(now time.Duration, id int64) time.Duration {
 	return max(now, c.history.Settled(id))
 }
 
-// restS returns the remaining TTL in whole seconds, rounded down as in etcd, or 0 if overdue.
-func restS(now, deadline time.Duration) int64 {
+// remainingS returns the remaining TTL in whole seconds, rounded down as in etcd, or 0 if overdue.
+func remainingS(now, deadline time.Duration) int64 {
 	return int64(max(0, deadline-now) / time.Second)
 }

@@ -27,10 +27,10 @@ type Decision struct {
 // tick invalidates the ownership lease until another heartbeat is confirmed, because a process that
 // was paused cannot trust its clock.
 func (c *Core) Tick(now time.Duration) (late bool) {
-	late = c.ticked > 0 && now-c.ticked > TickEvery+c.right.Margin(c.history.Removal())
+	late = c.ticked > 0 && now-c.ticked > TickEvery+c.ownership.Margin(c.history.Removal())
 	c.ticked = now
 	if late {
-		c.right.Void(now)
+		c.ownership.Void(now)
 	}
 	return late
 }
@@ -69,7 +69,7 @@ func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.Exp
 			}
 		case consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER:
 			// The epoch may have changed, so nothing more may be acknowledged in this one.
-			c.right.Void(now)
+			c.ownership.Void(now)
 			if same && c.clocks.Undecide(id) {
 				c.stopAgain(id)
 			}

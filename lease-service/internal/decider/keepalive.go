@@ -52,7 +52,7 @@ func (c *Core) Remaining(now time.Duration, id int64) (Verdict, int64) {
 	}
 	// After a takeover the deadline may be more than a TTL away. Report no more than a fresh
 	// renewal would give.
-	return Known, min(restS(now, lease.Deadline), max(0, lease.TTLS-1))
+	return Known, min(remainingS(now, lease.Deadline), max(0, lease.TTLS-1))
 }
 
 // judge returns a lease and whether a request about it can be answered at now.
@@ -82,7 +82,7 @@ func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 // behind reports whether the table is older than the last confirmed heartbeat. Because of this
 // check, a lease revoked without the owner's knowledge is acknowledged only until the ownership
 // lease from a heartbeat before the revoke ends.
-func (c *Core) behind() bool { return c.sequence < c.right.Sequence() }
+func (c *Core) behind() bool { return c.sequence < c.ownership.Sequence() }
 
 // Current reports whether the ownership lease is valid and the table has caught up with it.
 func (c *Core) Current(now time.Duration) bool { return c.Holds(now) && !c.behind() }

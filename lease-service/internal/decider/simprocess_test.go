@@ -219,7 +219,7 @@ func (p *process) beat() {
 			}
 			confirmation := assignment.Confirmation{Sent: sent, View: w.view, Sequence: w.sequence(), Removal: removal}
 			w.toStart(p, start, func() {
-				p.follower.Told(confirmation.Sequence)
+				p.follower.NoteHead(confirmation.Sequence)
 				p.core.Confirmed(p.clock(), confirmation)
 			})
 		})
@@ -334,7 +334,7 @@ func (p *process) propose(start uint64, d decider.Decision) {
 			}
 			settled = true
 			p.deciding--
-			p.follower.Told(sequence)
+			p.follower.NoteHead(sequence)
 			p.core.Outcome(p.clock(), d, outcomes)
 		})
 	})

@@ -149,7 +149,7 @@ func (w *world) commit(change *feedv1.LeaseChange) {
 func (w *world) speak() {
 	for _, p := range w.processes {
 		head := w.sequence()
-		w.toProcess(p, func() { p.follower.Told(head) })
+		w.toProcess(p, func() { p.follower.NoteHead(head) })
 	}
 	w.after(100*time.Millisecond, w.speak)
 }

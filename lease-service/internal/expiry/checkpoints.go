@@ -65,7 +65,7 @@ func (c *Clocks) reschedule(s *slot, at time.Duration) {
 
 // checkpointAt returns when the next checkpoint of a lease is due: at most now if it is due already.
 func (c *Clocks) checkpointAt(now time.Duration, s *slot) time.Duration {
-	end, inTable := s.end(), seconds(s.RestS())
+	end, inTable := s.end(), seconds(s.InitialTTLS())
 	switch {
 	case c.every == 0 || end == never:
 		return never

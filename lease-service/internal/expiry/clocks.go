@@ -52,9 +52,9 @@ func (l Lease) end() time.Duration {
 	return l.Deadline
 }
 
-// RestS returns the seconds to allow if the last renewal is unknown: the checkpointed remaining TTL
+// InitialTTLS returns the seconds to allow if the last renewal is unknown: the checkpointed remaining TTL
 // if there is one, otherwise the TTL.
-func (l Lease) RestS() int64 {
+func (l Lease) InitialTTLS() int64 {
 	if l.RemainingS > 0 {
 		return min(l.RemainingS, l.TTLS)
 	}

@@ -189,7 +189,7 @@ func TestSweepForgetsWhatALoadDidNotName(t *testing.T) {
 	require.Equal(t, expiry.Live, lease.State)
 	require.EqualValues(t, 6, lease.TTLS)
 	lease, _ = clocks.Get(11)
-	require.EqualValues(t, 2, lease.RestS())
+	require.EqualValues(t, 2, lease.InitialTTLS())
 	at, ok := clocks.Next()
 	require.True(t, ok)
 	require.Equal(t, time.Second, at)

@@ -92,7 +92,7 @@ func (f *Follower) Finish(out []*feedv1.LeaseChange) (table *Table, changes []*f
 		table, ok = f.compose(build)
 	}
 	if ok {
-		f.Told(table.Sequence)
+		f.NoteHead(table.Sequence)
 		if f.loaded && table.Sequence <= f.position {
 			table = nil
 		} else {

@@ -79,7 +79,7 @@ func TestOrder(t *testing.T) {
 	got := f.Accept([]*feedv1.LeaseChange{granted(12, 2, 5), granted(13, 3, 5)}, nil)
 	require.Equal(t, []uint64{12, 13, 14}, sequences(got))
 	require.False(t, f.Behind())
-	f.Told(15)
+	f.NoteHead(15)
 	require.True(t, f.Behind())
 	position, _ := f.Position()
 	require.EqualValues(t, 14, position)

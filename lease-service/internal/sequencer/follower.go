@@ -27,8 +27,8 @@ func (f *Follower) Position() (position uint64, ok bool) { return f.position, f.
 // Head returns the highest sequence known to exist.
 func (f *Follower) Head() uint64 { return f.head }
 
-// Told records that changes exist up to sequence.
-func (f *Follower) Told(sequence uint64) { f.head = max(f.head, sequence) }
+// NoteHead records that changes exist up to sequence.
+func (f *Follower) NoteHead(sequence uint64) { f.head = max(f.head, sequence) }
 
 // Behind reports whether the first table or any known change is missing.
 func (f *Follower) Behind() bool { return !f.loaded || f.head > f.position }
@@ -38,7 +38,7 @@ func (f *Follower) Behind() bool { return !f.loaded || f.head > f.position }
 func (f *Follower) Accept(changes []*feedv1.LeaseChange, out []*feedv1.LeaseChange) []*feedv1.LeaseChange {
 	for _, change := range changes {
 		sequence := change.GetSequence()
-		f.Told(sequence)
+		f.NoteHead(sequence)
 		switch {
 		case f.loaded && sequence <= f.position:
 		case f.loaded && sequence == f.position+1:

@@ -56,7 +56,7 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	*underWay = false
-	s.follower.Told(sequence)
+	s.follower.NoteHead(sequence)
 	s.followedLocked(now)
 	if err == nil && len(request.GetCheckpoints()) == checkpointsMax {
 		signal(s.tickNow) // more are probably waiting

@@ -22,12 +22,12 @@ const (
 	decisionMax   = 4096
 	decisionLeast = 128
 	expirySpread  = 3200 * time.Millisecond
-	// restMost limits the pause between calls, so that a small backlog drains sooner.
-	restMost = 25 * time.Millisecond
+	// pauseMax limits the pause between calls, so that a small backlog drains sooner.
+	pauseMax = 25 * time.Millisecond
 	// countEvery is the interval between counts of the backlog.
 	countEvery = 250 * time.Millisecond
-	// changesLook is the poll interval while waiting for the feed to catch up with a read.
-	changesLook = 5 * time.Millisecond
+	// changesCheckInterval is the poll interval while waiting for the feed to catch up with a read.
+	changesCheckInterval = 5 * time.Millisecond
 	// proposeTimeout limits one proposing call. After it the outcome is unknown and the call is
 	// retried.
 	proposeTimeout = 5 * time.Second
@@ -112,7 +112,7 @@ func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting f
 	}
 	// Count from the scheduled start, so that an overlong pause delays only one call.
 	p.due += time.Duration(float64(leases) / max(p.rate, 1) * float64(time.Second))
-	p.due = min(max(p.due, now-restMost), now+restMost)
+	p.due = min(max(p.due, now-pauseMax), now+pauseMax)
 	late := max(now-p.due, 0)
 	p.leases = min(max(int(p.rate*(took+late).Seconds()), decisionLeast), decisionMax, 2*p.leases)
 	return max(p.due-now, 0)
@@ -151,7 +151,7 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 		now := s.cfg.Clock.Now()
 		s.mu.Lock()
 		if err == nil {
-			s.follower.Told(response.GetSequence())
+			s.follower.NoteHead(response.GetSequence())
 			s.core.Outcome(now, decision, response.GetOutcomes())
 			s.followedLocked(now)
 		}
@@ -227,12 +227,12 @@ func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64) 
 // read is slightly ahead of the feed, so reading again would not help.
 func (s *Service) awaitChanges(ctx context.Context, sequence uint64) {
 	s.mu.Lock()
-	s.follower.Told(sequence)
+	s.follower.NoteHead(sequence)
 	s.mu.Unlock()
-	for waited := time.Duration(0); waited < fetchTimeout && ctx.Err() == nil; waited += changesLook {
+	for waited := time.Duration(0); waited < fetchTimeout && ctx.Err() == nil; waited += changesCheckInterval {
 		if position := s.position(); position != nil && *position >= sequence {
 			return
 		}
-		s.pause(ctx, changesLook)
+		s.pause(ctx, changesCheckInterval)
 	}
 }

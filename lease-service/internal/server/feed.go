@@ -17,9 +17,9 @@ const (
 	// feedVersion is the supported format version of the feed.
 	feedVersion = 1
 	// silence is how long a source may be silent before another is used: ten heartbeat intervals.
-	silence    = time.Second
-	sourceLook = 250 * time.Millisecond
-	feedRetry  = 100 * time.Millisecond
+	silence             = time.Second
+	sourceCheckInterval = 250 * time.Millisecond
+	feedRetry           = 100 * time.Millisecond
 	// fetchTimeout limits the wait for missing changes.
 	fetchTimeout = time.Second
 )
@@ -57,7 +57,7 @@ func (s *Service) runFeed(ctx context.Context) error {
 		}
 		defer func() { _ = subscription.Unsubscribe() }() // the bus is about to be closed
 	}
-	ticker := s.cfg.Clock.NewTicker(sourceLook)
+	ticker := s.cfg.Clock.NewTicker(sourceCheckInterval)
 	defer ticker.Stop()
 	var direct sync.WaitGroup
 	defer direct.Wait()
@@ -217,7 +217,7 @@ func (s *Service) follow(message *feedv1.Message) bool {
 	defer s.mu.Unlock()
 	now := s.cfg.Clock.Now() // under the lock, so that it is not earlier than an acknowledged keepalive
 	s.revision = max(s.revision, message.GetHeadRevision())
-	s.follower.Told(message.GetLeaseSequence())
+	s.follower.NoteHead(message.GetLeaseSequence())
 	if len(message.GetLeaseChanges()) > 0 {
 		s.applyLocked(now, s.follower.Accept(message.GetLeaseChanges(), nil))
 	}

@@ -96,7 +96,7 @@ func (s *Service) confirm(answer assignment.Confirmation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.cfg.Clock.Now() // under the lock; see follow
-	s.follower.Told(answer.Sequence)
+	s.follower.NoteHead(answer.Sequence)
 	s.core.Confirmed(now, answer)
 	s.followedLocked(now)
 	s.changedLocked()

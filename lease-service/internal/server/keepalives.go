@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// parkedMax limits the keepalives that wait for a state change, and proofsMax those that wait
+	// parkedMax limits the keepalives that wait for a state change, and existenceChecksMax those that wait
 	// for a linearizable read.
-	parkedMax = 1 << 14
-	proofsMax = 1 << 14
+	parkedMax          = 1 << 14
+	existenceChecksMax = 1 << 14
 	// parkedFor is how long a keepalive waits before the proxy is asked to retry.
 	parkedFor = 500 * time.Millisecond
 	// answerBytes is the size charged for one response in a batch.
@@ -153,11 +153,11 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 	case decider.NotOwner:
 		answer.Outcome, answer.View = leasev1.Outcome_OUTCOME_NOT_OWNER, s.core.View()
 	case decider.Unknown:
-		if len(s.proofs) >= proofsMax {
+		if len(s.existenceChecks) >= existenceChecksMax {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 			return
 		}
-		s.proofs = append(s.proofs, q.copy())
+		s.existenceChecks = append(s.existenceChecks, q.copy())
 		signal(s.readNow)
 	case decider.Wait:
 		if s.left.Load() || len(s.parked) >= parkedMax || now >= q.until {

@@ -44,7 +44,7 @@ func TestStormIsSpread(t *testing.T) {
 func TestFewGoSooner(t *testing.T) {
 	last, longest, _ := storm(10*decisionLeast, time.Millisecond, 0, 0)
 	require.Less(t, last, expirySpread/5)
-	require.LessOrEqual(t, longest, restMost+time.Millisecond)
+	require.LessOrEqual(t, longest, pauseMax+time.Millisecond)
 	p := pace{leases: decisionLeast}
 	require.Zero(t, p.next(time.Hour, decisionLeast-1, time.Second, func() int { t.Fatal("nothing waits"); return 0 }))
 }

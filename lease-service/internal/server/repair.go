@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// patience is how long to wait for a missing change before repairing the gap.
-	patience   = 150 * time.Millisecond
-	repairLook = 100 * time.Millisecond
+	// gapTimeout is how long to wait for a missing change before repairing the gap.
+	gapTimeout          = 150 * time.Millisecond
+	repairCheckInterval = 100 * time.Millisecond
 	// pageMax is the number of leases per table page.
 	pageMax     = 10_000
 	pageTimeout = 2 * time.Second
@@ -22,7 +22,7 @@ const (
 // ends. It fetches missing changes from a node's memory, and reads the table again only if that
 // fails.
 func (s *Service) runRepairs(ctx context.Context) error {
-	ticker := s.cfg.Clock.NewTicker(repairLook)
+	ticker := s.cfg.Clock.NewTicker(repairCheckInterval)
 	defer ticker.Stop()
 	for {
 		if s.needsRepair() {
@@ -63,7 +63,7 @@ func (s *Service) needsRepair() bool {
 	defer s.mu.Unlock()
 	s.followedLocked(now)
 	_, loaded := s.follower.Position()
-	return !loaded || s.behind && now-s.behindSince >= patience
+	return !loaded || s.behind && now-s.behindSince >= gapTimeout
 }
 
 // readTable reads and applies the whole table.
@@ -76,7 +76,7 @@ func (s *Service) readTable(ctx context.Context) error {
 			return err
 		}
 		s.mu.Lock()
-		s.follower.Told(now.GetSequence())
+		s.follower.NoteHead(now.GetSequence())
 		s.mu.Unlock()
 	}
 	s.mu.Lock()

@@ -58,7 +58,7 @@ type Service struct {
 	// revision is the highest head revision seen on the feed.
 	revision int64
 	// parked holds requests that wait for a state change, and proofs those that wait for a read.
-	parked, proofs []*question
+	parked, existenceChecks []*question
 	// revisited is the epoch in which the parked requests were last reconsidered.
 	revisited uint64
 	// These mark calls in flight: ExpireLeases, the read that ends renewal blocks, and the
@@ -85,7 +85,7 @@ func New(cfg Config) *Service {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	s := &Service{
 		cfg: cfg, core: decider.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
-		passages: passages{open: map[string]*passage{}},
+		passages: passages{open: map[string]*relay{}},
 		loaded:   make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 	}
 	cfg.Metrics.observe(s)
@@ -97,7 +97,7 @@ func (s *Service) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "lease feed", Run: s.runFeed},
 		{Name: "lease table", Run: s.runRepairs},
-		{Name: "keepalive proofs", Run: s.runProofs},
+		{Name: "keepalive proofs", Run: s.runExistenceChecks},
 		{Name: "lease expiry", Run: s.runTicks},
 		{Name: "heartbeats", Run: s.runMembership, Stop: s.leave},
 	}

@@ -95,23 +95,23 @@ func (a *attempts) notAdmitted() bool {
 
 // send passes the call to a node. A write that finds no capacity queues for it; a read does not, because another node can answer it.
 // Small writes skip the queue, as they skip the limit on bytes in flight.
-func (a *attempts) send(node node, way way, endpoint string, w *waiter) (id uint64, err error) {
+func (a *attempts) send(node node, transport transport, endpoint string, w *waiter) (id uint64, err error) {
 	bytes, queue := len(a.call.Request)+callOverhead, node.queue()
 	if a.admission.heads != queue {
 		a.admission.release()
 	}
 	if a.class != routing.Write || bytes <= a.client.config.Limits.SmallBytes || queue.free() {
-		id, err = way.Go(a.message(), bytes, w)
+		id, err = transport.Go(a.message(), bytes, w)
 		if a.class != routing.Write || !errors.Is(err, batch.ErrFull) {
 			return id, err
 		}
 	}
-	return a.sendQueued(queue, way, endpoint, bytes, w)
+	return a.sendQueued(queue, transport, endpoint, bytes, w)
 }
 
 // sendQueued waits in a queue until the write is sent. It returns batch.ErrFull at the admission deadline, and batch.ErrNotSent if
 // the node stops leading.
-func (a *attempts) sendQueued(queue *admissionQueue, way way, endpoint string, bytes int, w *waiter) (uint64, error) {
+func (a *attempts) sendQueued(queue *admissionQueue, transport transport, endpoint string, bytes int, w *waiter) (uint64, error) {
 	ad := &a.admission
 	waiting := a.client.waiting.Add(int64(bytes))
 	defer a.client.waiting.Add(-int64(bytes))
@@ -126,8 +126,8 @@ func (a *attempts) sendQueued(queue *admissionQueue, way way, endpoint string, b
 	ticker := time.NewTicker(capacityPoll)
 	defer ticker.Stop()
 	for a.client.config.Topology.Table().Serves(a.class, endpoint) {
-		if id, err := way.Go(a.message(), bytes, w); !errors.Is(err, batch.ErrFull) {
-			if a.call.Patient || !queue.refused.Load() { // the answer to a call without a server timeout may take any time
+		if id, err := transport.Go(a.message(), bytes, w); !errors.Is(err, batch.ErrFull) {
+			if a.call.NoServerTimeout || !queue.refused.Load() { // the answer to a call without a server timeout may take any time
 				ad.release()
 			}
 			return id, err

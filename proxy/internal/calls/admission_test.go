@@ -28,8 +28,8 @@ type crowded struct {
 
 func newCrowded() *crowded { return &crowded{line: newAdmissionQueue()} }
 
-func (c *crowded) way(bool) (way, error)  { return c, nil }
-func (c *crowded) queue() *admissionQueue { return c.line }
+func (c *crowded) transport(bool) (transport, error) { return c, nil }
+func (c *crowded) queue() *admissionQueue            { return c.line }
 
 func (c *crowded) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	c.mu.Lock()
@@ -114,7 +114,7 @@ type packed struct {
 	refuses atomic.Int64
 }
 
-func (p *packed) way(bool) (way, error) { return p, nil }
+func (p *packed) transport(bool) (transport, error) { return p, nil }
 
 func (p *packed) Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	if p.refuses.Add(-1) < 0 {
@@ -208,8 +208,8 @@ type slow struct {
 	waiting map[uint64]batch.Waiter[*consensusv1.Answer]
 }
 
-func (s *slow) way(bool) (way, error)  { return s, nil }
-func (s *slow) queue() *admissionQueue { return s.line }
+func (s *slow) transport(bool) (transport, error) { return s, nil }
+func (s *slow) queue() *admissionQueue            { return s.line }
 
 func (s *slow) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	s.mu.Lock()
@@ -278,7 +278,7 @@ func TestALongTransactionHoldsUpNoWrites(t *testing.T) {
 		voters["old"].say(1, 1)
 		read := make(chan error, 1)
 		go func() {
-			_, err := c.Do(t.Context(), &Call{Class: routing.Write, Patient: true, Request: make([]byte, 2<<10)})
+			_, err := c.Do(t.Context(), &Call{Class: routing.Write, NoServerTimeout: true, Request: make([]byte, 2<<10)})
 			read <- err
 		}()
 		synctest.Wait()

@@ -127,7 +127,7 @@ func TestPatienceIsForWork(t *testing.T) {
 		c := newClient()
 		c.config.Timeout = 7 * time.Second
 		began := time.Now()
-		_, err := c.Do(t.Context(), &Call{Class: routing.Write, Patient: true})
+		_, err := c.Do(t.Context(), &Call{Class: routing.Write, NoServerTimeout: true})
 		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
 		require.Equal(t, 7*time.Second, time.Since(began))
 	})
@@ -140,7 +140,7 @@ type restarted struct {
 	calls atomic.Int32
 }
 
-func (r *restarted) way(bool) (way, error) { return r, nil }
+func (r *restarted) transport(bool) (transport, error) { return r, nil }
 
 func (r *restarted) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	if r.calls.Add(1) == 1 {
@@ -157,7 +157,7 @@ func TestALongReadIsMadeAgainWhenItsNodeEnds(t *testing.T) {
 		c, voters := voted(t)
 		c.nodes.Store("old", &restarted{after: c.config.Timeout + time.Second})
 		voters["old"].say(1, 1)
-		_, err := c.Do(t.Context(), &Call{Class: routing.Linearizable, Large: true, Patient: true})
+		_, err := c.Do(t.Context(), &Call{Class: routing.Linearizable, Large: true, NoServerTimeout: true})
 		require.NoError(t, err)
 	})
 }

@@ -32,7 +32,7 @@ func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Out
 // its context ends; the others time out with one of etcd's errors.
 func proposed(call *Call) bool {
 	if methods.ByID(call.Method).MayWrite {
-		return !call.Patient // a read-only transaction has no server timeout; even listing alarms is proposed
+		return !call.NoServerTimeout // a read-only transaction has no server timeout; even listing alarms is proposed
 	}
 	return call.Class == routing.Write
 }

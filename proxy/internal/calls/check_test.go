@@ -21,7 +21,7 @@ type strict struct {
 	got []consensusv1.Method
 }
 
-func (s *strict) way(bool) (way, error) { return s, nil }
+func (s *strict) transport(bool) (transport, error) { return s, nil }
 
 func (s *strict) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	s.got = append(s.got, call.GetMethod())

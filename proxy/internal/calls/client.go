@@ -29,9 +29,9 @@ import (
 // callOverhead is the size of a call on the wire and in memory, in bytes, excluding its request.
 const callOverhead = 64
 
-// patience is the timeout sent to a node for calls without a server timeout. No call takes that
+// noTimeout is the timeout sent to a node for calls without a server timeout. No call takes that
 // long.
-const patience = 30 * 24 * time.Hour
+const noTimeout = 30 * 24 * time.Hour
 
 // Call is one call. Once Do is called, Request and SpanContext are shared with the stream.
 type Call struct {
@@ -44,9 +44,9 @@ type Call struct {
 	// Large marks a call that may have a large response. Such calls use a separate stream, so that
 	// they do not delay the others.
 	Large bool
-	// Patient exempts the call from Config.Timeout once a node has accepted it. Only its context
+	// NoServerTimeout exempts the call from Config.Timeout once a node has accepted it. Only its context
 	// then limits it.
-	Patient bool
+	NoServerTimeout bool
 	// checked is the method that a METHOD_CHECK is about.
 	checked consensusv1.Method
 	// local asks the member to answer from its own state; see DoOrLocal.

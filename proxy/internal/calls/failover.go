@@ -68,13 +68,13 @@ func (f *failover) observe(table *routing.Table) (lost bool) {
 
 // nodeLost reports whether to abandon an attempt whose node no longer serves it, and with which outcome. A read goes elsewhere at once.
 // A write that was sent waits a little: a former leader can usually report whether it is safe to retry.
-func (f *failover) nodeLost(way way, id uint64) (outcome routing.Outcome, abandon bool) {
+func (f *failover) nodeLost(transport transport, id uint64) (outcome routing.Outcome, abandon bool) {
 	switch {
 	case f.class != routing.Write:
 		return routing.Lost, true
-	case !way.Withdraw(id):
+	case !transport.Withdraw(id):
 		return routing.NotSent, true
-	case f.call.Patient && f.table.Reaches(f.endpoint): // the node may be working on it, whichever member leads
+	case f.call.NoServerTimeout && f.table.Reaches(f.endpoint): // the node may be working on it, whichever member leads
 	default:
 		f.giveUpBy(time.Now().Add(settledAfter))
 	}
@@ -103,7 +103,7 @@ func (f *failover) timedOut(now, began time.Time, lag *lagTracker) bool {
 
 // await waits for the outcome of one attempt, until failover abandons the node or the call times
 // out.
-func (a *attempts) await(w *waiter, way way, id uint64, endpoint string, table *routing.Table) (result, routing.Outcome) {
+func (a *attempts) await(w *waiter, transport transport, id uint64, endpoint string, table *routing.Table) (result, routing.Outcome) {
 	select {
 	case r := <-w.done: // most reads in the node's own process are answered before Go returns
 		return r, routing.Answered
@@ -115,7 +115,7 @@ func (a *attempts) await(w *waiter, way way, id uint64, endpoint string, table *
 		current, changed := a.client.config.Topology.Changed()
 		if f.observe(current) {
 			a.admission.release() // the writes behind this one go elsewhere
-			if outcome, abandon := f.nodeLost(way, id); abandon {
+			if outcome, abandon := f.nodeLost(transport, id); abandon {
 				a.avoid = endpoint
 				return result{}, outcome
 			}

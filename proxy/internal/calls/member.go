@@ -15,12 +15,12 @@ import (
 // until ctx is done. It is for operations on one member's database, which may take minutes. The
 // error is a gRPC status.
 func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consensusv1.Answer, error) {
-	way, err := c.node(endpoint).way(call.Large)
+	transport, err := c.node(endpoint).transport(call.Large)
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}
 	w := newWaiter()
-	id, err := way.Go(&consensusv1.Call{
+	id, err := transport.Go(&consensusv1.Call{
 		Method: call.Method, Request: call.Request, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
 	}, len(call.Request)+callOverhead, w)
 	switch {
@@ -39,7 +39,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 		}
 		return r.answer, nil
 	case <-ctx.Done():
-		way.Cancel(id)
+		transport.Cancel(id)
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 }

@@ -27,16 +27,16 @@ type (
 
 // node is one endpoint.
 type node interface {
-	// way returns the current transport to the node, for calls with large responses or for the
+	// transport returns the current transport to the node, for calls with large responses or for the
 	// others.
-	way(large bool) (way, error)
+	transport(large bool) (transport, error)
 	// queue returns the queue in which writes wait for capacity at the node.
 	queue() *admissionQueue
 	Close()
 }
 
-// way is a transport to a node: the part of batch.Stream that calls need.
-type way interface {
+// transport is a transport to a node: the part of batch.Stream that calls need.
+type transport interface {
 	Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*consensusv1.Answer]) (id uint64, err error)
 	Cancel(id uint64) bool
 	Withdraw(id uint64) (sent bool)
@@ -59,7 +59,7 @@ type remote struct {
 	admission     *admissionQueue
 }
 
-func (r remote) way(large bool) (way, error) {
+func (r remote) transport(large bool) (transport, error) {
 	if large {
 		return r.large.Stream()
 	}

@@ -25,7 +25,7 @@ type own struct {
 	admission    *admissionQueue
 }
 
-func (o *own) way(bool) (way, error) { return o, nil }
+func (o *own) transport(bool) (transport, error) { return o, nil }
 
 func (o *own) queue() *admissionQueue { return o.admission }
 

@@ -28,7 +28,7 @@ func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error
 		switch {
 		case outcome == expired, a.notAdmitted():
 			return nil, a.overtime(table)
-		case outcome == routing.Lost && call.Patient:
+		case outcome == routing.Lost && call.NoServerTimeout:
 			a.idle = time.Now() // the node may have been working on the call until now
 		}
 		step := routing.Next(call.Class, outcome, a.count, a.hint != 0)
@@ -79,8 +79,8 @@ type attempts struct {
 
 func (c *Client) begin(ctx context.Context, call *Call) attempts {
 	now, timeout := time.Now(), c.config.Timeout
-	if call.Patient {
-		timeout = patience
+	if call.NoServerTimeout {
+		timeout = noTimeout
 	}
 	return attempts{client: c, call: call, ctx: ctx, began: now, over: now.Add(timeout), idle: now, class: call.Class}
 }
@@ -115,19 +115,19 @@ func (a *attempts) try(table *routing.Table) (*consensusv1.Answer, routing.Outco
 // ask makes the attempt at one endpoint.
 func (a *attempts) ask(endpoint string, table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
 	node := a.client.node(endpoint)
-	way, err := node.way(a.call.Large)
+	transport, err := node.transport(a.call.Large)
 	if err != nil {
 		a.avoid = endpoint
 		return nil, routing.NotSent
 	}
 	w := a.client.waiters.Get().(*waiter) //nolint:forcetypeassert // the pool holds nothing else
-	id, err := a.send(node, way, endpoint, w)
+	id, err := a.send(node, transport, endpoint, w)
 	if err != nil {
 		a.client.waiters.Put(w)
 		a.avoid = endpoint
 		return nil, outcomeOf(err)
 	}
-	r, outcome := a.await(w, way, id, endpoint, table)
+	r, outcome := a.await(w, transport, id, endpoint, table)
 	if outcome == routing.Answered {
 		a.client.waiters.Put(w)
 		answer, outcome := a.judge(endpoint, r)
@@ -135,7 +135,7 @@ func (a *attempts) ask(endpoint string, table *routing.Table) (*consensusv1.Answ
 		return answer, outcome
 	}
 	// Do not reuse the waiter, because its result may still arrive.
-	sent := way.Cancel(id)
+	sent := transport.Cancel(id)
 	if outcome == routing.Lost && !sent {
 		outcome = routing.NotSent
 	}

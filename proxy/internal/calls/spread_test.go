@@ -42,11 +42,11 @@ func (m *member) Join(stream consensusv1.Consensus_JoinServer) error {
 	return nil
 }
 
-func (m *member) way(bool) (way, error)  { return m, nil }
-func (m *member) queue() *admissionQueue { return nil }
-func (m *member) Close()                 {}
-func (m *member) Cancel(uint64) bool     { return true }
-func (m *member) Withdraw(uint64) bool   { return true }
+func (m *member) transport(bool) (transport, error) { return m, nil }
+func (m *member) queue() *admissionQueue            { return nil }
+func (m *member) Close()                            {}
+func (m *member) Cancel(uint64) bool                { return true }
+func (m *member) Withdraw(uint64) bool              { return true }
 
 func (m *member) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	takes, err := time.ParseDuration(string(call.GetRequest()))

@@ -22,8 +22,8 @@ import (
 // reading. An error from it ends the call.
 type Sink func(*consensusv1.StreamPart) error
 
-// nodePatience is the timeout for a node's first part when other nodes could be tried.
-const nodePatience = 2 * time.Second
+// nodeTimeout is the timeout for a node's first part when other nodes could be tried.
+const nodeTimeout = 2 * time.Second
 
 // Stream performs a read with a streamed response, at one of the endpoints that route returns in
 // order of preference. Until the first part arrives, it fails over between them with the same
@@ -86,14 +86,14 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	patience := time.Until(a.over)
+	noTimeout := time.Until(a.over)
 	if others > 0 {
-		patience = min(patience, nodePatience)
+		noTimeout = min(noTimeout, nodeTimeout)
 	}
-	impatience := time.AfterFunc(patience, func() { cancel(errSilent) })
+	impatience := time.AfterFunc(noTimeout, func() { cancel(errSilent) })
 	defer impatience.Stop()
 	message := a.message()
-	message.TimeoutMs = uint32(min(max(patience.Milliseconds(), 1), math.MaxUint32))
+	message.TimeoutMs = uint32(min(max(noTimeout.Milliseconds(), 1), math.MaxUint32))
 	stream, err := consensusv1.NewConsensusClient(conn).Stream(ctx,
 		&consensusv1.StreamCall{ClusterId: clusterID, Call: message}, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	for err == nil {

@@ -93,7 +93,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		x := request.(*Request)
 		x.call = calls.Call{
 			Method: m.ID, Class: r.class, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx),
-			Patient: r.patient != nil && r.patient(x.Data), Large: r.large != nil && r.large(x.Data),
+			NoServerTimeout: r.noServerTimeout != nil && r.noServerTimeout(x.Data), Large: r.large != nil && r.large(x.Data),
 		}
 		if r.classify != nil {
 			x.call.Class = r.classify(x.Data, e.config.Topology.Table())

@@ -23,9 +23,9 @@ type route struct {
 	classify func(request []byte, table *routing.Table) routing.Class
 	// serve, if set, replaces the single call to a node.
 	serve answering
-	// patient, if set, reports whether the request may run until its client's deadline, as requests
+	// noServerTimeout, if set, reports whether the request may run until its client's deadline, as requests
 	// that scan much data do in etcd.
-	patient func(request []byte) bool
+	noServerTimeout func(request []byte) bool
 	// large, if set, reports whether the response may be large.
 	large func(request []byte) bool
 }
@@ -34,11 +34,11 @@ type route struct {
 func (e *Edge) routes() map[string]route {
 	const write, linearizable = routing.Write, routing.Linearizable
 	return map[string]route{
-		"Range":       {classify: classifyRange, patient: always, large: wire.RangeMany},
+		"Range":       {classify: classifyRange, noServerTimeout: always, large: wire.RangeMany},
 		"Put":         {class: write},
 		"DeleteRange": {class: write, large: wire.DeleteMany},
-		"Txn":         {classify: classifyTxn, patient: wire.TxnReadOnly, large: wire.TxnMany},
-		"Compact":     {class: write, patient: wire.CompactPhysical},
+		"Txn":         {classify: classifyTxn, noServerTimeout: wire.TxnReadOnly, large: wire.TxnMany},
+		"Compact":     {class: write, noServerTimeout: wire.CompactPhysical},
 
 		"LeaseGrant":      {class: write},
 		"LeaseRevoke":     {class: write, serve: e.config.Leases.Revoke},
@@ -53,8 +53,8 @@ func (e *Edge) routes() map[string]route {
 
 		"Status":     {classify: classifyStatus, serve: e.statusWithUnreachable},
 		"Alarm":      {classify: classifyAlarm},
-		"HashKV":     {classify: ofMember, patient: always, serve: e.orLocal},
-		"Hash":       {classify: ofMember, patient: always, serve: e.orLocal},
+		"HashKV":     {classify: ofMember, noServerTimeout: always, serve: e.orLocal},
+		"Hash":       {classify: ofMember, noServerTimeout: always, serve: e.orLocal},
 		"Defragment": {class: write, serve: defragment(e)},
 		"MoveLeader": {classify: ofMember},
 		"Downgrade":  {class: write},

@@ -15,9 +15,9 @@ func TestWhatReadsMuchIsTreatedAsARange(t *testing.T) {
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, RangeEnd: end}}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key}}}
 	for _, c := range []struct {
-		method         string
-		request        proto.Message
-		large, patient bool
+		method                 string
+		request                proto.Message
+		large, noServerTimeout bool
 	}{
 		{"Range", &pb.RangeRequest{Key: key, RangeEnd: end}, true, true},
 		{"Txn", &pb.TxnRequest{Success: []*pb.RequestOp{get}}, true, true},
@@ -31,6 +31,6 @@ func TestWhatReadsMuchIsTreatedAsARange(t *testing.T) {
 		r, ok := New(Config{}).routes()[c.method]
 		require.True(t, ok)
 		require.Equal(t, c.large, r.large != nil && r.large(request), c.request)
-		require.Equal(t, c.patient, r.patient != nil && r.patient(request), c.request)
+		require.Equal(t, c.noServerTimeout, r.noServerTimeout != nil && r.noServerTimeout(request), c.request)
 	}
 }

@@ -23,19 +23,19 @@ type streamed struct {
 	// prepare, if set, completes the call before it is sent and returns a function that selects its
 	// endpoints. Otherwise the endpoints of the call's class are used.
 	prepare func(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.Table) []string, error)
-	// patience is the timeout for a client that stops reading. 0 means no timeout.
-	patience time.Duration
+	// sendTimeout is the timeout for a client that stops reading. 0 means no timeout.
+	sendTimeout time.Duration
 }
 
-// snapshotPatience is longer than the node's timeout, so that the client gets the node's error.
-const snapshotPatience = 2 * time.Minute
+// snapshotSendTimeout is longer than the node's timeout, so that the client gets the node's error.
+const snapshotSendTimeout = 2 * time.Minute
 
 func streams() []streamed {
 	return []streamed{
 		{method: consensusv1.Method_METHOD_RANGE_STREAM, classify: classifyRange},
 		{
 			method:   consensusv1.Method_METHOD_SNAPSHOT,
-			classify: anyMember, prepare: spareLeader, patience: snapshotPatience,
+			classify: anyMember, prepare: spareLeader, sendTimeout: snapshotSendTimeout,
 		},
 	}
 }
@@ -99,18 +99,18 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
 			return err
 		}
 	}
-	return e.config.Calls.Stream(ctx, call, route, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, r.patience, part) })
+	return e.config.Calls.Stream(ctx, call, route, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, r.sendTimeout, part) })
 }
 
 // sendPart sends one message. It records the revision as seen first, because the client may send
 // its next request before SendMsg returns.
-func (e *Edge) sendPart(stream grpc.ServerStream, conn *connection, patience time.Duration, part *consensusv1.StreamPart) error {
+func (e *Edge) sendPart(stream grpc.ServerStream, conn *connection, sendTimeout time.Duration, part *consensusv1.StreamPart) error {
 	if conn != nil {
 		conn.saw(part.GetRevision())
 	}
 	send := func() error { return stream.SendMsg(&wire.Frame{Data: part.GetResponse(), Buffers: e.config.Buffers}) }
-	if patience == 0 {
+	if sendTimeout == 0 {
 		return send()
 	}
-	return grpcserver.SendWithin(patience, send)
+	return grpcserver.SendWithin(sendTimeout, send)
 }

@@ -45,7 +45,7 @@ func TestAHungClientEndsItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, r := range streams() {
 			stream, ended := hung{ended: make(chan struct{})}, make(chan error, 1)
-			go func() { ended <- New(Config{}).sendPart(stream, nil, r.patience, &consensusv1.StreamPart{}) }()
+			go func() { ended <- New(Config{}).sendPart(stream, nil, r.sendTimeout, &consensusv1.StreamPart{}) }()
 			time.Sleep(time.Hour)
 			if r.method == consensusv1.Method_METHOD_SNAPSHOT {
 				require.Equal(t, codes.DeadlineExceeded, status.Code(<-ended))

@@ -72,7 +72,7 @@ func TestAHubThatIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
-		turn := func(a, b int64) []routing.Hub {
+		runOnce := func(a, b int64) []routing.Hub {
 			time.Sleep(time.Second)
 			c.hears(a, c.a)
 			c.hears(b, c.b)
@@ -80,19 +80,19 @@ func TestAHubThatIsBehind(t *testing.T) {
 			return c.candidates(table, time.Now())
 		}
 		for r := range int64(6) {
-			require.Len(t, turn(r+1, r), 2, "one is a little before the other")
+			require.Len(t, runOnce(r+1, r), 2, "one is a little before the other")
 		}
 		for range 4 {
-			require.Len(t, turn(9, 7), 2)
+			require.Len(t, runOnce(9, 7), 2)
 		}
-		require.Equal(t, []routing.Hub{c.a}, turn(9, 7))
-		require.Len(t, turn(9, 9), 2, "it caught up")
+		require.Equal(t, []routing.Hub{c.a}, runOnce(9, 7))
+		require.Len(t, runOnce(9, 9), 2, "it caught up")
 		c.know(20) // by a fence
 		for range 6 {
-			turn(9, 9)
+			runOnce(9, 9)
 		}
-		require.Len(t, turn(9, 9), 2, "both are behind: better than none")
-		require.Equal(t, []routing.Hub{c.b}, turn(9, 20))
+		require.Len(t, runOnce(9, 9), 2, "both are behind: better than none")
+		require.Equal(t, []routing.Hub{c.b}, runOnce(9, 20))
 		require.Empty(t, c.left, "their streams stay, to see when they are level again")
 	})
 }
@@ -122,7 +122,7 @@ func TestAHubThatIsMute(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(5, c.a, c.b)
-		time.Sleep(muteAfter + time.Second)
+		time.Sleep(unresponsiveAfter + time.Second)
 		c.hears(5, c.a)
 		require.Equal(t, []routing.Hub{c.a}, c.candidates(table, time.Now()))
 		c.hears(5, c.b)
@@ -164,7 +164,7 @@ func TestWatchesLeaveAnUnfitHubOnlyForOneThatStaysFit(t *testing.T) {
 				c.hears(5, c.a, c.b)
 				c.links[c.a].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: aUnfit})
 				c.links[c.b].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: bUnfit})
-				moves, _ := c.look(table)
+				moves, _ := c.check(table)
 				all = append(all, moves...)
 			}
 			return all

@@ -25,8 +25,8 @@ const (
 	avoidLongest  = 400 * time.Millisecond
 	placeShortest = 20 * time.Millisecond
 	placeLongest  = 60 * time.Millisecond
-	// lookEvery is the interval between periodic checks of the hubs.
-	lookEvery = 250 * time.Millisecond
+	// checkInterval is the interval between periodic checks of the hubs.
+	checkInterval = 250 * time.Millisecond
 	// pieceMax is the number of registrations placed or dropped before Hubs.mu is released for
 	// client streams.
 	pieceMax = 1000
@@ -57,8 +57,8 @@ type Cause string
 const (
 	// HubLost means that the stream to the hub ended.
 	HubLost Cause = "hub_lost"
-	// HubUnfit means that the hub was lagging, unhealthy or unresponsive.
-	HubUnfit Cause = "hub_unfit"
+	// HubUnhealthy means that the hub was lagging, unhealthy or unresponsive.
+	HubUnhealthy Cause = "hub_unfit"
 	// Balance means that the watch maps to a different hub since hubs were added.
 	Balance Cause = "balance"
 	// Hole means that there was a gap in the revisions that the hub sent.
@@ -88,7 +88,7 @@ type Hubs struct {
 	running sync.WaitGroup
 
 	// known is the highest revision learned from any hub or fence. It and the fields below are
-	// maintained by fit.go.
+	// maintained by hubhealth.go.
 	known atomic.Int64
 	// due is the revision that was known behindAfter ago. An idle hub that has not reached it is
 	// lagging.
@@ -150,7 +150,7 @@ func (h *Hubs) Run(ctx context.Context) {
 	}()
 	for {
 		table, changed := h.config.Topology.Changed()
-		next := lookEvery
+		next := checkInterval
 		if h.sweep(table) { //nolint:contextcheck // h.ctx is this context
 			next = placeShortest + rand.N(placeLongest-placeShortest)
 		}
@@ -177,7 +177,7 @@ func (h *Hubs) Run(ctx context.Context) {
 // sweep places waiting registrations, keeps a stream open to each hub, and moves registrations as
 // needed. It reports whether it should run again soon.
 func (h *Hubs) sweep(table *routing.Table) bool {
-	moves, soon := h.look(table)
+	moves, soon := h.check(table)
 	for _, reg := range moves {
 		reg.broken()
 	}
@@ -208,29 +208,29 @@ func (h *Hubs) placeWaiting(table *routing.Table) bool {
 	return h.waiting != nil
 }
 
-// look returns the registrations that should move. The caller must move them without holding h.mu.
-func (h *Hubs) look(table *routing.Table) (moves []held, soon bool) {
+// check returns the registrations that should move. The caller must move them without holding h.mu.
+func (h *Hubs) check(table *routing.Table) (moves []held, soon bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now()
 	h.sample(now)
-	h.tellLag(now)
+	h.reportLag(now)
 	maps.DeleteFunc(h.avoid, func(_ routing.Hub, until time.Time) bool { return now.After(until) })
-	fit := h.fit(table, now)
-	h.probe(table, fit)
-	misplaced := h.balance(fit, now)
+	healthyHubs := h.healthyHubs(table, now)
+	h.probe(table, healthyHubs)
+	misplaced := h.balance(healthyHubs, now)
 	for hub, l := range h.links {
 		switch stays := slices.Contains(table.Hubs, hub); {
-		case len(fit) == 0 || len(fit) == 1 && fit[0] == hub:
+		case len(healthyHubs) == 0 || len(healthyHubs) == 1 && healthyHubs[0] == hub:
 			// With no other hub available, keep using this one.
 			soon = soon || l.leaving.Load()
-		case !stays, l.leaving.Load(), fit[0].Address == table.Own && hub != fit[0]:
+		case !stays, l.leaving.Load(), healthyHubs[0].Address == table.Own && hub != healthyHubs[0]:
 			l.cancel()
-		case l.behind.Load(), l.mute(now), l.unfit.Load() && !slices.Contains(fit, hub) && now.Sub(h.steady) >= unfitAfter:
+		case l.behind.Load(), l.unresponsive(now), l.unhealthy.Load() && !slices.Contains(healthyHubs, hub) && now.Sub(h.steady) >= unhealthyAfter:
 			moves = append(moves, l.held()...)
 		}
 	}
-	h.moved(HubUnfit, len(moves))
+	h.moved(HubUnhealthy, len(moves))
 	h.moved(Balance, len(misplaced))
 	moves = append(moves, misplaced...)
 	return moves, soon || len(h.misplaced) > 0

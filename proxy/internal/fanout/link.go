@@ -40,7 +40,7 @@ const (
 const silenceMax = 5 * time.Second
 
 // askAfter is how long a hub may be silent before it is sent a health check. It leaves time for the
-// response to arrive before muteAfter.
+// response to arrive before unresponsiveAfter.
 const askAfter = time.Second
 
 var errSilent = errors.New("timed out waiting for a message")
@@ -95,14 +95,14 @@ type link struct {
 	began  time.Time
 	// leaving is set if the hub is draining, behind if it was idle but below Hubs.due, and unfit if
 	// it reports itself unhealthy.
-	leaving, behind, unfit atomic.Bool
+	leaving, behind, unhealthy atomic.Bool
 	// heard is the time of the hub's last message in nanoseconds since began, or 0 if there was
 	// none. It is set to handling while a message is dispatched, so that the proxy's own slowness
 	// does not count against the hub.
 	heard atomic.Int64
 	// These hold the revision up to which the hub has sent live changes, and the revision that a
 	// progress request is waiting for.
-	told, wanted atomic.Int64
+	raiseRevision, wanted atomic.Int64
 
 	mu   sync.Mutex
 	regs map[uint64]registration
@@ -121,9 +121,9 @@ func newLink(h *Hubs, hub routing.Hub, cancel context.CancelFunc) *link {
 
 const handling = math.MaxInt64
 
-// mute reports whether the hub has been silent for too long to get new watches.
-func (l *link) mute(now time.Time) bool {
-	return l.silence(now, l.heard.Load()) > muteAfter
+// unresponsive reports whether the hub has been silent for too long to get new watches.
+func (l *link) unresponsive(now time.Time) bool {
+	return l.silence(now, l.heard.Load()) > unresponsiveAfter
 }
 
 // now returns the current time in the representation that heard uses.
@@ -302,8 +302,8 @@ func (l *link) take(r *watchv1.HubResponse) {
 // proxy may be the slow side, so in that case only the hub's own health report counts.
 func (l *link) judge(r *watchv1.HubResponse) {
 	l.hubs.know(r.GetLiveTo())
-	l.told.Store(max(l.told.Load(), r.GetLiveTo()))
-	l.unfit.Store(r.GetUnfit())
+	l.raiseRevision.Store(max(l.raiseRevision.Load(), r.GetLiveTo()))
+	l.unhealthy.Store(r.GetUnfit())
 	switch {
 	case r.GetMarkAlone(): // more data may be waiting for credit
 	case r.GetLiveTo() >= l.hubs.due.Load():

@@ -31,7 +31,7 @@ func TestMemoryOfIdleWatches(t *testing.T) {
 	all := make([]*clientStream, streams)
 	for i := range all {
 		cs := &clientStream{server: server, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
-		cs.worker.init(server.crew, func() (more, ok bool) { return false, true })
+		cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 		all[i] = cs
 		for n := range watches {
 			cs.with(true, func(core *watch.Core) {

@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// progressPatience is how long a progress request waits for a fence and for the watches to
+	// progressTimeout is how long a progress request waits for a fence and for the watches to
 	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the
 	// watches' current position.
-	progressPatience = 500 * time.Millisecond
-	// progressLook is the initial poll interval while waiting for the watches. It grows by half
+	progressTimeout = 500 * time.Millisecond
+	// progressCheckInterval is the initial poll interval while waiting for the watches. It grows by half
 	// each time, because each poll scans all watches of the stream.
-	progressLook = 200 * time.Microsecond
+	progressCheckInterval = 200 * time.Microsecond
 )
 
 // progress answers progress requests until none is pending. etcd responds with its current
@@ -35,13 +35,13 @@ func (cs *clientStream) progress(ctx context.Context) {
 	}
 }
 
-// reach returns the current revision once the watches have reached it, or after progressPatience.
+// reach returns the current revision once the watches have reached it, or after progressTimeout.
 // If no fence arrives in time, it returns the highest revision that the client's connection has
 // seen, and a late fence triggers another response.
 func (cs *clientStream) reach(ctx context.Context) int64 {
-	patient, cancel := context.WithTimeout(ctx, progressPatience)
+	bounded, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
-	cs.server.config.Hubs.want(cs.told(0)) // usually the fence's revision, so the hubs can respond in parallel
+	cs.server.config.Hubs.want(cs.raiseRevision(0)) // usually the fence's revision, so the hubs can respond in parallel
 	fenced := make(chan int64)
 	go func() {
 		fence, err := cs.server.config.Fencer.Fence(ctx)
@@ -51,18 +51,18 @@ func (cs *clientStream) reach(ctx context.Context) int64 {
 		cs.server.config.Hubs.want(fence.Header.Revision)
 		select {
 		case fenced <- fence.Header.Revision:
-		case <-patient.Done():
+		case <-bounded.Done():
 			cs.with(false, func(c *watch.Core) { c.Progress(0, fence.Header.Revision) }) //nolint:contextcheck // streams to hubs are shared
 		}
 	}()
 	select {
 	case revision := <-fenced:
-		for wait := progressLook; !cs.reached(revision) && clock.Pause(patient, wait) == nil; {
+		for wait := progressCheckInterval; !cs.reached(revision) && clock.Pause(bounded, wait) == nil; {
 			wait += wait / 2
 		}
 		return revision
-	case <-patient.Done():
-		return cs.told(0)
+	case <-bounded.Done():
+		return cs.raiseRevision(0)
 	}
 }
 
@@ -79,7 +79,7 @@ func (h *Hubs) want(revision int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, l := range h.links {
-		if revision > max(l.told.Load(), l.wanted.Load()) && l.watched() {
+		if revision > max(l.raiseRevision.Load(), l.wanted.Load()) && l.watched() {
 			l.wanted.Store(revision)
 			l.lane.Nudge()
 		}

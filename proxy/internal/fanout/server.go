@@ -25,8 +25,8 @@ const (
 	// backlogMax is the backlog at which requests are no longer read until the client takes
 	// responses.
 	backlogMax = 4096
-	// fenceRetry is the backoff after a failed fence. Jitter adds up to the same amount again.
-	fenceRetry = 50 * time.Millisecond
+	// barrierRetry is the backoff after a failed fence. Jitter adds up to the same amount again.
+	barrierRetry = 50 * time.Millisecond
 	// progressPoll is the interval at which a deferred progress request is checked again.
 	progressPoll = 50 * time.Millisecond
 	// NotifyIntervalDefault is etcd's default interval between progress notifications to idle
@@ -60,8 +60,8 @@ type Config struct {
 
 // Server serves etcdserverpb.Watch.
 type Server struct {
-	config Config
-	crew   *crew
+	config     Config
+	workerPool *workerPool
 }
 
 // NewServer returns a Server. As in etcd, a notify interval that is not positive selects the
@@ -74,18 +74,18 @@ func NewServer(config Config) *Server {
 		config.Log.Warn("--watch-progress-notify-interval is too short; using the minimum", "asked", *interval, "interval", NotifyIntervalShortest)
 		*interval = NotifyIntervalShortest
 	}
-	return &Server{config: config, crew: newCrew()}
+	return &Server{config: config, workerPool: newWorkerPool()}
 }
 
 // clientStream is one client stream. Its handler only waits and a second goroutine only receives.
-// The worker does everything else, including all work that needs a deep stack.
+// The task does everything else, including all work that needs a deep stack.
 type clientStream struct {
-	server *Server
-	grpc   grpc.ServerStream
-	told   func(revision int64) int64
-	worker worker
-	inbox  chan *wire.Frame // client requests; capacity 1
-	err    error            // set when the worker ends the stream
+	server        *Server
+	grpc          grpc.ServerStream
+	raiseRevision func(revision int64) int64
+	task          task
+	inbox         chan *wire.Frame // client requests; capacity 1
+	err           error            // set when the task ends the stream
 
 	mu                 sync.Mutex
 	core               *watch.Core
@@ -95,7 +95,7 @@ type clientStream struct {
 	progressing        bool  // the progress goroutine is running
 	closed             bool
 
-	ticker, poll *time.Timer // nil until needed; owned by the worker
+	ticker, poll *time.Timer // nil until needed; owned by the task
 	interval     time.Duration
 	ticked       atomic.Bool // a progress interval has passed
 }
@@ -104,11 +104,11 @@ type clientStream struct {
 // ends it with etcd's "no leader" error. lost may be nil. The callback receives the header revision
 // of each response before it is sent, and returns the highest revision that the client's connection
 // has seen. It must be cheap.
-func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, told func(revision int64) int64) error {
+func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevision func(revision int64) int64) error {
 	cs := &clientStream{
-		server: s, grpc: stream, told: told, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
+		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
 	}
-	cs.worker.init(s.crew, cs.work)
+	cs.task.init(s.workerPool, cs.work)
 	s.config.Observer.StreamOpened()
 	defer s.config.Observer.StreamClosed()
 	defer cs.close()
@@ -116,18 +116,18 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, told func
 	// goroutine.
 	go cs.receive(stream.Context())
 	if lost == nil { // a select would use more memory per stream
-		<-cs.worker.left
+		<-cs.task.left
 		return cs.err
 	}
 	select {
-	case <-cs.worker.left:
+	case <-cs.task.left:
 		return cs.err
 	case <-lost:
 		return rpctypes.ErrGRPCNoLeader
 	}
 }
 
-// receive passes the client's requests, undecoded, to the worker until the stream's context is
+// receive passes the client's requests, undecoded, to the task until the stream's context is
 // done. As in etcd, a client that has closed its sending side keeps receiving events.
 func (cs *clientStream) receive(ctx context.Context) {
 	var err error
@@ -138,7 +138,7 @@ func (cs *clientStream) receive(ctx context.Context) {
 		}
 		select {
 		case cs.inbox <- frame:
-			cs.worker.wake()
+			cs.task.wake()
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -156,7 +156,7 @@ func (cs *clientStream) finish(err error) {
 	cs.mu.Lock()
 	cs.over = err
 	cs.mu.Unlock()
-	cs.worker.wake()
+	cs.task.wake()
 }
 
 // request processes the next client request, if there is one and the backlog is below backlogMax.
@@ -191,7 +191,7 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 		cs.interval = interval + rand.N(interval/10+1)
 		cs.ticker = time.AfterFunc(cs.interval, func() {
 			cs.ticked.Store(true)
-			cs.worker.wake()
+			cs.task.wake()
 		})
 	}
 }
@@ -209,7 +209,7 @@ func (cs *clientStream) fence(ctx context.Context) {
 			return
 		}
 		cs.mu.Unlock()
-		seen := cs.told(0)
+		seen := cs.raiseRevision(0)
 		fence, err := cs.server.config.Fencer.Fence(ctx)
 		if status.Code(err) == codes.Unavailable {
 			cs.finish(err)
@@ -218,7 +218,7 @@ func (cs *clientStream) fence(ctx context.Context) {
 		if err != nil {
 			cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
 			select {
-			case <-time.After(fenceRetry + rand.N(fenceRetry)):
+			case <-time.After(barrierRetry + rand.N(barrierRetry)):
 			case <-ctx.Done():
 			}
 			continue
@@ -240,7 +240,7 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 		cs.settle(later)
 	}
 	cs.mu.Unlock()
-	cs.worker.wake()
+	cs.task.wake()
 }
 
 // settle applies the Core's effects. The caller holds cs.mu.
@@ -262,7 +262,7 @@ func (cs *clientStream) count() {
 	}
 }
 
-// step is the work that one turn of the worker has found.
+// step is the work that one run of the task has found.
 type step struct {
 	asked    bool // a request was processed
 	found    bool
@@ -313,7 +313,7 @@ func (cs *clientStream) work() (more, ok bool) {
 	case s.asked || s.found:
 		return true, true
 	case s.wanted:
-		cs.lookAgain()
+		cs.scheduleRecheck()
 	}
 	return false, true
 }
@@ -332,10 +332,10 @@ func (cs *clientStream) end(err error) (ok bool) {
 	return false
 }
 
-// lookAgain wakes the worker after progressPoll.
-func (cs *clientStream) lookAgain() {
+// scheduleRecheck wakes the task after progressPoll.
+func (cs *clientStream) scheduleRecheck() {
 	if cs.poll == nil {
-		cs.poll = time.AfterFunc(progressPoll, cs.worker.wake)
+		cs.poll = time.AfterFunc(progressPoll, cs.task.wake)
 		return
 	}
 	cs.poll.Reset(progressPoll)
@@ -363,7 +363,7 @@ func (cs *clientStream) write(response *watch.Response) error {
 // changed, and a cancel response must not be older than other responses on its connection.
 func (cs *clientStream) stamp(head *wire.WatchHead) {
 	head.Header.Term = max(head.Header.Term, cs.server.config.Hubs.config.Topology.Table().Term)
-	seen := cs.told(head.Header.Revision) // the client may read a key as soon as it receives this
+	seen := cs.raiseRevision(head.Header.Revision) // the client may read a key as soon as it receives this
 	if head.Canceled && head.CompactRevision == 0 {
 		head.Header.Revision = seen
 	}
@@ -392,7 +392,7 @@ func frameOf(response *watch.Response) (frame *wire.Frame, bytes int) {
 // close removes all watches from their hubs. That may take a while, so it is done without cs.mu and
 // does not block deliveries.
 func (cs *clientStream) close() {
-	cs.worker.stop()
+	cs.task.stop()
 	for _, timer := range []*time.Timer{cs.ticker, cs.poll} {
 		if timer != nil {
 			timer.Stop()

@@ -113,7 +113,7 @@ func TestAWatchCancelledBehindItsCreationIsLetGo(t *testing.T) {
 	c.ctx = t.Context()
 	server := NewServer(Config{Hubs: c.Hubs, Observer: unobserved{}})
 	cs := &clientStream{server: server, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
-	cs.worker.init(server.crew, func() (more, ok bool) { return false, true })
+	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	cs.with(true, func(core *watch.Core) {
 		core.Request(createRequest(t, "a"))
 		core.Request(createRequest(t, "b"))
@@ -210,7 +210,7 @@ func TestProgressWithoutAFence(t *testing.T) {
 		watched, feed := slices.Collect(maps.Values(server.config.Hubs.waiting))[0], &watch.Position{}
 		watched.owner.with(false, func(core *watch.Core) { core.Joined(watched.Watch, watched.ID, 12, feed) })
 		ask := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
-		told := func() int64 {
+		raiseRevision := func() int64 {
 			response := &pb.WatchResponse{}
 			require.NoError(t, proto.Unmarshal((<-c.sent).Data, response))
 			return response.Header.Revision
@@ -218,20 +218,20 @@ func TestProgressWithoutAFence(t *testing.T) {
 		leader = false
 		began := time.Now()
 		c.requests <- ask
-		require.EqualValues(t, 12, told())
-		require.Equal(t, progressPatience, time.Since(began))
+		require.EqualValues(t, 12, raiseRevision())
+		require.Equal(t, progressTimeout, time.Since(began))
 		time.Sleep(requestTimeout)
 		synctest.Wait()
 		require.Empty(t, ended)
 
 		server.config.Fencer = NewFencer(func(context.Context) (watch.Fence, error) {
-			time.Sleep(2 * progressPatience)
+			time.Sleep(2 * progressTimeout)
 			return watch.Fence{Header: wire.Header{Revision: 15}}, nil
 		})
 		c.requests <- ask
-		require.EqualValues(t, 12, told())
+		require.EqualValues(t, 12, raiseRevision())
 		time.Sleep(requestTimeout)
 		feed.Raise(15)
-		require.EqualValues(t, 15, told())
+		require.EqualValues(t, 15, raiseRevision())
 	})
 }

@@ -122,7 +122,7 @@ func TestAHubThatSendsIsNotSilent(t *testing.T) {
 			go func() { _ = server.Serve(c, nil, func(revision int64) int64 { return revision }) }()
 			c.requests <- createRequest(t, "a")
 			c.requests <- createRequest(t, "a")
-			for begun := time.Now(); len(c.sent) < 4 && time.Since(begun) < 3*transfer; time.Sleep(lookEvery) {
+			for begun := time.Now(); len(c.sent) < 4 && time.Since(begun) < 3*transfer; time.Sleep(checkInterval) {
 				h.sweep(table)
 			}
 			require.Len(t, c.sent, 4, "both are created and have their event")

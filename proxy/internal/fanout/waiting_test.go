@@ -76,7 +76,7 @@ func TestAStreamEndsInPieces(t *testing.T) {
 	c.ctx = t.Context()
 	server := NewServer(Config{Hubs: c.Hubs, Observer: unobserved{}})
 	cs := &clientStream{server: server, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
-	cs.worker.init(server.crew, func() (more, ok bool) { return false, true })
+	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	cs.with(true, func(core *watch.Core) {
 		for i := range manyPieces {
 			core.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{

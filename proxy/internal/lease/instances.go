@@ -38,7 +38,7 @@ type Instances struct {
 	own      string
 
 	mu     sync.Mutex
-	ways   map[instance]*way
+	routes map[instance]*route
 	closed bool
 	// owners is the hash set built from view, for owner lookups.
 	view   *feedv1.View
@@ -57,7 +57,7 @@ type instance struct {
 // NewInstances returns an Instances with no open streams. own is the name of the instance in the
 // proxy's process, or empty if there is none.
 func NewInstances(pool *cluster.Pool, follower *topology.Follower, own string, limits batch.Limits) *Instances {
-	return &Instances{pool: pool, topology: follower, limits: limits, own: own, ways: map[instance]*way{}, waiting: map[*renewal]*time.Timer{}}
+	return &Instances{pool: pool, topology: follower, limits: limits, own: own, routes: map[instance]*route{}, waiting: map[*renewal]*time.Timer{}}
 }
 
 // after retries a renewal once wait has elapsed, or as soon as the view changes.
@@ -109,11 +109,11 @@ func (i *Instances) Run(ctx context.Context) {
 // Close closes all streams.
 func (i *Instances) Close() {
 	i.mu.Lock()
-	ways := i.ways
-	i.ways, i.closed = map[instance]*way{}, true
+	routes := i.routes
+	i.routes, i.closed = map[instance]*route{}, true
 	i.mu.Unlock()
-	for _, way := range ways {
-		way.Close()
+	for _, route := range routes {
+		route.Close()
 	}
 }
 
@@ -148,10 +148,10 @@ func (i *Instances) adopt(view *feedv1.View) {
 		go i.again(i.waiting)
 		i.waiting = map[*renewal]*time.Timer{}
 	}
-	for one, way := range i.ways {
+	for one, route := range i.routes {
 		if !live[one] {
-			delete(i.ways, one)
-			go way.Close()
+			delete(i.routes, one)
+			go route.Close()
 		}
 	}
 }
@@ -167,35 +167,35 @@ func (i *Instances) ready(lease int64) bool {
 		return false
 	}
 	i.mu.Lock()
-	way := i.ways[to]
+	route := i.routes[to]
 	i.mu.Unlock()
-	if way == nil {
+	if route == nil {
 		return false
 	}
-	_, ok := way.Live()
+	_, ok := route.Live()
 	return ok
 }
 
-// way returns the route to an instance. After Close it returns errNoInstance.
-func (i *Instances) way(to instance) (*way, error) {
+// route returns the route to an instance. After Close it returns errNoInstance.
+func (i *Instances) route(to instance) (*route, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.closed {
 		return nil, errNoInstance
 	}
-	if i.ways[to] == nil {
-		i.ways[to] = newWay(i, to)
+	if i.routes[to] == nil {
+		i.routes[to] = newRoute(i, to)
 	}
-	return i.ways[to], nil
+	return i.routes[to], nil
 }
 
 // stream returns the keepalive stream to an instance, opening it if necessary.
 func (i *Instances) stream(to instance) (*keepStream, error) {
-	way, err := i.way(to)
+	route, err := i.route(to)
 	if err != nil {
 		return nil, err
 	}
-	return way.Stream()
+	return route.Stream()
 }
 
 // reachable reports whether any instance in the view is reachable. It tries to connect to those

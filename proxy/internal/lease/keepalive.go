@@ -23,12 +23,12 @@ const inFlightMax = 1 << 16
 
 // keepStreamState is the state of one client's LeaseKeepAlive stream.
 type keepStreamState struct {
-	service *Service
-	grpc    grpc.ServerStream
-	told    func(revision int64) int64
-	trace   Trace
-	slots   chan struct{} // one token for each lease in waiting
-	wake    chan struct{} // capacity 1
+	service       *Service
+	grpc          grpc.ServerStream
+	raiseRevision func(revision int64) int64
+	trace         Trace
+	slots         chan struct{} // one token for each lease in waiting
+	wake          chan struct{} // capacity 1
 
 	mu sync.Mutex
 	// waiting holds the leases that have unanswered requests.
@@ -58,9 +58,9 @@ type Trace func() (spanContext []byte, end func(ttlS int64, err error))
 // lag behind what the client knew when it sent the request, so the header carries the higher of the
 // two. It must not carry anything newer: the lease may be gone by then, and a client that compares
 // revisions would see a renewal after the lease ended.
-func (s *Service) KeepAlive(stream grpc.ServerStream, lost <-chan struct{}, told func(revision int64) int64, trace Trace) error {
+func (s *Service) KeepAlive(stream grpc.ServerStream, lost <-chan struct{}, raiseRevision func(revision int64) int64, trace Trace) error {
 	ks := &keepStreamState{
-		service: s, grpc: stream, told: told, trace: trace,
+		service: s, grpc: stream, raiseRevision: raiseRevision, trace: trace,
 		slots: make(chan struct{}, inFlightMax), wake: make(chan struct{}, 1), waiting: map[int64]requests{},
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
@@ -138,7 +138,7 @@ func (ks *keepStreamState) joins(lease int64) bool {
 // are sent, which keeps them in order and limits their number.
 func (ks *keepStreamState) renew(lease int64) {
 	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, timeout: ks.service.timeout}
-	known := ks.told(0)
+	known := ks.raiseRevision(0)
 	done := func(o outcome) {
 		o.revision = max(o.revision, known)
 		ks.done(lease, o)
@@ -197,7 +197,7 @@ func (ks *keepStreamState) send(r response) error {
 	ks.mu.Lock()
 	covered := ks.waiting[r.lease].covered
 	ks.mu.Unlock()
-	ks.told(r.revision)
+	ks.raiseRevision(r.revision)
 	for range covered {
 		table := ks.service.topology.Table()
 		header := wire.Header{ClusterID: table.ClusterID, MemberID: table.Leader, Revision: r.revision, Term: table.Term}

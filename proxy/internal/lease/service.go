@@ -46,14 +46,14 @@ func NewService(
 	return &Service{instances: instances, topology: follower, caller: caller, removal: removal, timeout: timeout, log: log}
 }
 
-// looksMax limits the attempts at one TimeToLive request.
-const looksMax = 3
+// checksMax limits the attempts at one TimeToLive request.
+const checksMax = 3
 
 // TimeToLive combines the keys and granted TTL from the consensus tier with the remaining TTL from
 // the owner. If the owner reports that the lease is gone, it queries the consensus tier again,
 // because the lease and its keys still existed at the revision of the first response.
 func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-	for range looksMax {
+	for range checksMax {
 		if answer, err := s.timeToLive(ctx, call); answer != nil || err != nil {
 			return answer, err
 		}
@@ -117,11 +117,11 @@ func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
 }
 
 func (s *Service) remainingAt(ctx context.Context, to instance, lease int64) *leasev1.Remaining {
-	way, err := s.instances.way(to)
+	route, err := s.instances.route(to)
 	if err != nil {
 		return nil
 	}
-	answer, err := way.remaining(ctx, lease)
+	answer, err := route.remaining(ctx, lease)
 	if err != nil {
 		return nil
 	}

@@ -59,9 +59,9 @@ func TestVeryManyWatchesComeBackInPieces(t *testing.T) {
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{WatchId: id, Key: []byte("k")}}})
 		c.Fenced(1, Fence{Header: wire.Header{ClusterID: 1, Revision: 9}})
 	}
-	change, told := events(t, "10 k:10"), 0
+	change, sentRevision := events(t, "10 k:10"), 0
 	registered := c.Take().Register
-	for len(registered) > 0 || told < watches {
+	for len(registered) > 0 || sentRevision < watches {
 		var next []Registration
 		take := func() {
 			back := c.Take().Register
@@ -69,24 +69,24 @@ func TestVeryManyWatchesComeBackInPieces(t *testing.T) {
 			next = append(next, back...)
 		}
 		for i, r := range registered {
-			if i == 0 && told > 0 { // the others must not wait for one that ends
+			if i == 0 && sentRevision > 0 { // the others must not wait for one that ends
 				c.Compacted(r.Watch, r.ID, 11)
 				take()
 			}
 			c.Deliver(r.Watch, r.ID, 9, 10, change)
 			take()
 		}
-		if told < watches {
-			require.False(t, c.Idle(), "%d of %d were told, %d are suspended", told, watches, c.Suspended())
+		if sentRevision < watches {
+			require.False(t, c.Idle(), "%d of %d were told, %d are suspended", sentRevision, watches, c.Suspended())
 		}
 		for response, ok := c.Next(); ok; response, ok = c.Next() {
 			if response.Events > 0 || response.Head.Canceled {
-				told++
+				sentRevision++
 			}
 			take()
 		}
 		registered = next
 	}
-	require.Equal(t, watches, told)
+	require.Equal(t, watches, sentRevision)
 	require.Zero(t, c.Suspended())
 }

@@ -142,8 +142,8 @@ type Watch struct {
 	id int64
 	// start is the first revision that the client requested.
 	start int64
-	// told is the highest header revision sent for this watch.
-	told int64
+	// sentRevision is the highest header revision sent for this watch.
+	sentRevision int64
 
 	reg     uint64 // ID of the current registration, or 0
 	covered int64
@@ -231,15 +231,15 @@ func (w *Watch) sent() int64 {
 // current reports whether the watch is live, has started, and has caught up with the last header
 // revision sent for it.
 func (w *Watch) current() bool {
-	return !w.ended && w.feed != nil && w.sent() >= w.told && !w.future()
+	return !w.ended && w.feed != nil && w.sent() >= w.sentRevision && !w.future()
 }
 
 // future reports whether the watch starts more than one revision after the last known revision.
-func (w *Watch) future() bool { return w.start-1 > max(w.told, w.feed.Revision()) }
+func (w *Watch) future() bool { return w.start-1 > max(w.sentRevision, w.feed.Revision()) }
 
 func (c *Core) head(w *Watch) wire.WatchHead {
 	header := c.header
-	header.Revision = w.told
+	header.Revision = w.sentRevision
 	return wire.WatchHead{Header: header, WatchID: w.id}
 }
 

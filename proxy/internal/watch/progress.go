@@ -47,7 +47,7 @@ func (c *Core) dueNow() bool {
 func (c *Core) Wanted() bool { return c.wanted || c.due > 0 }
 
 func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
-	w.told = max(w.told, revision)
+	w.sentRevision = max(w.sentRevision, revision)
 	return c.head(w)
 }
 
@@ -69,7 +69,7 @@ func (c *Core) progress() {
 			continue
 		}
 		live++
-		needed = max(needed, w.told, w.start-1)
+		needed = max(needed, w.sentRevision, w.start-1)
 		least = min(least, w.sent())
 		if w.current() {
 			current++
@@ -84,7 +84,7 @@ func (c *Core) progress() {
 	case current == live && least >= needed && !untold:
 		for _, w := range c.watches.all {
 			if w.announced {
-				w.told = max(w.told, least)
+				w.sentRevision = max(w.sentRevision, least)
 			}
 		}
 		head := c.notice(any, least)

@@ -119,7 +119,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at
 			NoDelete: slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NODELETE),
 			fragment: request.GetFragment(),
 		},
-		id: id, start: start, told: fence.Header.Revision, covered: start - 1,
+		id: id, start: start, sentRevision: fence.Header.Revision, covered: start - 1,
 		notify: request.GetProgressNotify(), idle: true,
 		compacted: start == fence.CompactRevision, catchesUp: start <= fence.Header.Revision,
 	}, at, ""

@@ -195,7 +195,7 @@ func (c *Core) split(w *Watch, r *run) Response {
 	if r.from == r.to {
 		c.shift(w)
 	}
-	w.told = max(w.told, revision)
+	w.sentRevision = max(w.sentRevision, revision)
 	response := c.nextFragment(w)
 	response.Spans, response.Events = spans, events
 	return response
@@ -206,7 +206,7 @@ func (c *Core) nextFragment(w *Watch) Response {
 	if c.fragments = c.fragments[1:]; len(c.fragments) == 0 {
 		c.fragments = nil // do not retain the revision while the stream is idle
 	}
-	c.sent(w, w.told, len(part))
+	c.sent(w, w.sentRevision, len(part))
 	head := c.head(w)
 	head.Fragment = len(c.fragments) > 0
 	return Response{Head: head, Parts: [][]byte{part}}
@@ -214,7 +214,7 @@ func (c *Core) nextFragment(w *Watch) Response {
 
 // sent updates the state for an outgoing response and resumes suspended watches if possible.
 func (c *Core) sent(w *Watch, revision int64, bytes int) {
-	w.told = max(w.told, revision)
+	w.sentRevision = max(w.sentRevision, revision)
 	w.idle = false
 	c.bytes -= bytes
 	c.lastBytes = [2]int{bytes, c.lastBytes[0]}

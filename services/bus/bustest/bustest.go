@@ -22,8 +22,8 @@ type Server struct {
 	SetDown func(t *testing.T, down bool)
 }
 
-// patience is the timeout of every wait. Reaching it fails the test.
-const patience = 15 * time.Second
+// timeout is the timeout of every wait. Reaching it fails the test.
+const timeout = 15 * time.Second
 
 // Run runs the suite. open must create a new server for each test and register its cleanup with t.
 func Run(t *testing.T, open func(t *testing.T, limits bus.Limits) Server) {
@@ -71,7 +71,7 @@ func connect(t *testing.T, s Server) bus.Bus {
 
 func eventually(t *testing.T, condition func() bool, what string) {
 	t.Helper()
-	require.Eventually(t, condition, patience, 2*time.Millisecond, what)
+	require.Eventually(t, condition, timeout, 2*time.Millisecond, what)
 }
 
 // Payloads published by attune.
@@ -108,7 +108,7 @@ func next(t *testing.T, e ear) bus.Message {
 	select {
 	case m := <-e.messages:
 		return m
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		require.FailNow(t, "no message")
 		return bus.Message{}
 	}
@@ -123,7 +123,7 @@ func awaitGap(t *testing.T, e ear, cause bus.Cause) {
 			if c == cause {
 				return
 			}
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			require.FailNow(t, "no gap notice", "%s", cause)
 		}
 	}
@@ -245,7 +245,7 @@ func testSlowConsumer(t *testing.T, open func(*testing.T, bus.Limits) Server) {
 	select {
 	case c := <-gaps:
 		require.Equal(t, bus.SlowConsumer, c)
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		require.FailNow(t, "the slow consumer got no gap notice")
 	}
 	require.NoError(t, slow.Unsubscribe())

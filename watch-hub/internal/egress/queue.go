@@ -261,10 +261,10 @@ func (q *Queue) Working() {
 	q.working = workingWords
 }
 
-// Word returns a heartbeat response. Its interval is normally empty. After Working, it repeats the
+// Heartbeat returns a heartbeat response. Its interval is normally empty. After Working, it repeats the
 // end of the last interval instead, because the receiver treats a hub that sends only empty
 // intervals without advancing as lagging.
-func (q *Queue) Word() *watchv1.HubResponse {
+func (q *Queue) Heartbeat() *watchv1.HubResponse {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	response := &watchv1.HubResponse{LiveFrom: q.sent, LiveTo: q.sent}

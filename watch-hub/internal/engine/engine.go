@@ -70,13 +70,13 @@ type Engine struct {
 	leaving bool
 	// watched is the bus subject on which the hub announces that it has watches. said is the time
 	// of the last announcement, or zero if there are no watches.
-	watched string
-	said    time.Time
+	watched     string
+	announcedAt time.Time
 
 	lastID    atomic.Uint64
 	hasLeader atomic.Bool
 	following atomic.Bool
-	unfit     atomic.Bool
+	unhealthy atomic.Bool
 	behind    atomic.Uint64
 }
 
@@ -230,22 +230,22 @@ func (e *Engine) carryOut(ctx context.Context) {
 	for _, s := range e.streams {
 		s.arm()
 	}
-	e.mend(ctx)
-	e.sayWatched(time.Now())
+	e.startRepair(ctx)
+	e.announceWatched(time.Now())
 }
 
 // watchedEvery is the interval between announcements to the nodes that the hub has watches. The
 // first announcement is immediate.
 const watchedEvery = time.Second
 
-func (e *Engine) sayWatched(now time.Time) {
+func (e *Engine) announceWatched(now time.Time) {
 	switch {
 	case e.config.Bus == nil:
 	case !e.core.Watched():
-		e.said = time.Time{}
-	case now.Sub(e.said) >= watchedEvery:
+		e.announcedAt = time.Time{}
+	case now.Sub(e.announcedAt) >= watchedEvery:
 		// Ignore the error: a bus that cannot carry this message carries no changes either.
 		_ = e.config.Bus.Publish(e.watched, nil, nil)
-		e.said = now
+		e.announcedAt = now
 	}
 }

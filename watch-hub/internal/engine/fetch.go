@@ -117,10 +117,10 @@ func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]
 // repair is the state of the backfill of a gap after the live position.
 type repair struct {
 	running bool
-	// patient is true while the repair waits for a message that may be in flight. Closing hurry
+	// awaitingMessage is true while the repair waits for a message that may be in flight. Closing hurry
 	// ends the wait.
-	patient bool
-	hurry   chan struct{}
+	awaitingMessage bool
+	hurry           chan struct{}
 }
 
 // Delays before a gap is fetched. A higher head alone does not prove a loss, because the changes
@@ -143,20 +143,20 @@ func delay(cause window.Cause) time.Duration {
 	return rand.N(holeDelayMax)
 }
 
-// mend starts a repair if there is a gap after the live position and no repair is running.
-func (e *Engine) mend(ctx context.Context) {
+// startRepair starts a repair if there is a gap after the live position and no repair is running.
+func (e *Engine) startRepair(ctx context.Context) {
 	need, ok := e.core.Need()
 	switch {
 	case !ok:
 		return
 	case e.repair.running:
-		if e.repair.patient && need.Cause != window.Behind {
-			e.repair.patient = false
+		if e.repair.awaitingMessage && need.Cause != window.Behind {
+			e.repair.awaitingMessage = false
 			close(e.repair.hurry)
 		}
 		return
 	}
-	e.repair = repair{running: true, patient: need.Cause == window.Behind, hurry: make(chan struct{})}
+	e.repair = repair{running: true, awaitingMessage: need.Cause == window.Behind, hurry: make(chan struct{})}
 	hurry := e.repair.hurry
 	e.tasks.Go(func() {
 		wait(ctx, delay(need.Cause), hurry)

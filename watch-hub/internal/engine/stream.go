@@ -28,9 +28,9 @@ type stream struct {
 	spoke atomic.Bool
 }
 
-// tellEvery is the longest time that an idle stream goes without a heartbeat. Packet loss does not
+// heartbeatInterval is the longest time that an idle stream goes without a heartbeat. Packet loss does not
 // close a stream, so a proxy relies on heartbeats and moves its watches off a silent hub.
-const tellEvery = time.Second
+const heartbeatInterval = time.Second
 
 // turn is a token that permits sending one response.
 type turn struct{}
@@ -71,7 +71,7 @@ func (e *Engine) Watch(server watchv1.Hub_WatchServer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	sending.Go(func() { cancel(e.send(ctx, s, server)) })
-	sending.Go(func() { s.tell(ctx) })
+	sending.Go(func() { s.sendHeartbeats(ctx) })
 	go func() { cancel(e.listen(ctx, s, server, first)) }() // exits with the stream's context, after Watch returns
 	select {
 	case <-ctx.Done():
@@ -137,14 +137,14 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 		} else {
 			var relieved bool
 			if response, relieved = s.queue.Take(); response == nil { // nothing is queued: send a heartbeat
-				response = s.queue.Word()
+				response = s.queue.Heartbeat()
 			}
 			if relieved && !e.post(ctx, func() { e.core.Relieved(s.id) }) {
 				return ctx.Err()
 			}
 			s.arm()
 		}
-		response.Taken, response.HasLeader, response.Unfit = batch.Taken, e.hasLeader.Load(), e.unfit.Load()
+		response.Taken, response.HasLeader, response.Unfit = batch.Taken, e.hasLeader.Load(), e.unhealthy.Load()
 		if err := server.Send(response); err != nil {
 			return fmt.Errorf("engine: send: %w", err)
 		}
@@ -154,10 +154,10 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 	}
 }
 
-// tell requests a turn for a heartbeat whenever nothing was sent between two checks, so the longest
+// sendHeartbeats requests a turn for a heartbeat whenever nothing was sent between two checks, so the longest
 // silence is twice the check interval. The turn also sends anything queued by then.
-func (s *stream) tell(ctx context.Context) {
-	ticker := clock.Boottime{}.NewTicker(tellEvery / 2)
+func (s *stream) sendHeartbeats(ctx context.Context) {
+	ticker := clock.Boottime{}.NewTicker(heartbeatInterval / 2)
 	defer ticker.Stop()
 	for {
 		select {

@@ -30,16 +30,16 @@ type Core struct {
 	streams  map[uint64]*stream
 	closed   []*stream // closed streams whose registrations are still being removed
 
-	unplaced map[*registration]struct{}
-	futures  line
-	ready    line            // waiting for the current or next sweep
-	late     line            // waiting for the sweep after that
-	again    []*registration // retried at the next Tick
-	sweep    *pass
-	passes   map[uint64]*pass
-	lastPass uint64
+	unplaced   map[*registration]struct{}
+	futures    waitQueue
+	ready      waitQueue       // waiting for the current or next sweep
+	late       waitQueue       // waiting for the sweep after that
+	again      []*registration // retried at the next Tick
+	windowScan *catchUpScan
+	passes     map[uint64]*catchUpScan
+	lastPass   uint64
 	// near serves registrations that start at most PassSpan before the window, far the others.
-	near, far lane
+	near, far catchUpQueue
 
 	waiters map[keyAt][]waiter
 	toLook  []keyAt
@@ -96,9 +96,9 @@ func New(config Config) *Core {
 		live:     match.NewIndex(),
 		streams:  map[uint64]*stream{},
 		unplaced: map[*registration]struct{}{},
-		passes:   map[uint64]*pass{},
-		near:     lane{fetching: map[match.Range]*pass{}},
-		far:      lane{fetching: map[match.Range]*pass{}},
+		passes:   map[uint64]*catchUpScan{},
+		near:     catchUpQueue{fetching: map[match.Range]*catchUpScan{}},
+		far:      catchUpQueue{fetching: map[match.Range]*catchUpScan{}},
 		waiters:  map[keyAt][]waiter{},
 	}
 }

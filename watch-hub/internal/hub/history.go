@@ -7,57 +7,57 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// lane is a queue of registrations together with the history passes that serve it. A registration
+// catchUpQueue is a queue of registrations together with the history passes that serve it. A registration
 // never waits for a pass in another lane.
-type lane struct {
-	behind line
+type catchUpQueue struct {
+	behind waitQueue
 	// fetching maps a range to the most recently started pass that reads it.
-	fetching map[match.Range]*pass
+	fetching map[match.Range]*catchUpScan
 	passes   int
 }
 
 // due reports whether a registration is waiting and another pass may start.
-func (l *lane) due(passesMax int) bool { return l.behind.len() > 0 && l.passes < passesMax }
+func (l *catchUpQueue) due(passesMax int) bool { return l.behind.len() > 0 && l.passes < passesMax }
 
 // forget unregisters a history pass and places the registrations that were waiting for it to reach
 // them.
-func (c *Core) forget(p *pass) {
+func (c *Core) forget(p *catchUpScan) {
 	delete(c.passes, p.id)
-	p.lane.passes--
-	for of, fetching := range p.lane.fetching {
+	p.catchUpQueue.passes--
+	for of, fetching := range p.catchUpQueue.fetching {
 		if fetching == p {
-			delete(p.lane.fetching, of)
+			delete(p.catchUpQueue.fetching, of)
 		}
 	}
 	for r := p.awaits.first(); r != nil; r = p.awaits.first() {
 		p.awaits.remove(r)
-		r.place, r.pass = placeNone, nil
+		r.place, r.catchUpScan = placeNone, nil
 		c.place(r)
 	}
 }
 
 // comes reports whether a running pass over r's range will reach r's position.
-func (l *lane) comes(r *registration) bool {
+func (l *catchUpQueue) comes(r *registration) bool {
 	p := l.fetching[r.spec.Range]
 	return p != nil && r.covered >= p.matched() && r.covered <= p.upTo
 }
 
 // await makes r wait for the running pass that will reach it, and reports whether there is one.
-func (l *lane) await(r *registration) bool {
+func (l *catchUpQueue) await(r *registration) bool {
 	if !l.comes(r) {
 		return false
 	}
 	p := l.fetching[r.spec.Range]
-	r.place, r.pass = placeAwaiting, p
+	r.place, r.catchUpScan = placeAwaiting, p
 	p.awaits.add(r)
 	return true
 }
 
 // gather adds to p the waiting registrations that its next step, ending at upTo, will reach.
-func (c *Core) gather(p *pass, upTo int64) {
+func (c *Core) gather(p *catchUpScan, upTo int64) {
 	for r := p.awaits.first(); r != nil && r.covered < upTo; r = p.awaits.first() {
 		p.awaits.remove(r)
-		r.place, r.pass = placeNone, nil
+		r.place, r.catchUpScan = placeNone, nil
 		if r.stream.queue.Lagging() {
 			c.place(r)
 			continue
@@ -79,7 +79,7 @@ func (c *Core) stepPasses() (stepped bool) {
 }
 
 // startPasses starts history passes for the registrations queued in l, up to the limit.
-func (c *Core) startPasses(l *lane) {
+func (c *Core) startPasses(l *catchUpQueue) {
 	for l.behind.len() > 0 {
 		first := l.behind.first()
 		if l.comes(first) {
@@ -92,8 +92,8 @@ func (c *Core) startPasses(l *lane) {
 		}
 		l.behind.turn = first.turn + 1 // keep later arrivals that start further back from starving the queue
 		c.lastPass++
-		p := newPass(c.lastPass, first.covered)
-		p.upTo, p.lane = c.position, l
+		p := newCatchUpScan(c.lastPass, first.covered)
+		p.upTo, p.catchUpQueue = c.position, l
 		ranges := c.board(p)
 		if len(ranges) == 0 {
 			continue
@@ -110,8 +110,8 @@ func (c *Core) startPasses(l *lane) {
 }
 
 // board adds to p as many queued registrations as fit into one request, and returns their ranges.
-func (c *Core) board(p *pass) map[match.Range]struct{} {
-	l := p.lane
+func (c *Core) board(p *catchUpScan) map[match.Range]struct{} {
+	l := p.catchUpQueue
 	ranges, bytes := map[match.Range]struct{}{}, 0
 	for r := l.behind.first(); r != nil && r.covered >= p.position && r.covered <= p.position+c.limits.PassSpan; r = l.behind.first() {
 		if _, ok := ranges[r.spec.Range]; !ok {
@@ -152,7 +152,7 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 }
 
 // historyStep advances a history pass by one step into i and saves the remainder.
-func (c *Core) historyStep(p *pass, i window.Interval) {
+func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
 	c.gather(p, i.To)
 	c.passStep(p, i)
 	p.rest = window.Interval{}
@@ -167,7 +167,7 @@ func (c *Core) historyStep(p *pass, i window.Interval) {
 
 // processed follows each step of a history pass. It ends the pass if the window holds the remaining
 // changes, and otherwise requests the next message once the current one is consumed.
-func (c *Core) processed(p *pass) {
+func (c *Core) processed(p *catchUpScan) {
 	switch {
 	case c.passes[p.id] != p:
 	case p.position >= c.window.Base():
@@ -179,7 +179,7 @@ func (c *Core) processed(p *pass) {
 }
 
 // endPass ends a history pass and places its registrations.
-func (c *Core) endPass(p *pass) {
+func (c *Core) endPass(p *catchUpScan) {
 	c.forget(p)
 	for r := range p.regs {
 		c.leave(r)

@@ -21,7 +21,7 @@ type share struct {
 
 // plan matches i for a pass and shortens the step until the previous values of every group fit. It
 // returns the matches and the end of the step.
-func (c *Core) plan(p *pass, i window.Interval) (shares []share, to int64) {
+func (c *Core) plan(p *catchUpScan, i window.Interval) (shares []share, to int64) {
 	to = i.To
 	p.index.Match(i.Revisions, func(g *match.Group, wanted []*feedv1.Revision) {
 		s := share{group: g, revisions: wanted}

@@ -20,8 +20,8 @@ type delivery struct {
 	held, excess int
 	// live is true if the delivery is not part of a pass. dropped is true if it grew too large.
 	live, dropped bool
-	// pass is the history pass blocked on this delivery, if any.
-	pass *pass
+	// catchUpScan is the history pass blocked on this delivery, if any.
+	catchUpScan *catchUpScan
 }
 
 func (d *delivery) message() *watchv1.Delivery {

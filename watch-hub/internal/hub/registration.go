@@ -34,9 +34,9 @@ type registration struct {
 	// pass's position applies if it is higher.
 	covered int64
 	// first is the initial value of covered. The proxy's own position is never lower.
-	first int64
-	place place
-	pass  *pass
+	first       int64
+	place       place
+	catchUpScan *catchUpScan
 	// at is the index in the heap of its line, and turn is the line's turn when it was added.
 	at   int
 	turn uint64
@@ -53,29 +53,29 @@ func newRegistration(st *stream, r *watchv1.Registration) *registration {
 	return made
 }
 
-// line is a priority queue of waiting registrations, ordered by turn and then covered position.
-type line struct {
+// waitQueue is a priority queue of waiting registrations, ordered by turn and then covered position.
+type waitQueue struct {
 	heap registrations
 	// turn is the current round. Registrations added after it is raised queue behind all earlier
 	// ones.
 	turn uint64
 }
 
-func (l *line) len() int { return len(l.heap) }
+func (l *waitQueue) len() int { return len(l.heap) }
 
-func (l *line) first() *registration {
+func (l *waitQueue) first() *registration {
 	if len(l.heap) == 0 {
 		return nil
 	}
 	return l.heap[0]
 }
 
-func (l *line) add(r *registration) {
+func (l *waitQueue) add(r *registration) {
 	r.turn = l.turn
 	heap.Push(&l.heap, r)
 }
 
-func (l *line) remove(r *registration) { heap.Remove(&l.heap, r.at) }
+func (l *waitQueue) remove(r *registration) { heap.Remove(&l.heap, r.at) }
 
 // registrations is a heap that records each element's index, so that any element can be removed.
 type registrations []*registration
@@ -130,7 +130,7 @@ func (c *Core) place(r *registration) {
 	case r.covered < c.window.Base():
 		r.place = placeNear
 		c.near.behind.add(r)
-	case c.sweep != nil && r.covered < c.sweep.matched():
+	case c.windowScan != nil && r.covered < c.windowScan.matched():
 		r.place = placeLate
 		c.late.add(r)
 	default:
@@ -197,7 +197,7 @@ func (c *Core) remove(st *stream, id uint64) bool {
 	case placeFar:
 		c.far.behind.remove(r)
 	case placeAwaiting:
-		r.pass.awaits.remove(r)
+		r.catchUpScan.awaits.remove(r)
 	case placePassing:
 		c.leave(r)
 	case placeParked:

@@ -20,15 +20,15 @@ import (
 const (
 	// silenceMax is three publisher heartbeat intervals plus a margin.
 	silenceMax = 350 * time.Millisecond
-	// lookEvery is the interval between health checks of the bus.
-	lookEvery = 100 * time.Millisecond
+	// checkInterval is the interval between health checks of the bus.
+	checkInterval = 100 * time.Millisecond
 	// probeEvery is the interval between requests for the leader's head revision.
 	probeEvery = time.Second
 	// steadyFor is how long the bus must work without interruption before a direct stream is
 	// closed.
 	steadyFor = time.Second
-	// tellEvery is the minimum interval between info logs about a node that cannot be followed.
-	tellEvery = time.Minute
+	// logInterval is the minimum interval between info logs about a node that cannot be followed.
+	logInterval = time.Minute
 )
 
 // FeederConfig configures a Feeder.
@@ -53,9 +53,9 @@ type FeederConfig struct {
 type Feeder struct {
 	config FeederConfig
 	nudge  chan struct{}
-	// told records, per node, when leaving its feed was last logged at info level. Only direct uses
+	// loggedAt records, per node, when leaving its feed was last logged at info level. Only direct uses
 	// it.
-	told map[string]time.Time
+	loggedAt map[string]time.Time
 
 	cutOff atomic.Bool
 
@@ -73,7 +73,7 @@ type Feeder struct {
 
 // NewFeeder returns a Feeder.
 func NewFeeder(config FeederConfig) *Feeder {
-	return &Feeder{config: config, nudge: make(chan struct{}, 1), told: map[string]time.Time{}}
+	return &Feeder{config: config, nudge: make(chan struct{}, 1), loggedAt: map[string]time.Time{}}
 }
 
 // Run follows the feed until ctx is done. It returns an error if it cannot subscribe to the bus.
@@ -88,12 +88,12 @@ func (f *Feeder) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { f.probe(ctx) })
-	ticker := clock.Boottime{}.NewTicker(lookEvery)
+	ticker := clock.Boottime{}.NewTicker(checkInterval)
 	defer ticker.Stop()
 	started := time.Now()
 	for ctx.Err() == nil {
 		// Give a connected bus silenceMax to deliver its first message.
-		if !f.busSpeaks() && (f.config.Bus == nil || time.Since(started) > silenceMax || !f.config.Bus.Connected()) {
+		if !f.busIsCurrent() && (f.config.Bus == nil || time.Since(started) > silenceMax || !f.config.Bus.Connected()) {
 			f.direct(ctx)
 		}
 		select {
@@ -105,8 +105,8 @@ func (f *Feeder) Run(ctx context.Context) error {
 	return nil
 }
 
-// busSpeaks reports whether the bus is active and current, so that no direct stream is needed.
-func (f *Feeder) busSpeaks() bool {
+// busIsCurrent reports whether the bus is active and current, so that no direct stream is needed.
+func (f *Feeder) busIsCurrent() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.busHeard.IsZero() && time.Since(f.busHeard) <= silenceMax && !f.busLags
@@ -161,14 +161,14 @@ func (f *Feeder) direct(ctx context.Context) {
 		for _, node := range f.candidates(lagged) {
 			spoke, err := f.follow(ctx, node)
 			switch {
-			case ctx.Err() != nil, errors.Is(err, errSteady), f.busSpeaks():
+			case ctx.Err() != nil, errors.Is(err, errSteady), f.busIsCurrent():
 				return
 			case errors.Is(err, errLag):
 				lagged = node
 			}
 			level := slog.LevelDebug
-			if spoke > steadyFor || time.Since(f.told[node]) >= tellEvery {
-				level, f.told[node] = slog.LevelInfo, time.Now()
+			if spoke > steadyFor || time.Since(f.loggedAt[node]) >= logInterval {
+				level, f.loggedAt[node] = slog.LevelInfo, time.Now()
 			}
 			f.config.Log.Log(ctx, level, "stopped following a node's change feed", "endpoint", node, "error", err)
 			if spoke > steadyFor {

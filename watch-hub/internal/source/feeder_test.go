@@ -45,14 +45,14 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: log})
 		dial := func(address string) (grpc.ClientConnInterface, error) { return nodes[address], nil }
-		ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*timeout)
 		defer cancel()
 		began, heard := time.Now(), time.Duration(-1) // never
 		NewFeeder(FeederConfig{
 			Nodes: NewNodes(members, dial, "a:1"), Topology: members, Log: log,
 			Receive: func(*feedv1.Message, bus.Header) { heard = time.Since(began); cancel() },
 		}).direct(ctx)
-		require.Equal(t, patience, heard)
+		require.Equal(t, timeout, heard)
 		for _, node := range nodes {
 			node.Close()
 		}
@@ -62,16 +62,16 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 // An outage of the consensus tier is told for each node at once and then once a minute.
 func TestNodesThatCannotBeReachedAreToldOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told bytes.Buffer
+		var loggedAt bytes.Buffer
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		dial := func(string) (grpc.ClientConnInterface, error) { return nil, errors.New("refused") }
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+30*time.Second)
 		defer cancel()
 		NewFeeder(FeederConfig{
-			Nodes: NewNodes(members, dial, ""), Topology: members, Log: slog.New(slog.NewTextHandler(&told, nil)),
+			Nodes: NewNodes(members, dial, ""), Topology: members, Log: slog.New(slog.NewTextHandler(&loggedAt, nil)),
 		}).direct(ctx)
 		for _, node := range []string{"a:1", "b:1"} {
-			require.Equal(t, 4, strings.Count(told.String(), "endpoint="+node), told.String())
+			require.Equal(t, 4, strings.Count(loggedAt.String(), "endpoint="+node), loggedAt.String())
 		}
 	})
 }

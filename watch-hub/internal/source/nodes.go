@@ -27,8 +27,8 @@ var ErrCompacted = errors.New("source: compacted")
 // nodes. The timeout doubles after a round in which a node timed out, because a revision that
 // deleted a million keys is slow to read on any node.
 const (
-	patience     = 2 * time.Second
-	patienceMost = 20 * time.Second
+	timeout      = 2 * time.Second
+	timeoutMax   = 20 * time.Second
 	roundFirst   = 20 * time.Millisecond
 	roundLongest = time.Second
 )
@@ -84,14 +84,14 @@ func (n *Nodes) answered(node string) {
 // is done. It returns ErrCompacted after a round in which every node reported a compaction. If some
 // nodes report one and the others fail, it keeps retrying until the initial timeout has elapsed:
 // the others may still have history in memory that a node lost by installing a snapshot.
-func (n *Nodes) rounds(ctx context.Context, ask func(node string, patience time.Duration) error) error {
-	started, patient := time.Now(), patience
+func (n *Nodes) rounds(ctx context.Context, ask func(node string, timeout time.Duration) error) error {
+	started, roundTimeout := time.Now(), timeout
 	for wait := roundFirst; ; wait = min(2*wait, roundLongest) {
 		compacted, failed, silent := false, false, false
 		for _, node := range n.order() {
 			asked := time.Now()
-			err := ask(node, patient)
-			silent = silent || time.Since(asked) >= patient
+			err := ask(node, roundTimeout)
+			silent = silent || time.Since(asked) >= roundTimeout
 			if err == nil {
 				n.answered(node)
 				return nil
@@ -106,9 +106,9 @@ func (n *Nodes) rounds(ctx context.Context, ask func(node string, patience time.
 			}
 		}
 		if silent {
-			patient = min(2*patient, patienceMost)
+			roundTimeout = min(2*roundTimeout, timeoutMax)
 		}
-		if compacted && (!failed || time.Since(started) >= patience) {
+		if compacted && (!failed || time.Since(started) >= timeout) {
 			return ErrCompacted
 		}
 		if err := clock.Pause(ctx, wait/2+rand.N(wait)); err != nil {
@@ -126,8 +126,8 @@ func (n *Nodes) History(
 	var stop error
 	for after < upTo {
 		before := after
-		err := n.rounds(ctx, func(node string, patience time.Duration) error {
-			err := n.historyFrom(ctx, node, patience, &after, upTo, ranges, func(m *feedv1.Message) error {
+		err := n.rounds(ctx, func(node string, timeout time.Duration) error {
+			err := n.historyFrom(ctx, node, timeout, &after, upTo, ranges, func(m *feedv1.Message) error {
 				stop = each(m)
 				return stop
 			})
@@ -145,7 +145,7 @@ func (n *Nodes) History(
 
 // historyFrom reads history from one node and advances *after.
 func (n *Nodes) historyFrom(
-	ctx context.Context, node string, patience time.Duration, after *int64, upTo int64, ranges []*consensusv1.KeyRange,
+	ctx context.Context, node string, timeout time.Duration, after *int64, upTo int64, ranges []*consensusv1.KeyRange,
 	each func(*feedv1.Message) error,
 ) error {
 	conn, err := n.dial(node)
@@ -154,7 +154,7 @@ func (n *Nodes) historyFrom(
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watchdog := time.AfterFunc(patience, cancel)
+	watchdog := time.AfterFunc(timeout, cancel)
 	defer watchdog.Stop()
 	stream, err := consensusv1.NewConsensusClient(conn).History(ctx, &consensusv1.HistoryRequest{
 		AfterRevision: *after, UpToRevision: upTo, Ranges: ranges,
@@ -176,14 +176,14 @@ func (n *Nodes) historyFrom(
 		}
 		watchdog.Stop()
 		if m = long.join(m); m == nil {
-			watchdog.Reset(patience)
+			watchdog.Reset(timeout)
 			continue
 		}
 		*after = max(*after, m.GetLastRevision())
 		if err := each(m); err != nil {
 			return err
 		}
-		watchdog.Reset(patience)
+		watchdog.Reset(timeout)
 	}
 	return nil
 }
@@ -214,8 +214,8 @@ func (p *parts) join(m *feedv1.Message) *feedv1.Message {
 // PreviousValues returns the key-values for a prefix of keys: as many as fit into a node's
 // response, and at least one. A compacted value is empty.
 func (n *Nodes) PreviousValues(ctx context.Context, keys []*consensusv1.KeyAt) (kvs [][]byte, err error) {
-	err = n.rounds(ctx, func(node string, patience time.Duration) (err error) {
-		kvs, err = n.previousFrom(ctx, node, patience, keys)
+	err = n.rounds(ctx, func(node string, timeout time.Duration) (err error) {
+		kvs, err = n.previousFrom(ctx, node, timeout, keys)
 		return err
 	})
 	if errors.Is(err, ErrCompacted) {
@@ -225,12 +225,12 @@ func (n *Nodes) PreviousValues(ctx context.Context, keys []*consensusv1.KeyAt) (
 }
 
 // previousFrom returns one node's key-values for a non-empty prefix of keys.
-func (n *Nodes) previousFrom(ctx context.Context, node string, patience time.Duration, keys []*consensusv1.KeyAt) ([][]byte, error) {
+func (n *Nodes) previousFrom(ctx context.Context, node string, timeout time.Duration, keys []*consensusv1.KeyAt) ([][]byte, error) {
 	conn, err := n.dial(node)
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := context.WithTimeout(ctx, patience)
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	response, err := consensusv1.NewConsensusClient(conn).PreviousValues(bounded, &consensusv1.PreviousValuesRequest{Keys: keys})
 	if err != nil {
@@ -251,7 +251,7 @@ func (n *Nodes) Feed(ctx context.Context, node, name string, each func(*feedv1.M
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watchdog := time.AfterFunc(patience, cancel) // the first message may have to wait for a connection
+	watchdog := time.AfterFunc(timeout, cancel) // the first message may have to wait for a connection
 	defer watchdog.Stop()
 	stream, err := consensusv1.NewConsensusClient(conn).Feed(ctx, &consensusv1.FeedRequest{Name: name})
 	if err != nil {

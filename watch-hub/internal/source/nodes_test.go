@@ -38,7 +38,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 				return gone
 			}
 			return away
-		}, ErrCompacted, patience + 2*roundLongest},
+		}, ErrCompacted, timeout + 2*roundLongest},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -61,9 +61,9 @@ func TestPatienceGrowsWithSilence(t *testing.T) {
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		nodes, begun := NewNodes(members, nil, ""), time.Now()
 		const takes = 5 * time.Second
-		require.NoError(t, nodes.rounds(t.Context(), func(_ string, patience time.Duration) error {
-			time.Sleep(min(takes, patience))
-			if patience < takes {
+		require.NoError(t, nodes.rounds(t.Context(), func(_ string, timeout time.Duration) error {
+			time.Sleep(min(takes, timeout))
+			if timeout < takes {
 				return errors.New("silent")
 			}
 			return nil
@@ -71,7 +71,7 @@ func TestPatienceGrowsWithSilence(t *testing.T) {
 		require.Less(t, time.Since(begun), 2*(2+4)*time.Second+2*roundLongest+takes+time.Second)
 		asked := 0
 		require.NoError(t, nodes.rounds(t.Context(), func(_ string, now time.Duration) error {
-			require.Equal(t, patience, now)
+			require.Equal(t, timeout, now)
 			if asked++; asked < 20 {
 				return errors.New("refused")
 			}

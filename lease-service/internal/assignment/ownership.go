@@ -32,9 +32,9 @@ type Confirmation struct {
 	Removal time.Duration
 }
 
-// Right is an instance's ownership lease: its permission to acknowledge keepalives. Create one with
-// NewRight.
-type Right struct {
+// OwnershipLease is an instance's ownership lease: its permission to acknowledge keepalives. Create one with
+// NewOwnershipLease.
+type OwnershipLease struct {
 	drift    Drift
 	held     bool
 	sent     time.Duration
@@ -46,15 +46,15 @@ type Right struct {
 	ended  bool
 }
 
-// NewRight returns a Right that is not valid yet.
-func NewRight(drift Drift) Right { return Right{drift: drift} }
+// NewOwnershipLease returns a Right that is not valid yet.
+func NewOwnershipLease(drift Drift) OwnershipLease { return OwnershipLease{drift: drift} }
 
 // Margin returns the part of the removal timeout that is reserved for drift.
-func (r *Right) Margin(removal time.Duration) time.Duration { return r.drift.Margin(removal) }
+func (r *OwnershipLease) Margin(removal time.Duration) time.Duration { return r.drift.Margin(removal) }
 
 // Confirm applies a heartbeat response. It ignores one whose view lacks this instance, one that is
 // older than the last confirmed heartbeat, and one for a heartbeat sent before the last Void.
-func (r *Right) Confirm(self Identity, c Confirmation) {
+func (r *OwnershipLease) Confirm(self Identity, c Confirmation) {
 	if r.ended || c.Sent < r.voided || !contains(c.View, self) {
 		return
 	}
@@ -67,25 +67,27 @@ func (r *Right) Confirm(self Identity, c Confirmation) {
 }
 
 // Void invalidates the ownership lease until a heartbeat sent at or after now is confirmed.
-func (r *Right) Void(now time.Duration) {
+func (r *OwnershipLease) Void(now time.Duration) {
 	r.held, r.voided = false, now
 	r.until = min(r.until, now)
 }
 
 // End invalidates the ownership lease permanently, when the instance leaves.
-func (r *Right) End() { r.held, r.ended = false, true }
+func (r *OwnershipLease) End() { r.held, r.ended = false, true }
 
 // Holds reports whether the ownership lease is valid at now in the given epoch.
-func (r *Right) Holds(now time.Duration, epoch uint64) bool {
+func (r *OwnershipLease) Holds(now time.Duration, epoch uint64) bool {
 	return r.held && epoch == r.epoch && now >= r.sent && now < r.until
 }
 
 // Until returns when the ownership lease ends or last ended; ok is false if it was never valid.
-func (r *Right) Until() (at time.Duration, ok bool) { return r.until, r.until > 0 }
+func (r *OwnershipLease) Until() (at time.Duration, ok bool) { return r.until, r.until > 0 }
 
 // Sequence returns the highest lease sequence in any confirmed heartbeat.
-func (r *Right) Sequence() uint64 { return r.sequence }
+func (r *OwnershipLease) Sequence() uint64 { return r.sequence }
 
 // Age returns the time since the last confirmed heartbeat was sent; ok is false if there is none or
 // it was invalidated.
-func (r *Right) Age(now time.Duration) (age time.Duration, ok bool) { return now - r.sent, r.held }
+func (r *OwnershipLease) Age(now time.Duration) (age time.Duration, ok bool) {
+	return now - r.sent, r.held
+}

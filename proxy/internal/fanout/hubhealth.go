@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// muteAfter is how long a hub may be silent before it gets no new watches. A hub sends a
+	// unresponsiveAfter is how long a hub may be silent before it gets no new watches. A hub sends a
 	// message every second.
-	muteAfter = 2500 * time.Millisecond
+	unresponsiveAfter = 2500 * time.Millisecond
 	// behindAfter is how long an idle hub may stay below a known revision before it counts as
 	// lagging. It may have lost its feed without noticing, or be following a lagging node.
 	behindAfter = 3 * time.Second
-	// unfitAfter is how long the set of healthy hubs must be stable before watches leave a hub that
+	// unhealthyAfter is how long the set of healthy hubs must be stable before watches leave a hub that
 	// reports itself unhealthy. A fault that affects all hubs, such as losing the nodes, appears at
 	// one hub after another, and the last one would otherwise get all watches.
-	unfitAfter = 3 * time.Second
+	unhealthyAfter = 3 * time.Second
 	// remembered is how long revision samples are kept, and so the longest lag that can be
 	// measured.
 	remembered = time.Minute
@@ -56,8 +56,8 @@ func (h *Hubs) sample(now time.Time) {
 	}
 }
 
-// tellLag reports the lag of the slowest link to Seen. The caller holds h.mu.
-func (h *Hubs) tellLag(now time.Time) {
+// reportLag reports the lag of the slowest link to Seen. The caller holds h.mu.
+func (h *Hubs) reportLag(now time.Time) {
 	if h.config.Seen == nil {
 		return
 	}
@@ -65,7 +65,7 @@ func (h *Hubs) tellLag(now time.Time) {
 	position := known
 	for _, l := range h.links {
 		if l.watched() {
-			position = min(position, l.told.Load())
+			position = min(position, l.raiseRevision.Load())
 		}
 	}
 	since := now
@@ -78,13 +78,13 @@ func (h *Hubs) tellLag(now time.Time) {
 	h.config.Seen.Lag(known-position, now.Sub(since))
 }
 
-// fit returns the healthy hubs: those that responded recently and are not leaving, lagging or
+// healthyHubs returns the healthy hubs: those that responded recently and are not leaving, lagging or
 // reporting a problem. If the proxy has a local node whose hub is healthy, only that hub is
 // returned, because it sees what the node has applied regardless of the network. The caller holds
 // h.mu.
-func (h *Hubs) fit(table *routing.Table, now time.Time) []routing.Hub {
+func (h *Hubs) healthyHubs(table *routing.Table, now time.Time) []routing.Hub {
 	return h.some(table, func(l *link) bool {
-		return l != nil && l.heard.Load() > 0 && !l.mute(now) && !l.leaving.Load() && !l.behind.Load() && !l.unfit.Load()
+		return l != nil && l.heard.Load() > 0 && !l.unresponsive(now) && !l.leaving.Load() && !l.behind.Load() && !l.unhealthy.Load()
 	})
 }
 
@@ -92,9 +92,9 @@ func (h *Hubs) fit(table *routing.Table, now time.Time) []routing.Hub {
 // have not responded yet (as at startup) or report themselves unhealthy, and as a last resort
 // lagging or unresponsive ones. The caller holds h.mu.
 func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
-	hubs := h.fit(table, now)
+	hubs := h.healthyHubs(table, now)
 	if len(hubs) == 0 {
-		hubs = h.some(table, func(l *link) bool { return l == nil || !l.mute(now) && !l.leaving.Load() && !l.behind.Load() })
+		hubs = h.some(table, func(l *link) bool { return l == nil || !l.unresponsive(now) && !l.leaving.Load() && !l.behind.Load() })
 	}
 	if len(hubs) == 0 {
 		hubs = h.some(table, func(l *link) bool { return l != nil && !l.leaving.Load() })
@@ -120,8 +120,8 @@ func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
 
 // probe opens a stream to each hub that has none, so that its health is known before it is needed.
 // A proxy with a healthy local hub needs no others. The caller holds h.mu.
-func (h *Hubs) probe(table *routing.Table, fit []routing.Hub) {
-	if h.ctx == nil || h.ctx.Err() != nil || len(fit) > 0 && fit[0].Address == table.Own {
+func (h *Hubs) probe(table *routing.Table, healthyHubs []routing.Hub) {
+	if h.ctx == nil || h.ctx.Err() != nil || len(healthyHubs) > 0 && healthyHubs[0].Address == table.Own {
 		return
 	}
 	for _, hub := range h.some(table, func(l *link) bool { return l == nil }) {
@@ -132,19 +132,19 @@ func (h *Hubs) probe(table *routing.Table, fit []routing.Hub) {
 // balance returns the next batch of registrations that map to a different healthy hub than their
 // current one, so that a new hub takes its share. It waits until the set of healthy hubs has been
 // stable for balanceAfter. The caller holds h.mu.
-func (h *Hubs) balance(fit []routing.Hub, now time.Time) []held {
-	if !slices.Equal(fit, h.present) {
-		h.present, h.steady, h.balanced = fit, now, false
+func (h *Hubs) balance(healthyHubs []routing.Hub, now time.Time) []held {
+	if !slices.Equal(healthyHubs, h.present) {
+		h.present, h.steady, h.balanced = healthyHubs, now, false
 	}
 	if now.Sub(h.steady) >= balanceAfter && !h.balanced {
 		h.balanced, h.misplaced = true, nil
-		names := namesOf(fit)
+		names := namesOf(healthyHubs)
 		for hub, l := range h.links {
-			if !slices.Contains(fit, hub) {
+			if !slices.Contains(healthyHubs, hub) {
 				continue
 			}
 			for _, reg := range l.held() {
-				if fit[chooseNamed(reg.watch.Key, names)] != hub {
+				if healthyHubs[chooseNamed(reg.watch.Key, names)] != hub {
 					h.misplaced = append(h.misplaced, reg)
 				}
 			}

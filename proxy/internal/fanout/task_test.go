@@ -13,10 +13,10 @@ import (
 
 // What is asked for while a turn ends is done, and no worker has two turns at the same time.
 func TestWorkerMissesNothing(t *testing.T) {
-	var w worker
+	var w task
 	var asked, done atomic.Int64
 	var running atomic.Int32
-	w.init(newCrew(), func() (more, ok bool) {
+	w.init(newWorkerPool(), func() (more, ok bool) {
 		if running.Add(1) != 1 {
 			panic("two turns at the same time")
 		}
@@ -37,9 +37,9 @@ func TestWorkerMissesNothing(t *testing.T) {
 
 // Once stopped, a worker has no turn any more, whoever wakes it meanwhile.
 func TestWorkerStops(t *testing.T) {
-	c := newCrew()
+	c := newWorkerPool()
 	for range 500 {
-		var w worker
+		var w task
 		var over atomic.Bool
 		w.init(c, func() (more, ok bool) {
 			if over.Load() {
@@ -63,28 +63,28 @@ func TestWorkerStops(t *testing.T) {
 
 // A worker whose work is over has no turn any more, and does not hold up who stops it.
 func TestWorkerEnds(t *testing.T) {
-	var w worker
-	turns := 0
-	w.init(newCrew(), func() (more, ok bool) { turns++; return true, false })
+	var w task
+	runs := 0
+	w.init(newWorkerPool(), func() (more, ok bool) { runs++; return true, false })
 	w.wake()
 	w.stop()
 	w.wake()
 	w.stop()
-	require.LessOrEqual(t, turns, 1)
+	require.LessOrEqual(t, runs, 1)
 }
 
 // A worker that always has more to do does not hold up the others.
 func TestBusyWorkersTakeTurns(t *testing.T) {
-	c := &crew{most: 1}
-	var busy, other worker
-	turns := make(chan struct{})
+	c := &workerPool{most: 1}
+	var busy, other task
+	runs := make(chan struct{})
 	busy.init(c, func() (more, ok bool) { return true, true })
-	other.init(c, func() (more, ok bool) { turns <- struct{}{}; return false, true })
+	other.init(c, func() (more, ok bool) { runs <- struct{}{}; return false, true })
 	busy.wake()
 	for range 100 {
 		other.wake()
 		select {
-		case <-turns:
+		case <-runs:
 		case <-time.After(15 * time.Second):
 			require.Fail(t, "it has no turn")
 		}
@@ -96,24 +96,24 @@ func TestBusyWorkersTakeTurns(t *testing.T) {
 // Turns that do not end hold up the others once, and for a moment, however many they are.
 func TestStuckWorkersAreLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &crew{most: 2}
+		c := &workerPool{most: 2}
 		release := make(chan struct{})
-		stuck := make([]worker, 100)
+		stuck := make([]task, 100)
 		for i := range stuck {
 			stuck[i].init(c, func() (more, ok bool) { <-release; return false, true })
 			stuck[i].wake()
 		}
-		var quick worker
-		var turns atomic.Int64
-		quick.init(c, func() (more, ok bool) { turns.Add(1); return false, true })
+		var quick task
+		var runs atomic.Int64
+		quick.init(c, func() (more, ok bool) { runs.Add(1); return false, true })
 		quick.wake()
 		time.Sleep(2 * stuckAfter)
 		synctest.Wait()
-		require.EqualValues(t, 1, turns.Load(), "the others hold it up")
+		require.EqualValues(t, 1, runs.Load(), "the others hold it up")
 		for n := range 10 {
 			quick.wake()
 			synctest.Wait()
-			require.EqualValues(t, n+2, turns.Load(), "what is stuck was not replaced")
+			require.EqualValues(t, n+2, runs.Load(), "what is stuck was not replaced")
 		}
 		close(release)
 		synctest.Wait()
@@ -125,7 +125,7 @@ func TestStuckWorkersAreLeft(t *testing.T) {
 		}
 		quick.wake()
 		synctest.Wait()
-		require.EqualValues(t, 12, turns.Load(), "they hold it up again")
+		require.EqualValues(t, 12, runs.Load(), "they hold it up again")
 		close(release)
 		quick.stop()
 		for i := range stuck {
@@ -133,7 +133,7 @@ func TestStuckWorkersAreLeft(t *testing.T) {
 		}
 		time.Sleep(2 * stuckAfter)
 		synctest.Wait()
-		require.Empty(t, c.hands)
-		require.False(t, c.looking, "an idle crew costs nothing")
+		require.Empty(t, c.workers)
+		require.False(t, c.checking, "an idle crew costs nothing")
 	})
 }

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// stopsMax limits the number of concurrent renewal blocks.
-	stopsMax = 1 << 16
+	// renewalBlocksMax limits the number of concurrent renewal blocks.
+	renewalBlocksMax = 1 << 16
 	// StoppedFor is the minimum duration of a renewal block whose revoke has no known outcome.
 	StoppedFor = 10 * time.Second
 )
 
-// ErrStops is returned when too many leases are being revoked at once.
-var ErrStops = errors.New("decider: too many concurrent lease revokes; retry later")
+// ErrTooManyRenewalBlocks is returned when too many leases are being revoked at once.
+var ErrTooManyRenewalBlocks = errors.New("decider: too many concurrent lease revokes; retry later")
 
 // stop is the renewal block for a client's revoke that may be in flight.
 type stop struct {
@@ -37,7 +37,7 @@ func (s stop) due(began time.Duration) bool {
 //
 // Each revoke has its own block, which ends with the revoke or with the lease and does not affect a
 // later lease with the same ID. Without an outcome it lasts for the longer of revoke and
-// StoppedFor. The only error is ErrStops.
+// StoppedFor. The only error is ErrTooManyRenewalBlocks.
 func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Duration) (Verdict, error) {
 	lease, verdict := c.judge(now, id)
 	switch {
@@ -46,33 +46,33 @@ func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Dura
 	case c.Epoch() > 1 && now < c.history.Settled(id):
 		return Wait, nil // a former owner may still acknowledge; epoch 1 has none
 	}
-	stops, until := c.stops[id], now+max(revoke, StoppedFor)
-	if i := slices.IndexFunc(stops, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
-		stops[i].until = until
+	renewalBlocks, until := c.renewalBlocks[id], now+max(revoke, StoppedFor)
+	if i := slices.IndexFunc(renewalBlocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
+		renewalBlocks[i].until = until
 		return Known, nil
 	}
-	if c.stopping >= stopsMax {
-		return Wait, ErrStops
+	if c.stopping >= renewalBlocksMax {
+		return Wait, ErrTooManyRenewalBlocks
 	}
 	c.stopping++
-	c.stops[id] = append(stops, stop{ticket: ticket, granted: lease.Granted, until: until})
+	c.renewalBlocks[id] = append(renewalBlocks, stop{ticket: ticket, granted: lease.Granted, until: until})
 	c.clocks.Stop(id)
 	return Known, nil
 }
 
 // Over records that the revoke with this ticket had no effect and is no longer in flight.
 func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
-	stops := c.stops[id]
-	if i := slices.IndexFunc(stops, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
-		stops[i].over = now
+	renewalBlocks := c.renewalBlocks[id]
+	if i := slices.IndexFunc(renewalBlocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
+		renewalBlocks[i].over = now
 	}
 }
 
 // Stopped returns up to limit leases with renewal blocks that a read starting now may end.
 func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	var ids []int64
-	for id, stops := range c.stops {
-		if len(ids) < limit && slices.ContainsFunc(stops, func(s stop) bool { return s.due(now) }) {
+	for id, renewalBlocks := range c.renewalBlocks {
+		if len(ids) < limit && slices.ContainsFunc(renewalBlocks, func(s stop) bool { return s.due(now) }) {
 			ids = append(ids, id)
 		}
 	}
@@ -87,24 +87,24 @@ func (c *Core) Resume(began time.Duration, id int64, sequence uint64) {
 	if sequence > c.sequence {
 		return
 	}
-	c.keep(id, slices.DeleteFunc(slices.Clone(c.stops[id]), func(s stop) bool { return s.due(began) }))
+	c.keep(id, slices.DeleteFunc(slices.Clone(c.renewalBlocks[id]), func(s stop) bool { return s.due(began) }))
 }
 
 // keep replaces the renewal blocks of a lease with a subset of them.
-func (c *Core) keep(id int64, stops []stop) {
-	c.stopping -= len(c.stops[id]) - len(stops)
-	if len(stops) > 0 {
-		c.stops[id] = stops
+func (c *Core) keep(id int64, renewalBlocks []stop) {
+	c.stopping -= len(c.renewalBlocks[id]) - len(renewalBlocks)
+	if len(renewalBlocks) > 0 {
+		c.renewalBlocks[id] = renewalBlocks
 		return
 	}
-	delete(c.stops, id)
+	delete(c.renewalBlocks, id)
 	c.clocks.Resume(id)
 }
 
-// loadedStops ends the renewal blocks of leases that a new table shows as gone or replaced.
-func (c *Core) loadedStops() {
-	for id, stops := range c.stops {
-		if lease, ok := c.clocks.Get(id); !ok || lease.Granted != stops[0].granted {
+// loadedRenewalBlocks ends the renewal blocks of leases that a new table shows as gone or replaced.
+func (c *Core) loadedRenewalBlocks() {
+	for id, renewalBlocks := range c.renewalBlocks {
+		if lease, ok := c.clocks.Get(id); !ok || lease.Granted != renewalBlocks[0].granted {
 			c.keep(id, nil)
 		}
 	}
@@ -112,7 +112,7 @@ func (c *Core) loadedStops() {
 
 // stopAgain reapplies the renewal blocks of a lease whose timer has started or resumed.
 func (c *Core) stopAgain(id int64) {
-	if len(c.stops[id]) > 0 {
+	if len(c.renewalBlocks[id]) > 0 {
 		c.clocks.Stop(id)
 	}
 }

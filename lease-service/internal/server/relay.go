@@ -19,10 +19,10 @@ import (
 // call ends.
 type passages struct {
 	mu   sync.Mutex
-	open map[string]*passage
+	open map[string]*relay
 }
 
-type passage struct {
+type relay struct {
 	conn  cluster.Conn
 	calls int
 }
@@ -34,7 +34,7 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 	if err != nil {
 		return err
 	}
-	keeper, done, err := s.passage(first.GetInstance())
+	keeper, done, err := s.relay(first.GetInstance())
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 
 // PassRemaining forwards the request to the named instance.
 func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
-	keeper, done, err := s.passage(request.GetInstance())
+	keeper, done, err := s.relay(request.GetInstance())
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingR
 	return keeper.Remaining(ctx, &leasev1.RemainingRequest{Leases: request.GetLeases()})
 }
 
-// passage returns a client for another instance in the view. The caller must call done afterwards.
-func (s *Service) passage(name string) (_ leasev1.KeeperClient, done func(), err error) {
+// relay returns a client for another instance in the view. The caller must call done afterwards.
+func (s *Service) relay(name string) (_ leasev1.KeeperClient, done func(), err error) {
 	instances := s.View().GetInstances()
 	at := slices.IndexFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name })
 	if at < 0 {
@@ -95,7 +95,7 @@ func (s *Service) passage(name string) (_ leasev1.KeeperClient, done func(), err
 		if err != nil {
 			return nil, nil, status.Errorf(codes.Unavailable, "lease-service: dial %s: %v", name, err)
 		}
-		way = &passage{conn: conn}
+		way = &relay{conn: conn}
 		p.open[address] = way
 	}
 	way.calls++

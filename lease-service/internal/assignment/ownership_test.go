@@ -18,9 +18,9 @@ func TestDriftShortensTheRight(t *testing.T) {
 	for drift, lasts := range map[assignment.Drift]time.Duration{
 		1: 1980 * time.Millisecond, assignment.DriftDefault: 1800 * time.Millisecond, 50: time.Second,
 	} {
-		right := assignment.NewRight(drift)
-		right.Confirm(self, assignment.Confirmation{Sent: sent, View: view, Removal: removal})
-		require.True(t, right.Holds(sent+lasts-1, 1))
-		require.False(t, right.Holds(sent+lasts, 1))
+		ownership := assignment.NewOwnershipLease(drift)
+		ownership.Confirm(self, assignment.Confirmation{Sent: sent, View: view, Removal: removal})
+		require.True(t, ownership.Holds(sent+lasts-1, 1))
+		require.False(t, ownership.Holds(sent+lasts, 1))
 	}
 }

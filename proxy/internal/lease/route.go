@@ -20,9 +20,9 @@ const (
 	directlyEvery = time.Second
 )
 
-// way is the route to one instance, either direct or relayed through another instance. Each time
+// route is the route to one instance, either direct or relayed through another instance. Each time
 // its stream ends, it tries the next route.
-type way struct {
+type route struct {
 	*keepHolder
 	instances *Instances
 	to        instance
@@ -32,14 +32,14 @@ type way struct {
 	through atomic.Pointer[instance]
 }
 
-func newWay(instances *Instances, to instance) *way {
-	w := &way{instances: instances, to: to}
+func newRoute(instances *Instances, to instance) *route {
+	w := &route{instances: instances, to: to}
 	w.through.Store(&to)
 	w.keepHolder = batch.NewHolder(w.open)
 	return w
 }
 
-func (w *way) open() (*keepStream, error) {
+func (w *route) open() (*keepStream, error) {
 	firsts := []instance{w.to}
 	for _, one := range w.instances.topology.Table().View.GetInstances() {
 		// An instance in this process has the same connectivity as the proxy, so it is useless as a
@@ -58,7 +58,7 @@ func (w *way) open() (*keepStream, error) {
 }
 
 // returns closes a relayed stream as soon as the direct route works again.
-func (w *way) returns(stream *keepStream) {
+func (w *route) returns(stream *keepStream) {
 	for {
 		select {
 		case <-time.After(directlyEvery):
@@ -81,7 +81,7 @@ func (w *way) returns(stream *keepStream) {
 
 // remaining requests a lease's remaining TTL over the route that keepalives use. On failure it
 // closes the stream, so that both move to the next route.
-func (w *way) remaining(ctx context.Context, lease int64) (*leasev1.RemainingResponse, error) {
+func (w *route) remaining(ctx context.Context, lease int64) (*leasev1.RemainingResponse, error) {
 	stream, err := w.Stream()
 	if err != nil {
 		return nil, err

@@ -15,9 +15,9 @@ const (
 	readsMax = 4096
 )
 
-// runProofs checks with batched linearizable reads whether unknown leases exist, until the context
+// runExistenceChecks checks with batched linearizable reads whether unknown leases exist, until the context
 // ends.
-func (s *Service) runProofs(ctx context.Context) error {
+func (s *Service) runExistenceChecks(ctx context.Context) error {
 	for {
 		select {
 		case <-s.readNow:
@@ -33,9 +33,9 @@ func (s *Service) runProofs(ctx context.Context) error {
 // waiting.
 func (s *Service) prove(ctx context.Context) bool {
 	s.mu.Lock()
-	n := min(len(s.proofs), readsMax)
-	questions := s.proofs[:n:n]
-	s.proofs = s.proofs[n:]
+	n := min(len(s.existenceChecks), readsMax)
+	questions := s.existenceChecks[:n:n]
+	s.existenceChecks = s.existenceChecks[n:]
 	s.mu.Unlock()
 	if n == 0 || ctx.Err() != nil {
 		return false
@@ -68,7 +68,7 @@ func (s *Service) prove(ctx context.Context) bool {
 		s.reply(q)
 	}
 	if err == nil {
-		s.follower.Told(response.GetSequence())
+		s.follower.NoteHead(response.GetSequence())
 		s.followedLocked(now)
 		s.revisitLocked()
 	}

@@ -1,8 +1,8 @@
 package hub
 
-// startSweep starts a sweep at the lowest covered position of the waiting registrations. It reports
+// startWindowScan starts a sweep at the lowest covered position of the waiting registrations. It reports
 // whether a sweep was started.
-func (c *Core) startSweep() bool {
+func (c *Core) startWindowScan() bool {
 	if c.ready.len() == 0 {
 		c.ready, c.late = c.late, c.ready
 		for _, r := range c.ready.heap {
@@ -11,7 +11,7 @@ func (c *Core) startSweep() bool {
 	}
 	for r := c.ready.first(); r != nil; r = c.ready.first() {
 		if r.covered >= c.window.Base() {
-			c.sweep = newPass(0, r.covered)
+			c.windowScan = newCatchUpScan(0, r.covered)
 			return true
 		}
 		// The window moved past r while it waited.
@@ -21,11 +21,11 @@ func (c *Core) startSweep() bool {
 	return false
 }
 
-// sweepStep advances the sweep by one bounded step, and ends it if it is complete.
-func (c *Core) sweepStep() {
-	p := c.sweep
+// windowScanStep advances the sweep by one bounded step, and ends it if it is complete.
+func (c *Core) windowScanStep() {
+	p := c.windowScan
 	if p.position < c.window.Base() {
-		c.endSweep()
+		c.endWindowScan()
 		return
 	}
 	i := c.window.After(p.position, c.position, c.limits.StepRevisions, c.limits.StepBytes)
@@ -44,15 +44,15 @@ func (c *Core) sweepStep() {
 	}
 	c.passStep(p, i)
 	if p.position >= c.position || len(p.regs) == 0 {
-		c.endSweep()
+		c.endWindowScan()
 	}
 }
 
-// endSweep places the sweep's registrations; those that have caught up become live, between two
+// endWindowScan places the sweep's registrations; those that have caught up become live, between two
 // intervals. If there are too many for one step, the sweep continues with the remainder.
-func (c *Core) endSweep() {
+func (c *Core) endWindowScan() {
 	placed := 0
-	for r := range c.sweep.regs {
+	for r := range c.windowScan.regs {
 		if placed == c.limits.StepRegistrations {
 			return
 		}
@@ -60,7 +60,7 @@ func (c *Core) endSweep() {
 		c.leave(r)
 		c.place(r)
 	}
-	c.sweep = nil
+	c.windowScan = nil
 	// Registrations that this sweep did not reach wait for the next one, together with the late
 	// ones.
 	for r := c.ready.first(); r != nil; r = c.ready.first() {

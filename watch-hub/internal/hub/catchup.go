@@ -5,20 +5,20 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// pass is a catch-up scan shared by many registrations. It reads either the window (the sweep) or a
+// catchUpScan is a catch-up scan shared by many registrations. It reads either the window (the sweep) or a
 // node's history.
-type pass struct {
+type catchUpScan struct {
 	id uint64 // 0 for the sweep
 	// position is the revision up to which the pass has delivered.
 	position int64
 	// from is the start of every delivery's interval, at or below the proxy's position for each
 	// registration. It may be below the start of the pass, because the proxy is not notified of
 	// revisions without a match.
-	from  int64
-	upTo  int64 // history pass only
-	lane  *lane // history pass only
-	index *match.Index
-	regs  map[*registration]struct{}
+	from         int64
+	upTo         int64         // history pass only
+	catchUpQueue *catchUpQueue // history pass only
+	index        *match.Index
+	regs         map[*registration]struct{}
 	// reach is an upper bound of the registrations' covered positions. Up to reach, some
 	// registrations may already have the changes.
 	reach int64
@@ -28,7 +28,7 @@ type pass struct {
 	rest window.Interval
 	// awaits holds registrations on the ranges of a history pass that start further ahead. They are
 	// added when the pass reaches them.
-	awaits line
+	awaits waitQueue
 }
 
 // step is one interval of a pass.
@@ -43,21 +43,21 @@ type step struct {
 	lagging bool
 }
 
-func newPass(id uint64, start int64) *pass {
-	return &pass{id: id, position: start, from: start, index: match.NewIndex(), regs: map[*registration]struct{}{}}
+func newCatchUpScan(id uint64, start int64) *catchUpScan {
+	return &catchUpScan{id: id, position: start, from: start, index: match.NewIndex(), regs: map[*registration]struct{}{}}
 }
 
 // matched returns the revision up to which the pass has matched changes. A registration added now
 // would miss those changes.
-func (p *pass) matched() int64 {
+func (p *catchUpScan) matched() int64 {
 	if p.step != nil {
 		return p.step.to
 	}
 	return p.position
 }
 
-func (p *pass) add(r *registration) {
-	r.place, r.pass = placePassing, p
+func (p *catchUpScan) add(r *registration) {
+	r.place, r.catchUpScan = placePassing, p
 	p.regs[r] = struct{}{}
 	p.index.Add(r.spec, r.stream.id, r.id)
 	p.from = min(p.from, r.first)
@@ -67,9 +67,9 @@ func (p *pass) add(r *registration) {
 // leave removes r from its pass and records its progress. It stops a history pass that has no
 // registrations left.
 func (c *Core) leave(r *registration) {
-	p := r.pass
+	p := r.catchUpScan
 	r.covered = max(r.covered, p.position)
-	r.place, r.pass = placeNone, nil
+	r.place, r.catchUpScan = placeNone, nil
 	delete(p.regs, r)
 	p.index.Remove(r.spec, r.stream.id, r.id)
 	if len(p.regs) == 0 && c.passes[p.id] == p {
@@ -92,17 +92,17 @@ func (c *Core) catchUp() bool {
 	}
 	c.startPasses(&c.near)
 	c.startPasses(&c.far)
-	if c.sweep == nil && !c.startSweep() {
+	if c.windowScan == nil && !c.startWindowScan() {
 		return false
 	}
-	c.sweepStep()
-	return c.sweep != nil || c.ready.len()+c.late.len() > 0 || c.near.due(c.limits.Passes) || c.far.due(c.limits.Passes)
+	c.windowScanStep()
+	return c.windowScan != nil || c.ready.len()+c.late.len() > 0 || c.near.due(c.limits.Passes) || c.far.due(c.limits.Passes)
 }
 
 // passStep matches and delivers as much of i as fits into one step. If previous values are missing,
 // a history pass waits for them. The sweep serves all proxies, so it continues without the
 // registrations that need them.
-func (c *Core) passStep(p *pass, i window.Interval) {
+func (c *Core) passStep(p *catchUpScan, i window.Interval) {
 	shares, to := c.plan(p, i)
 	s := &step{to: to}
 	var held []*delivery
@@ -135,7 +135,7 @@ func (c *Core) passStep(p *pass, i window.Interval) {
 	for _, d := range held {
 		d.payload.waiting = append(d.payload.waiting, d)
 		if p.id != 0 {
-			d.pass = p
+			d.catchUpScan = p
 			s.held++
 			continue
 		}
@@ -181,7 +181,7 @@ func (st *stream) below(ids []uint64, to int64) []uint64 {
 
 // finishStep advances p past step s. It parks registrations whose delivery overflowed or whose
 // queue is lagging, and ends those whose delivery was too large for any message.
-func (c *Core) finishStep(p *pass, s *step) {
+func (c *Core) finishStep(p *catchUpScan, s *step) {
 	p.step = nil
 	for _, refused := range s.refused {
 		if refused.compact > 0 {
@@ -189,7 +189,7 @@ func (c *Core) finishStep(p *pass, s *step) {
 			continue
 		}
 		for _, id := range refused.ids {
-			if r := refused.stream.regs[id]; r != nil && r.pass == p {
+			if r := refused.stream.regs[id]; r != nil && r.catchUpScan == p {
 				c.park(r) // at the position before this step
 			}
 		}
@@ -217,7 +217,7 @@ func (c *Core) resume(d *delivery) {
 	d.stream.pastBytes -= d.held
 	d.uncount()
 	c.learn(d)
-	if p := d.pass; p != nil {
+	if p := d.catchUpScan; p != nil {
 		c.deliverPast(p.step, d)
 		if p.step.held--; p.step.held == 0 {
 			c.finishStep(p, p.step)

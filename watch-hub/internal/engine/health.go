@@ -15,9 +15,9 @@ func (e *Engine) judge(now time.Time) {
 	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), e.feeder.CutOff()
 	e.config.Metrics.observe(stats, lag)
 	e.behind.Store(uint64(max(stats.Head-stats.Position, 0)))
-	switch unfit := cutOff || lag >= lagMax; {
-	case e.unfit.Swap(unfit) == unfit:
-	case unfit:
+	switch unhealthy := cutOff || lag >= lagMax; {
+	case e.unhealthy.Swap(unhealthy) == unhealthy:
+	case unhealthy:
 		e.config.Log.Warn("hub is unhealthy; asking proxies to prefer other hubs", "lag", lag, "reaches_a_current_node", !cutOff)
 	default:
 		e.config.Log.Info("hub is healthy again")
@@ -26,7 +26,7 @@ func (e *Engine) judge(now time.Time) {
 
 // Lag returns how many known revisions the hub has not matched yet, and whether it asks proxies to
 // prefer other hubs.
-func (e *Engine) Lag() (revisions uint64, unfit bool) { return e.behind.Load(), e.unfit.Load() }
+func (e *Engine) Lag() (revisions uint64, unhealthy bool) { return e.behind.Load(), e.unhealthy.Load() }
 
 // lag records when the revisions beyond the live position became known, oldest first.
 type lag struct{ heads []knownHead }
