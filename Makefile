@@ -140,11 +140,11 @@ test: build bin/cluster $(TEST_TOOLS)
 # Packages that only `make test` runs: the suites in tests/, and those that start or simulate clusters.
 LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
 
-## test-short: Run the unit tests and one end-to-end smoke test, without the race detector
+## test-short: Run the unit tests and tests/docs, which is the end-to-end smoke test, without the race detector
 .PHONY: test-short
 test-short: build bin/cluster bin/etcdctl bin/nats-server
 	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
-	go test -count=1 -run '^TestCommands$$' ./tests/docs
+	go test -count=1 ./tests/docs/...
 
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint

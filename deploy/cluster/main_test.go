@@ -186,7 +186,7 @@ func TestStandaloneEndsWithTheProgramsCode(t *testing.T) {
 func TestBadArguments(t *testing.T) {
 	for want, args := range map[string][]string{
 		"unknown command":           {"fly"},
-		"expected one process name":          {"start"},
+		"expected one process name": {"start"},
 		"unexpected argument":       {"--bin", "bin", "n1"},
 		"flag provided but not":     {"--no-such-flag"},
 		"not between 1 and 65535":   {"--port-shift", "65000"},

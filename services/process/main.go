@@ -68,7 +68,7 @@ type Program struct {
 func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	set := config.NewSet(prog.Name)
 	prog.Declare(set)
-	root := prog.commandTree(set, src)
+	root := prog.commandTree(set, src) //nolint:contextcheck // commands get ctx from ExecuteContext
 	// Cobra never sees the server's arguments: it would take "health" in "-name health" for a command.
 	if len(src.Args) > 0 && !strings.HasPrefix(src.Args[0], "-") {
 		root.SetArgs(src.Args)
