@@ -155,7 +155,7 @@ func (c *Config) Finish() error { return c.finish(context.Background()) }
 func (c *Config) finish(ctx context.Context) error {
 	if rate := c.SnapshotBytesPerSecond; rate > 0 && rate < snapshotRateLeast {
 		return failure.New(failure.Config, fmt.Sprintf(
-			"--snapshot-send-bytes-per-second=%d is too low: use at least %d, or 0 for no limit", rate, snapshotRateLeast))
+			"--snapshot-send-bytes-per-second=%d is too little: use at least %d, or 0 for no limit", rate, snapshotRateLeast))
 	}
 	if most := uint(PeerBytesMax - transport.ServerMessageBytes(0)); c.RequestBytesMax > most {
 		return failure.New(failure.Config, fmt.Sprintf(
