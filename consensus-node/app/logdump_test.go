@@ -111,7 +111,7 @@ func TestDumpOfATornAndOfADamagedLog(t *testing.T) {
 	require.Less(t, len(lines), len(whole))
 	require.Equal(t, whole[:len(lines)], lines)
 	require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
-	for _, part := range []string{segment, "at byte ", "intact up to index", "choices: "} {
+	for _, part := range []string{segment, "at byte ", "intact up to index", "to recover, "} {
 		require.ErrorContains(t, err, part)
 	}
 	require.NotContains(t, err.Error(), "\n")
