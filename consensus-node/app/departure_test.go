@@ -39,7 +39,7 @@ func TestARemovalOnItsWayEndsConfirmations(t *testing.T) {
 		require.NoError(t, err)
 		defer current.Release()
 		self, ok := current.Members.Get(node.memberID)
-		return ok && self.Started() && node.packer.Pending() == 0
+		return ok && self.Started() && node.Listed() && node.packer.Pending() == 0
 	}, 10*time.Second, time.Millisecond)
 
 	_, err := beat(t.Context(), "other")
