@@ -92,7 +92,7 @@ func (n *Node) openDisk() error {
 		Log: wal.Options{ObserveSync: n.metrics.LogSynced, ObserveWrite: n.metrics.LogWritten},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
-			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.metrics.Defragmented, ObserveImage: n.metrics.SnapshotClosed,
+			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.metrics.Defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
 			OnDamage:  func() { offer(n.damaged, struct{}{}) },
 			OnDurable: func(uint64) { offer(n.durable, struct{}{}) },
 			OnFailure: func(err error) {
@@ -197,7 +197,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 		UsableLevel: n.levels.Usable,
 	})
 	n.ring = outbox.NewRing(node.RingState(machine.View()), int(n.cfg.FeedBufferBytes))
-	n.speaker = outbox.Speaker{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
+	n.origin = outbox.Origin{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
 		status := n.raft.Status()
 		return outbox.Leadership{Term: status.Term, Leader: status.Leader}
 	}}
@@ -223,7 +223,7 @@ func (n *Node) buildAPI() {
 			ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store,
 			Buffers: n.deps.Buffers, Observer: n.metrics, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		},
-		Guard: n.space, Registry: n.registry, Ring: n.ring, Speaker: n.speaker, ClaimCopy: n.volume.ClaimCopy,
+		Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
 		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward,
 	})
 }

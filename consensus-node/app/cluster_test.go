@@ -167,7 +167,7 @@ func TestMembersCommitInTurns(t *testing.T) {
 				seen[store.DefaultCommitInterval/time.Duration(len(members))*time.Duration(i)] = true
 			}
 			for _, m := range members {
-				delete(seen, m.node.disk.Store.Turn())
+				delete(seen, m.node.disk.Store.CommitSlot())
 			}
 			return len(seen) == 0
 		}

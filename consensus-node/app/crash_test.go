@@ -51,8 +51,8 @@ func newRand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, seed))
 }
 
-// image is a data directory as a crash leaves it.
-type image struct {
+// dbSnapshot is a data directory as a crash leaves it.
+type dbSnapshot struct {
 	what     string
 	log      *faultfs.FS
 	database []byte
@@ -103,10 +103,10 @@ func (v *victim) readDatabase() []byte {
 }
 
 // burst sends a batch of calls, and takes an image in the middle of one of the changes that they make to the log.
-func (v *victim) burst() (images []image) {
+func (v *victim) burst() (dbSnapshots []dbSnapshot) {
 	v.t.Helper()
 	v.fs.ForkAt(v.rng.IntN(8), v.rng.Uint64(), func(fork *faultfs.FS) {
-		images = append(images, image{what: "amid a burst", log: fork, database: v.database, acknowledged: v.acknowledged.Load()})
+		dbSnapshots = append(dbSnapshots, dbSnapshot{what: "amid a burst", log: fork, database: v.database, acknowledged: v.acknowledged.Load()})
 	})
 	var calls []*consensusv1.Call
 	for range 1 + v.rng.IntN(12) {
@@ -122,7 +122,7 @@ func (v *victim) burst() (images []image) {
 	}
 	v.fs.ForkAt(0, 0, nil) // what was not reached is called off
 	v.seen.read(v.t, v.fs.Fork(0), v.cfg.dir().LogDir())
-	return images
+	return dbSnapshots
 }
 
 // random is one thing that clients ask, or a few that belong together.
@@ -193,7 +193,7 @@ func (v *victim) outOfBand() {
 
 // commit has the database committed, and takes images of the middle of it: the file before, with what the commit writes in any state that
 // a power cut may leave.
-func (v *victim) commit() (images []image) {
+func (v *victim) commit() (dbSnapshots []dbSnapshot) {
 	v.t.Helper()
 	_, applied := nodeText(v.t, v.node.Node)
 	log, acknowledged := v.fs.Fork(v.rng.Uint64()), v.acknowledged.Load()
@@ -205,12 +205,12 @@ func (v *victim) commit() (images []image) {
 		return nil // the node has written something of its own between the two: they are not of one moment
 	}
 	torn := func(what string, database []byte) {
-		images = append(images, image{what: what, log: log.Fork(v.rng.Uint64()), database: database, acknowledged: acknowledged})
+		dbSnapshots = append(dbSnapshots, dbSnapshot{what: what, log: log.Fork(v.rng.Uint64()), database: database, acknowledged: acknowledged})
 	}
 	torn("amid the pages of a commit", tornPages(v.rng, before, v.database))
 	torn("amid the root of a commit", tornRoot(v.rng, before, v.database))
 	torn("after a commit", v.database)
-	return images
+	return dbSnapshots
 }
 
 const (
@@ -249,7 +249,7 @@ func tornRoot(rng *rand.Rand, before, after []byte) []byte {
 }
 
 // restore starts a node from an image and compares all that it holds with the model: as the database has it, and after the log was replayed.
-func (v *victim) restore(img image) {
+func (v *victim) restore(img dbSnapshot) {
 	t := v.t
 	t.Helper()
 	powerCut := v.rng.IntN(2) == 0
@@ -319,13 +319,13 @@ func TestAnyCrashIsRecoveredFrom(t *testing.T) {
 	tried := map[string]int{}
 	for until := time.Now().Add(*durationFlag); time.Now().Before(until); {
 		v.call = newCaller(t, v.node.direct) // a stream does not live as long as a long run
-		var images []image
+		var dbSnapshots []dbSnapshot
 		for range 1 + rng.IntN(30) {
-			images = append(images, v.burst()...)
+			dbSnapshots = append(dbSnapshots, v.burst()...)
 		}
-		images = append(images, v.commit()...)
+		dbSnapshots = append(dbSnapshots, v.commit()...)
 		for range 2 {
-			img := images[rng.IntN(len(images))]
+			img := dbSnapshots[rng.IntN(len(dbSnapshots))]
 			img.log = img.log.Fork(rng.Uint64())
 			tried[img.what]++
 			v.restore(img)

@@ -41,12 +41,12 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 	require.NoError(t, node.disk.Store.Flush(t.Context()))
 	meta, err := node.disk.Store.Meta()
 	require.NoError(t, err)
-	mark := wal.SnapshotMark{Index: meta.Index, Term: meta.Term, ConfState: meta.ConfState}
+	mark := wal.SnapshotRecord{Index: meta.Index, Term: meta.Term, ConfState: meta.ConfState}
 	node.stop()
 	database, err := os.ReadFile(source.dir().DatabasePath())
 	require.NoError(t, err)
 
-	for name, image := range map[string]bool{"without the image": false, "with it": true} {
+	for name, dbSnapshot := range map[string]bool{"without the image": false, "with it": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := testConfig(t, t.TempDir())
@@ -55,14 +55,14 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 			require.NoError(t, cfg.dir().Create(first))
 			log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 			require.NoError(t, err)
-			require.NoError(t, log.MarkSnapshot(mark))
+			require.NoError(t, log.RecordSnapshot(mark))
 			require.NoError(t, log.Close())
 			require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
-			if image {
+			if dbSnapshot {
 				require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), database, 0o600))
 			}
 			cfg.ForceNewCluster = true
-			if !image {
+			if !dbSnapshot {
 				_, err := Open(cfg, discarding())
 				require.ErrorContains(t, err, "the database ends before the log begins")
 				require.Equal(t, failure.ExitStorage, failure.ExitCode(err))

@@ -306,24 +306,24 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 }
 
 // What is not the image that was announced is refused before the log is marked for it.
-func TestAnotherImageIsRefused(t *testing.T) {
+func TestAnotherSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, testConfig(t, t.TempDir()))
-	image, err := node.machine.Image(t.Context())
+	dbSnapshot, err := node.machine.DBSnapshot(t.Context())
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "image")
 	f, err := os.Create(filepath.Clean(path))
 	require.NoError(t, err)
-	_, err = image.WriteTo(f)
+	_, err = dbSnapshot.WriteTo(f)
 	require.NoError(t, err)
-	require.NoError(t, errors.Join(f.Close(), image.Close()))
-	require.NoError(t, peers.CheckSnapshot(image.Metadata(), path))
+	require.NoError(t, errors.Join(f.Close(), dbSnapshot.Close()))
+	require.NoError(t, peers.CheckSnapshot(dbSnapshot.Metadata(), path))
 	for says, change := range map[string]func(*raftpb.SnapshotMetadata){
 		"announced as of index": func(m *raftpb.SnapshotMetadata) { m.Index = new(m.GetIndex() + 1) },
 		"in term":               func(m *raftpb.SnapshotMetadata) { m.Term = new(m.GetTerm() + 1) },
 		"membership":            func(m *raftpb.SnapshotMetadata) { m.ConfState = &raftpb.ConfState{Voters: []uint64{1}} },
 	} {
-		changed := proto.Clone(image.Metadata()).(*raftpb.SnapshotMetadata)
+		changed := proto.Clone(dbSnapshot.Metadata()).(*raftpb.SnapshotMetadata)
 		change(changed)
 		m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: changed}}
 		err := peers.Receiver{Node: node.raft}.ReceiveSnapshot(t.Context(), m, path)
@@ -331,7 +331,7 @@ func TestAnotherImageIsRefused(t *testing.T) {
 		require.ErrorContains(t, err, says)
 	}
 	require.NoError(t, os.WriteFile(path, []byte(strings.Repeat("x", 1<<16)), 0o600))
-	require.ErrorContains(t, peers.CheckSnapshot(image.Metadata(), path), "cannot be read")
+	require.ErrorContains(t, peers.CheckSnapshot(dbSnapshot.Metadata(), path), "cannot be read")
 }
 
 // Old segments of the log go while writes go on, so the log takes as much space as its newest entries need.

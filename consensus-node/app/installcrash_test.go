@@ -21,7 +21,7 @@ import (
 func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 	t.Parallel()
 	source := testConfig(t, t.TempDir())
-	fill := func(value string) (image []byte, mark wal.SnapshotMark) {
+	fill := func(value string) (dbSnapshot []byte, mark wal.SnapshotRecord) {
 		node := runNode(t, source)
 		c := newCaller(t, node.direct)
 		for i := range 20 {
@@ -29,12 +29,12 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 			read[pb.PutResponse](t, c.do(call(t, consensusv1.Method_METHOD_PUT, request))[0])
 		}
 		require.NoError(t, node.disk.Store.Flush(t.Context()))
-		opened, err := node.disk.Store.Image(t.Context())
+		opened, err := node.disk.Store.DBSnapshot(t.Context())
 		require.NoError(t, err)
 		var data bytes.Buffer
 		_, err = opened.WriteTo(&data)
 		require.NoError(t, err)
-		mark = wal.SnapshotMark{Index: opened.Index, Term: opened.Term, ConfState: opened.ConfState}
+		mark = wal.SnapshotRecord{Index: opened.Index, Term: opened.Term, ConfState: opened.ConfState}
 		opened.Close()
 		node.stop()
 		return data.Bytes(), mark
@@ -42,7 +42,7 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 	fill("old")
 	early := t.TempDir()
 	require.NoError(t, os.CopyFS(early, os.DirFS(source.DataDir)))
-	image, mark := fill("new")
+	dbSnapshot, mark := fill("new")
 	seen := history{}
 	seen.read(t, vfs.OS{}, source.dir().LogDir())
 	before := history{}
@@ -51,23 +51,23 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 
 	received := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		require.NoError(t, os.WriteFile(raftnode.IncomingImage(cfg.dir().SnapDir(), mark.Index), image, 0o600))
+		require.NoError(t, os.WriteFile(raftnode.IncomingSnapshot(cfg.dir().SnapDir(), mark.Index), dbSnapshot, 0o600))
 	}
 	marked := func(t *testing.T, cfg *Config) {
 		t.Helper()
 		log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 		require.NoError(t, err)
-		require.NoError(t, log.MarkSnapshot(mark))
+		require.NoError(t, log.RecordSnapshot(mark))
 		require.NoError(t, log.Close())
 	}
 	renamed := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), image, 0o600))
+		require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), dbSnapshot, 0o600))
 	}
 	partial := func(t *testing.T, cfg *Config) {
 		t.Helper()
 		name := filepath.Join(cfg.dir().SnapDir(), "incoming-1"+raftnode.PartialSuffix)
-		require.NoError(t, os.WriteFile(name, image[:len(image)/2], 0o600))
+		require.NoError(t, os.WriteFile(name, dbSnapshot[:len(dbSnapshot)/2], 0o600))
 	}
 	for name, c := range map[string]struct {
 		leave []func(t *testing.T, cfg *Config)

@@ -84,7 +84,7 @@ type Node struct {
 	views      *node.Views
 	ring       *outbox.Ring
 	interest   *outbox.Interest
-	speaker    outbox.Speaker
+	origin     outbox.Origin
 
 	// API.
 	server   *api.Server

@@ -27,7 +27,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
 	}
 	feed := outbox.BusPublisher{
-		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Speaker: n.speaker, Raft: n.raft, Always: n.deps.SpeakAlways,
+		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Raft: n.raft, Always: n.deps.SpeakAlways,
 		Tracer: n.deps.Tracers.Tracer(Program),
 	}
 	return []lifecycle.Part{

@@ -175,11 +175,11 @@ func TestADamagedSnapshotIsRefused(t *testing.T) {
 	members := steadyCluster(t)
 	putOldValue(t, members)
 	sender, m := leaderOf(t, members), followerOf(t, members)
-	image, err := sender.node.machine.Image(t.Context())
+	dbSnapshot, err := sender.node.machine.DBSnapshot(t.Context())
 	require.NoError(t, err)
 	var good bytes.Buffer
-	_, err = image.WriteTo(&good)
-	require.NoError(t, errors.Join(err, image.Close()))
+	_, err = dbSnapshot.WriteTo(&good)
+	require.NoError(t, errors.Join(err, dbSnapshot.Close()))
 	replace := func(old, with string) func(string) {
 		return func(path string) {
 			require.NoError(t, os.WriteFile(path, bytes.ReplaceAll(good.Bytes(), []byte(old), []byte(with)), 0o600))
@@ -193,7 +193,7 @@ func TestADamagedSnapshotIsRefused(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "snapshot")
 		require.NoError(t, os.WriteFile(path, good.Bytes(), 0o600))
 		damage(path)
-		message := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: image.Metadata()}}
+		message := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: dbSnapshot.Metadata()}}
 		err := peers.Receiver{Node: m.node.raft}.ReceiveSnapshot(t.Context(), message, path)
 		require.ErrorIs(t, err, raftnode.ErrSnapshotRefused, name)
 		require.ErrorIs(t, err, store.ErrCorrupt, name)

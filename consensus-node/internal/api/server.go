@@ -48,7 +48,7 @@ type Config struct {
 	Guard    *writeguard.Guard
 	Registry *discovery.Registry
 	Ring     *outbox.Ring
-	Speaker  outbox.Speaker
+	Origin   outbox.Origin
 
 	ClaimCopy   func(bytes int64) (release func(), err error)
 	ActiveSince func(id uint64) time.Time
@@ -81,7 +81,7 @@ func New(cfg Config) *Server {
 			Maintenance: maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
 		}),
 		Manager:     members,
-		Source:      changefeed.New(b, cfg.Ring, cfg.Speaker),
+		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),
 		Coordinator: leaseowner.New(b, cfg.Silence),
 		Service:     discovery.New(b, cfg.Registry),
 		backend:     b,

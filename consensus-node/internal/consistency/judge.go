@@ -23,9 +23,9 @@ func (s Sample) comparable(other Sample) bool {
 	return s.Err == nil && other.Err == nil && s.Hash.Revision == other.Hash.Revision && s.Hash.Compact == other.Hash.Compact
 }
 
-// everybody is the member ID that stands for the whole cluster. It is used if no hash has a
+// wholeCluster is the member ID that stands for the whole cluster. It is used if no hash has a
 // majority.
-const everybody = 0
+const wholeCluster = 0
 
 // judge returns the members to mark as corrupt and the number of other samples that were
 // comparable with own. members is the size of the cluster.
@@ -49,7 +49,7 @@ func judge(own Sample, others []Sample, members int) (accused []uint64, compared
 		accused = append(accused, holders...)
 	}
 	if !majority {
-		return []uint64{everybody}, compared
+		return []uint64{wholeCluster}, compared
 	}
 	slices.Sort(accused)
 	return accused, compared

@@ -108,7 +108,7 @@ func (d *Disk) adoptSnapshot() error {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if snapshot := raftnode.IncomingImage(snapDir, recorded); exists(snapshot) && meta.Index < recorded {
+		if snapshot := raftnode.IncomingSnapshot(snapDir, recorded); exists(snapshot) && meta.Index < recorded {
 			if err := errors.Join(os.Rename(snapshot, database), vfs.OS{}.SyncDir(snapDir)); err != nil {
 				return err
 			}

@@ -92,7 +92,7 @@ func sortedInstances(in []*feedv1.Instance) ([]*feedv1.Instance, error) {
 }
 
 // departed returns the incarnations that are in before but not in after, in name order.
-func departed(before, after []*feedv1.Instance, said []*feedv1.Departed) []*feedv1.Departed {
+func departed(before, after []*feedv1.Instance, proposed []*feedv1.Departed) []*feedv1.Departed {
 	var out []*feedv1.Departed
 	for _, old := range before {
 		stays := slices.ContainsFunc(after, func(i *feedv1.Instance) bool {
@@ -101,7 +101,7 @@ func departed(before, after []*feedv1.Instance, said []*feedv1.Departed) []*feed
 		if stays {
 			continue
 		}
-		released := slices.ContainsFunc(said, func(d *feedv1.Departed) bool {
+		released := slices.ContainsFunc(proposed, func(d *feedv1.Departed) bool {
 			return d.GetReleased() && d.GetName() == old.Name && d.GetIncarnation() == old.Incarnation
 		})
 		out = append(out, &feedv1.Departed{Name: old.Name, Incarnation: old.Incarnation, Released: released})

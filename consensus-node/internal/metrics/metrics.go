@@ -22,25 +22,25 @@ type Metrics struct {
 	collectors []prometheus.Collector
 	Transport  *transport.Metrics
 
-	changes                          prometheus.Counter
-	walSync, walWrite                prometheus.Histogram
-	walBytes                         prometheus.Gauge
-	commit, rebalance, spill, write  prometheus.Histogram
-	defragment, image, hash, hashRev prometheus.Histogram
-	ranges, puts, deletes, txns      prometheus.Counter
-	putBytes                         prometheus.Gauge
-	granted, revoked                 prometheus.Counter
-	ttl                              prometheus.Histogram
-	compactPause, compactTotal       prometheus.Histogram
-	compactLast                      prometheus.Gauge
-	compactKeys                      prometheus.Counter
-	installing                       prometheus.Gauge
-	slow                             prometheus.Counter
-	applied                          [apply.Ops]outcomes
-	read                             outcomes
-	requests                         [backend.RequestKinds]outcomes
-	promoted                         prometheus.Counter
-	notPromoted                      *prometheus.CounterVec
+	changes                               prometheus.Counter
+	walSync, walWrite                     prometheus.Histogram
+	walBytes                              prometheus.Gauge
+	commit, rebalance, spill, write       prometheus.Histogram
+	defragment, dbSnapshot, hash, hashRev prometheus.Histogram
+	ranges, puts, deletes, txns           prometheus.Counter
+	putBytes                              prometheus.Gauge
+	granted, revoked                      prometheus.Counter
+	ttl                                   prometheus.Histogram
+	compactPause, compactTotal            prometheus.Histogram
+	compactLast                           prometheus.Gauge
+	compactKeys                           prometheus.Counter
+	installing                            prometheus.Gauge
+	slow                                  prometheus.Counter
+	applied                               [apply.Ops]outcomes
+	read                                  outcomes
+	requests                              [backend.RequestKinds]outcomes
+	promoted                              prometheus.Counter
+	notPromoted                           *prometheus.CounterVec
 }
 
 var (
@@ -120,7 +120,7 @@ func (m *Metrics) newDiskMetrics() {
 	m.spill = m.histogram(part+"spill_duration_seconds", "Time per commit that bbolt spent spilling pages.", disk)
 	m.write = m.histogram(part+"write_duration_seconds", "Time per commit that bbolt spent writing and syncing pages.", disk)
 	m.defragment = m.histogram("etcd_disk_backend_defrag_duration_seconds", "Duration of defragmentations.", doubling(0.1, 13))
-	m.image = m.histogram("etcd_disk_backend_snapshot_duration_seconds", "Time for which database snapshots were open.",
+	m.dbSnapshot = m.histogram("etcd_disk_backend_snapshot_duration_seconds", "Time for which database snapshots were open.",
 		doubling(0.01, 17))
 	m.hash = m.histogram("etcd_mvcc_hash_duration_seconds", "Time to hash the whole database.", doubling(0.01, 15))
 	m.hashRev = m.histogram("etcd_mvcc_hash_rev_duration_seconds", "Time to hash the keys up to a revision.", doubling(0.01, 15))

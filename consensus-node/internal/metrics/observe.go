@@ -31,7 +31,7 @@ func (m *Metrics) Committed(times store.CommitTimes) {
 func (m *Metrics) Defragmented(took time.Duration) { m.defragment.Observe(took.Seconds()) }
 
 // SnapshotClosed records how long a database snapshot was open.
-func (m *Metrics) SnapshotClosed(open time.Duration) { m.image.Observe(open.Seconds()) }
+func (m *Metrics) SnapshotClosed(open time.Duration) { m.dbSnapshot.Observe(open.Seconds()) }
 
 // LeaderChanged counts a change of leader.
 func (m *Metrics) LeaderChanged() { m.changes.Inc() }

@@ -105,8 +105,8 @@ func (p *Past) behind(main int64) int {
 	return n
 }
 
-// Told reports whether all changes have been consumed.
-func (p *Past) Told() bool { return len(p.changes) == 0 }
+// Drained reports whether all changes have been consumed.
+func (p *Past) Drained() bool { return len(p.changes) == 0 }
 
 // Next calls fn with the changes of each revision in turn. If fn returns false, Next stops and the
 // next call starts at that revision. reached is the revision up to which fn has consumed all

@@ -22,8 +22,8 @@ type Store interface {
 	Reader() (Reader, error)
 	// ForEach visits a bucket's committed rows in key order.
 	ForEach(bucket string, fn func(key, value []byte) error) error
-	// Image opens a verified database snapshot that includes everything applied before the call.
-	Image(ctx context.Context) (raftnode.Image, error)
+	// DBSnapshot opens a verified database snapshot that includes everything applied before the call.
+	DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error)
 	// Install replaces the database with a received snapshot.
 	Install(path string) error
 	// Flush waits until everything applied is durable.
@@ -58,8 +58,8 @@ func (d database) Reader() (Reader, error) {
 	return r, nil
 }
 
-func (d database) Image(ctx context.Context) (raftnode.Image, error) {
-	opened, err := d.Store.Image(ctx)
+func (d database) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
+	opened, err := d.Store.DBSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (d database) Image(ctx context.Context) (raftnode.Image, error) {
 		opened.Close()
 		return nil, err
 	}
-	return image{opened}, nil
+	return dbSnapshot{opened}, nil
 }
 
 // CheckRows is the [store.RowCheck] of a node's database. It returns the error that restoring the
@@ -88,18 +88,18 @@ func (l rowsOnly) Rows(bucket string, fn func(key, value []byte) error) error {
 	return l.rows(bucket, fn)
 }
 
-// image adapts a store.Image to raftnode.Image.
-type image struct{ *store.Image }
+// dbSnapshot adapts a store.DBSnapshot to raftnode.DBSnapshot.
+type dbSnapshot struct{ *store.DBSnapshot }
 
-func (i image) Metadata() *raftpb.SnapshotMetadata {
+func (i dbSnapshot) Metadata() *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{
 		Index: new(i.Index), Term: new(i.Term), ConfState: i.ConfState,
 	}
 }
 
-func (i image) Size() int64 { return i.Image.Size }
+func (i dbSnapshot) Size() int64 { return i.DBSnapshot.Size }
 
-func (i image) Close() error {
-	i.Image.Close()
+func (i dbSnapshot) Close() error {
+	i.DBSnapshot.Close()
 	return nil
 }

@@ -77,9 +77,9 @@ func RingState(view *apply.View) outbox.State {
 	}
 }
 
-// Image opens a consistent database snapshot.
-func (n *Node) Image(ctx context.Context) (raftnode.Image, error) {
-	return n.cfg.Store.Image(ctx)
+// DBSnapshot opens a consistent database snapshot.
+func (n *Node) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
+	return n.cfg.Store.DBSnapshot(ctx)
 }
 
 // Durable returns the database's fsynced consistent index.

@@ -212,12 +212,12 @@ func TestSnapshotInstall(t *testing.T) {
 		entries = append(entries, entry(t, i, 1, put(t, i, "k")))
 	}
 	require.NoError(t, source.node.Apply(entries))
-	image, err := source.node.Image(t.Context())
+	dbSnapshot, err := source.node.DBSnapshot(t.Context())
 	require.NoError(t, err)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "incoming")
-	writeImage(t, path, image)
-	require.NoError(t, image.Close())
+	writeSnapshot(t, path, dbSnapshot)
+	require.NoError(t, dbSnapshot.Close())
 	source.close()
 
 	b := start(t, dir)
@@ -226,7 +226,7 @@ func TestSnapshotInstall(t *testing.T) {
 	b.raft.index = 5
 	old, err := b.node.Current()
 	require.NoError(t, err)
-	cursor := b.ring.Cursor(outbox.Speaker{Leadership: func() outbox.Leadership { return outbox.Leadership{} }}, 1<<20)
+	cursor := b.ring.Cursor(outbox.Origin{Leadership: func() outbox.Leadership { return outbox.Leadership{} }}, 1<<20)
 	revision := make(chan int64, 1)
 	go func() {
 		view, err := b.node.Linearize(t.Context())
@@ -273,11 +273,11 @@ func TestIdleViewsFollowCommits(t *testing.T) {
 	}, 10*time.Second, time.Millisecond)
 }
 
-func writeImage(t *testing.T, path string, image io.WriterTo) {
+func writeSnapshot(t *testing.T, path string, dbSnapshot io.WriterTo) {
 	t.Helper()
 	f, err := os.Create(filepath.Clean(path))
 	require.NoError(t, err)
-	_, err = image.WriteTo(f)
+	_, err = dbSnapshot.WriteTo(f)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 }
@@ -308,12 +308,12 @@ func TestACompactionGoesOnAfterACrash(t *testing.T) {
 	require.NoError(t, b.node.Apply([]*raftpb.Entry{entry(t, index, 1,
 		&journalv1.Command{Id: 2, Command: &journalv1.Command_Compact{Compact: encoded(t, compact)}})}))
 	require.NoError(t, b.store.Flush(t.Context()))
-	image := filepath.Join(source, "db")
+	dbSnapshot := filepath.Join(source, "db")
 	steps := 0
 	for {
 		// The process is killed here: the next one has the file as it is now.
 		dir := t.TempDir()
-		data, err := os.ReadFile(image)
+		data, err := os.ReadFile(dbSnapshot)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "db"), data, 0o600))
 		resumed := start(t, dir)

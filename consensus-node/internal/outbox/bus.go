@@ -23,7 +23,7 @@ type BusPublisher struct {
 	Bus      bus.Bus
 	Ring     *Ring
 	Interest *Interest
-	Speaker  Speaker
+	Origin   Origin
 	Raft     *raftnode.Node
 	// Always makes a follower publish too.
 	Always bool
@@ -35,7 +35,7 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	if p.Bus == nil {
 		return nil
 	}
-	subject, leaseSubject := bus.ChangesSubject(p.Speaker.ClusterID), bus.LeasesSubject(p.Speaker.ClusterID)
+	subject, leaseSubject := bus.ChangesSubject(p.Origin.ClusterID), bus.LeasesSubject(p.Origin.ClusterID)
 	var leases Leases
 	var keys Keys
 	leaderChanged := make(chan struct{}, 1)
@@ -44,13 +44,13 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	defer signalling.Wait()
 	// After a lost message, assume that a hub has watchers.
 	hubs, err := p.Bus.Subscribe(
-		bus.WatchedSubject(p.Speaker.ClusterID), func(bus.Message) { p.Interest.Heard() }, func(bus.Cause) { p.Interest.Heard() })
+		bus.WatchedSubject(p.Origin.ClusterID), func(bus.Message) { p.Interest.Heard() }, func(bus.Cause) { p.Interest.Heard() })
 	if err != nil {
 		return fmt.Errorf("bus: %w", err)
 	}
 	defer func() { _ = hubs.Unsubscribe() }() // no message can be lost any more
-	publishes := func() bool { return p.Always || p.Raft.Status().Leader == p.Speaker.MemberID }
-	Publish(ctx, p.Ring.BusCursor(p.Speaker, p.Bus.PayloadBytesMax), p.Interest, publishes, leaderChanged, func(message *feedv1.Message) {
+	publishes := func() bool { return p.Always || p.Raft.Status().Leader == p.Origin.MemberID }
+	Publish(ctx, p.Ring.BusCursor(p.Origin, p.Bus.PayloadBytesMax), p.Interest, publishes, leaderChanged, func(message *feedv1.Message) {
 		span := publishSpan(ctx, p.Tracer, subject, message)
 		var header bus.Header
 		if span != nil {

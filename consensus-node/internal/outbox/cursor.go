@@ -20,8 +20,8 @@ type Leadership struct {
 	Leader uint64 // 0 if no leader is known
 }
 
-// Speaker identifies the publisher.
-type Speaker struct {
+// Origin identifies the publisher.
+type Origin struct {
 	ClusterID uint64
 	MemberID  uint64
 	// Run changes at each start of the process.
@@ -33,7 +33,7 @@ type Speaker struct {
 // Cursor reads a Ring for one subscriber. It is not safe for concurrent use.
 type Cursor struct {
 	ring     *Ring
-	speaker  Speaker
+	origin   Origin
 	bytesMax int
 	carries  func() int // returns the bus's payload limit; nil if bytesMax is fixed
 
@@ -44,19 +44,19 @@ type Cursor struct {
 
 // Cursor returns a cursor at the ring's current state. Messages carry at most bytesMax bytes of
 // revisions. A single larger revision is announced without a body, and the subscriber fetches it.
-func (r *Ring) Cursor(speaker Speaker, bytesMax int) *Cursor {
+func (r *Ring) Cursor(origin Origin, bytesMax int) *Cursor {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return &Cursor{
-		ring: r, speaker: speaker, bytesMax: bytesMax,
+		ring: r, origin: origin, bytesMax: bytesMax,
 		revision: r.state.Head, leaseSequence: r.state.LeaseSequence, resets: r.resets,
 	}
 }
 
 // BusCursor returns a cursor that calls carries before each message to get the bus's payload limit.
 // A quarter of the limit is reserved for fields other than the revisions.
-func (r *Ring) BusCursor(speaker Speaker, carries func() int) *Cursor {
-	c := r.Cursor(speaker, 0)
+func (r *Ring) BusCursor(origin Origin, carries func() int) *Cursor {
+	c := r.Cursor(origin, 0)
 	c.carries = carries
 	return c
 }
@@ -189,7 +189,7 @@ func (c *Cursor) head(m *feedv1.Message) {
 // sign writes the format version and the publisher's identity and Raft state into m.
 func (c *Cursor) sign(m *feedv1.Message) {
 	m.Version = Version
-	m.ClusterId, m.Publisher, m.PublisherRun = c.speaker.ClusterID, c.speaker.MemberID, c.speaker.Run
-	leadership := c.speaker.Leadership()
+	m.ClusterId, m.Publisher, m.PublisherRun = c.origin.ClusterID, c.origin.MemberID, c.origin.Run
+	leadership := c.origin.Leadership()
 	m.Term, m.Leader, m.HasLeader = leadership.Term, leadership.Leader, leadership.Leader != 0
 }

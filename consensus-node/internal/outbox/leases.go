@@ -10,16 +10,16 @@ import (
 // woken by every put. It forwards lease changes and sequence jumps immediately, and the current
 // sequence and revision at least every HeartbeatInterval while messages arrive. It is not safe for
 // concurrent use.
-type Leases struct{ said time.Time }
+type Leases struct{ sentAt time.Time }
 
 // Of returns the message to send for m, or nil if there is none. It does not modify m.
 func (l *Leases) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
 	// Use half the interval, so that a slightly early heartbeat is not dropped and the gap doubled.
-	due := now.Sub(l.said) >= HeartbeatInterval/2
+	due := now.Sub(l.sentAt) >= HeartbeatInterval/2
 	if !due && !m.GetReset_() && m.GetLeaseSequence() == m.GetPreviousLeaseSequence() {
 		return nil
 	}
-	l.said = now
+	l.sentAt = now
 	return &feedv1.Message{
 		Version: m.GetVersion(), ClusterId: m.GetClusterId(), Publisher: m.GetPublisher(), PublisherRun: m.GetPublisherRun(),
 		Term: m.GetTerm(), HeadRevision: m.GetHeadRevision(), CompactRevision: m.GetCompactRevision(),
@@ -31,17 +31,17 @@ func (l *Leases) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
 
 // Keys filters lease changes out of one cursor's messages, so that they do not wake a subscriber
 // that needs only keys. It is not safe for concurrent use.
-type Keys struct{ said time.Time }
+type Keys struct{ sentAt time.Time }
 
 // Of returns the message to send for m, or nil if there is none. It does not modify m. While
 // messages arrive, it forwards the current revision and sequence at least every HeartbeatInterval.
 func (k *Keys) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
-	due := now.Sub(k.said) >= HeartbeatInterval/2
+	due := now.Sub(k.sentAt) >= HeartbeatInterval/2
 	leases := m.GetLeaseSequence() != m.GetPreviousLeaseSequence()
 	if leases && !due && !m.GetReset_() && m.GetLastRevision() == m.GetPreviousRevision() {
 		return nil
 	}
-	k.said = now
+	k.sentAt = now
 	if !leases {
 		return m
 	}

@@ -13,7 +13,7 @@ import (
 // A follower of leases alone hears of each change of a lease, and otherwise as often as a heartbeat comes, whatever is written.
 func TestLeaseFollowersHearOfLeases(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 1}, 1<<20)
-	cursor := ring.Cursor(speaker(), 1<<10)
+	cursor := ring.Cursor(origin(), 1<<10)
 	var leases outbox.Leases
 	now := time.Unix(1000, 0)
 	head, sequence := int64(1), uint64(0)
@@ -61,7 +61,7 @@ func TestLeaseFollowersHearOfLeases(t *testing.T) {
 // A follower of keys alone hears of each revision without the changes of leases beside it, and of those alone as seldom as a heartbeat comes.
 func TestKeyFollowersHearOfKeys(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 1}, 1<<20)
-	cursor := ring.Cursor(speaker(), 1<<10)
+	cursor := ring.Cursor(origin(), 1<<10)
 	var keys outbox.Keys
 	now := time.Unix(1000, 0)
 	head, sequence := int64(1), uint64(0)
@@ -119,7 +119,7 @@ func TestLeaseChangesAreToldAgain(t *testing.T) {
 	}
 	ring.Append(outbox.State{Head: 3, LeaseSequence: 14}, revisions(2, 3, 10), changes)
 	for after, from := range map[uint64]uint64{12: 12, 10: 10, 7: 10, 14: 14, 20: 14} {
-		cursor := ring.Cursor(speaker(), 1<<10)
+		cursor := ring.Cursor(origin(), 1<<10)
 		cursor.LeasesAfter(after)
 		m, _ := cursor.Next()
 		if from == 14 {

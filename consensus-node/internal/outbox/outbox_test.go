@@ -15,8 +15,8 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-func speaker() outbox.Speaker {
-	return outbox.Speaker{
+func origin() outbox.Origin {
+	return outbox.Origin{
 		ClusterID: 7, MemberID: 1, Run: 9,
 		Leadership: func() outbox.Leadership { return outbox.Leadership{Term: 2, Leader: 1} },
 	}
@@ -57,7 +57,7 @@ func TestBetweenCutsRuns(t *testing.T) {
 
 func TestCursorGivesContiguousIntervals(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 10}, 1<<20)
-	cursor := ring.Cursor(speaker(), 250)
+	cursor := ring.Cursor(origin(), 250)
 	message, changed := cursor.Next()
 	require.Nil(t, message)
 	ring.Append(outbox.State{Head: 15, Compact: 3}, revisions(11, 15, 90), nil)
@@ -80,7 +80,7 @@ func TestCursorGivesContiguousIntervals(t *testing.T) {
 
 func TestCursorBehindTheRingIsToldWithoutBody(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{}, 500)
-	cursor := ring.Cursor(speaker(), 10_000)
+	cursor := ring.Cursor(origin(), 10_000)
 	ring.Append(outbox.State{Head: 100}, revisions(1, 100, 90), nil)
 	from, to := ring.Span()
 	require.Greater(t, from, int64(90))
@@ -97,7 +97,7 @@ func TestCursorBehindTheRingIsToldWithoutBody(t *testing.T) {
 
 func TestLargeRevisionIsAnnouncedAlone(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{}, 1<<20)
-	cursor := ring.Cursor(speaker(), 100)
+	cursor := ring.Cursor(origin(), 100)
 	ring.Append(outbox.State{Head: 1}, revisions(1, 1, 5000), nil)
 	ring.Append(outbox.State{Head: 2}, revisions(2, 2, 10), nil)
 	message, _ := cursor.Next()
@@ -111,7 +111,7 @@ func TestLargeRevisionIsAnnouncedAlone(t *testing.T) {
 func TestBusIsAskedWhatItCarries(t *testing.T) {
 	carries := 20_000
 	ring := outbox.NewRing(outbox.State{}, 1<<20)
-	cursor := ring.BusCursor(speaker(), func() int { return carries })
+	cursor := ring.BusCursor(origin(), func() int { return carries })
 	told := func() (messages, bodyLess int) {
 		state := ring.State()
 		list := append(revisions(state.Head+1, state.Head+1, 5000), revisions(state.Head+2, state.Head+10, 200)...)
@@ -145,7 +145,7 @@ func TestBusIsAskedWhatItCarries(t *testing.T) {
 
 func TestLeaseSequenceIsGapFreeOrShowsItsHole(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{LeaseSequence: 4}, 1000)
-	cursor := ring.Cursor(speaker(), 1000)
+	cursor := ring.Cursor(origin(), 1000)
 	ring.Append(outbox.State{LeaseSequence: 6}, nil, []*feedv1.LeaseChange{{Sequence: 5}, {Sequence: 6}})
 	message, _ := cursor.Next()
 	require.EqualValues(t, 4, message.GetPreviousLeaseSequence())
@@ -176,7 +176,7 @@ func TestLeaseSequenceIsGapFreeOrShowsItsHole(t *testing.T) {
 
 func TestResetComesBeforeAnythingElse(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 5}, 1000)
-	cursor := ring.Cursor(speaker(), 1000)
+	cursor := ring.Cursor(origin(), 1000)
 	ring.Append(outbox.State{Head: 6}, revisions(6, 6, 1), nil)
 	ring.Reset(outbox.State{Head: 50, Compact: 40, LeaseSequence: 3})
 	ring.Append(outbox.State{Head: 51, LeaseSequence: 3}, revisions(51, 51, 1), nil)
@@ -190,15 +190,15 @@ func TestResetComesBeforeAnythingElse(t *testing.T) {
 func TestPublishHeartbeatsAndTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ring := outbox.NewRing(outbox.State{}, 1000)
-		var speaks atomic.Bool
+		var publishes atomic.Bool
 		turned := make(chan struct{}, 1)
 		got := make(chan *feedv1.Message, 100)
 		ctx, cancel := context.WithCancel(t.Context())
-		go outbox.Publish(ctx, ring.Cursor(speaker(), 1000), outbox.NewInterest(), speaks.Load, turned, func(m *feedv1.Message) { got <- m })
+		go outbox.Publish(ctx, ring.Cursor(origin(), 1000), outbox.NewInterest(), publishes.Load, turned, func(m *feedv1.Message) { got <- m })
 		ring.Append(outbox.State{Head: 1}, revisions(1, 1, 1), nil)
 		synctest.Wait()
 		require.Empty(t, got)
-		speaks.Store(true)
+		publishes.Store(true)
 		turned <- struct{}{}
 		synctest.Wait()
 		require.Len(t, got, 1, "a heartbeat at once")
@@ -219,7 +219,7 @@ func TestStreamStartsWithItsPosition(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 3}, 1000)
 	stop := errors.New("enough")
 	var got []*feedv1.Message
-	err := outbox.Stream(t.Context(), ring.Cursor(speaker(), 1000), func(m *feedv1.Message) error {
+	err := outbox.Stream(t.Context(), ring.Cursor(origin(), 1000), func(m *feedv1.Message) error {
 		got = append(got, m)
 		if len(got) == 2 {
 			return stop
@@ -244,7 +244,7 @@ func gather(t *testing.T, test func(g *gathering)) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &gathering{ring: outbox.NewRing(outbox.State{}, 1<<20), interest: outbox.NewInterest(), got: make(chan *feedv1.Message, 1000)}
 		ctx, cancel := context.WithCancel(t.Context())
-		go outbox.Publish(ctx, g.ring.Cursor(speaker(), 1000), g.interest, func() bool { return true }, nil, func(m *feedv1.Message) { g.got <- m })
+		go outbox.Publish(ctx, g.ring.Cursor(origin(), 1000), g.interest, func() bool { return true }, nil, func(m *feedv1.Message) { g.got <- m })
 		synctest.Wait()
 		<-g.got // the first word
 		test(g)

@@ -16,14 +16,14 @@ import (
 //
 // A failed send drops the message. Subscribers detect the gap and fetch the missing changes.
 func Publish(
-	ctx context.Context, cursor *Cursor, interest *Interest, speaks func() bool, turned <-chan struct{}, send func(*feedv1.Message),
+	ctx context.Context, cursor *Cursor, interest *Interest, publishes func() bool, turned <-chan struct{}, send func(*feedv1.Message),
 ) {
 	timer := time.NewTimer(clock.Next(HeartbeatInterval))
 	defer timer.Stop()
 	spoke := false
 	gathered := cursor.revision // changes up to this revision are sent without further delay
 	for {
-		if !speaks() {
+		if !publishes() {
 			cursor.Skip()
 			spoke = false
 		} else if !spoke {

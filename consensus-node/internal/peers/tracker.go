@@ -81,7 +81,7 @@ func (t *Tracker) Sync() error {
 	peers := map[uint64][]string{}
 	for i, m := range members {
 		if m.ID == self {
-			t.Disk.Store.SetTurn(i, len(members)) // stagger commits, so that they never delay a quorum
+			t.Disk.Store.SetCommitSlot(i, len(members)) // stagger commits, so that they never delay a quorum
 		}
 		peers[m.ID] = m.PeerURLs
 	}

@@ -20,7 +20,7 @@ const groupBytesMax = 8 << 20
 type appendWork struct {
 	msg      *raftpb.Message
 	snapshot *receivedSnapshot // set with a message that carries a snapshot
-	cut      *wal.SnapshotMark
+	cut      *wal.SnapshotRecord
 }
 
 // appender batches append work into groups. The append goroutine owns it.
@@ -32,7 +32,7 @@ type appender struct {
 	written   raftpb.HardState  // the latest written to the log
 	unsynced  bool              // the log holds entries, a term or a vote that may not be durable
 	responses []*raftpb.Message
-	told      acknowledged
+	sentAcks  acknowledged
 }
 
 func startAppender(n *Node) *appender {
@@ -186,7 +186,7 @@ func (a *appender) write() error {
 	}
 	responses := a.responses
 	a.responses = nil
-	a.n.deliver(responses, &a.told)
+	a.n.deliver(responses, &a.sentAcks)
 	return nil
 }
 
@@ -225,9 +225,9 @@ func (a *appender) votesDiffer() bool {
 	return a.hard != nil && (a.hard.GetTerm() != a.written.GetTerm() || a.hard.GetVote() != a.written.GetVote())
 }
 
-func (a *appender) cut(m wal.SnapshotMark) error {
+func (a *appender) cut(m wal.SnapshotRecord) error {
 	n := a.n
-	if err := n.cfg.Log.MarkSnapshot(m); err != nil {
+	if err := n.cfg.Log.RecordSnapshot(m); err != nil {
 		return err
 	}
 	a.unsynced = false // the snapshot record synced everything before it
@@ -258,7 +258,7 @@ func mergeable(m *raftpb.Message) bool {
 }
 
 // deliver passes local responses to the loop and the others to the transport.
-func (n *Node) deliver(msgs []*raftpb.Message, told *acknowledged) {
+func (n *Node) deliver(msgs []*raftpb.Message, sentAcks *acknowledged) {
 	var own, others []*raftpb.Message
 	for _, m := range msgs {
 		if m.GetTo() == n.cfg.ID {
@@ -267,7 +267,7 @@ func (n *Node) deliver(msgs []*raftpb.Message, told *acknowledged) {
 			others = append(others, m)
 		}
 	}
-	if others = told.news(others); len(others) > 0 {
+	if others = sentAcks.news(others); len(others) > 0 {
 		n.markEager(others)
 		n.transport.Send(others)
 	}

@@ -23,7 +23,9 @@ func (w *wire) Send(msgs []*raftpb.Message) {
 	}
 }
 
-func (w *wire) SendSnapshot(context.Context, *raftpb.Message, Image, func() bool) error { return nil }
+func (w *wire) SendSnapshot(context.Context, *raftpb.Message, DBSnapshot, func() bool) error {
+	return nil
+}
 
 func appendMsg(term, vote, commit uint64, entries []*raftpb.Entry, responses ...*raftpb.Message) appendWork {
 	return appendWork{msg: &raftpb.Message{

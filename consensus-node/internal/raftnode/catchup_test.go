@@ -69,13 +69,13 @@ func (s *sends) times() []time.Time {
 }
 
 // An image that does not arrive is sent again after pauses that grow, and once it can arrive it does.
-func TestLostImagesAreSentAgainAfterPauses(t *testing.T) {
+func TestLostSnapshotsAreSentAgainAfterPauses(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, shortLog)
 		away := aside(t, c)
 		var tried sends
 		c.net.set(func() {
-			c.net.image = func(context.Context) error {
+			c.net.dbSnapshot = func(context.Context) error {
 				tried.mu.Lock()
 				defer tried.mu.Unlock()
 				tried.at = append(tried.at, time.Now())
@@ -91,7 +91,7 @@ func TestLostImagesAreSentAgainAfterPauses(t *testing.T) {
 			require.GreaterOrEqual(t, at[i].Sub(at[i-1]), snapshotPause(i))
 		}
 		c.mustPut("y") // the others go on meanwhile
-		c.net.set(func() { c.net.image = nil })
+		c.net.set(func() { c.net.dbSnapshot = nil })
 		time.Sleep(snapshotPauseMost)
 		c.mustPut("z")
 		require.Len(t, c.agree().Rows, 63)
@@ -99,7 +99,7 @@ func TestLostImagesAreSentAgainAfterPauses(t *testing.T) {
 }
 
 // Members that take no image, however many there are, keep none from another member while the next attempts at them wait.
-func TestRefusedImagesHoldUpNobodyElse(t *testing.T) {
+func TestRefusedSnapshotsHoldUpNobodyElse(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 7, shortLog)
 		c.mustPut("a")
@@ -141,7 +141,7 @@ func TestDeposedLeaderStopsSending(t *testing.T) {
 		away := aside(t, c)
 		var tried sends
 		c.net.set(func() {
-			c.net.image = func(ctx context.Context) error {
+			c.net.dbSnapshot = func(ctx context.Context) error {
 				tried.mu.Lock()
 				tried.at = append(tried.at, time.Now())
 				tried.mu.Unlock()
@@ -157,7 +157,7 @@ func TestDeposedLeaderStopsSending(t *testing.T) {
 		for len(tried.times()) == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
-		c.net.set(func() { c.net.image = nil })
+		c.net.set(func() { c.net.dbSnapshot = nil })
 		var to uint64
 		for _, m := range c.members {
 			if m != old && m != away {
@@ -178,7 +178,7 @@ func TestDeposedLeaderStopsSending(t *testing.T) {
 
 // A member needs one image, however much is written until it arrives: the log stays until the member has all that came since, which is more than
 // raft has in flight.
-func TestOneImageIsEnoughUnderWrites(t *testing.T) {
+func TestOneSnapshotIsEnoughUnderWrites(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, func(cfg *Config) { cfg.LogBytesKept = 1 << 20 })
 		c.mustPut("a")
@@ -237,7 +237,7 @@ func TestTheLogIsKeptForWhoGains(t *testing.T) {
 }
 
 // An image is sent as fast as it goes from when nothing is committed until it is there.
-func TestAnImageThatWritesWaitForIsUrgent(t *testing.T) {
+func TestASnapshotThatWritesWaitForIsUrgent(t *testing.T) {
 	for _, c := range []struct {
 		size   int
 		dies   bool // one of the others, while the image is on its way
@@ -271,7 +271,7 @@ func TestAnImageThatWritesWaitForIsUrgent(t *testing.T) {
 }
 
 // More than the log may hold is written while an image is on its way. The member needs another one, which must not take as long.
-func TestASecondImageIsUrgent(t *testing.T) {
+func TestASecondSnapshotIsUrgent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, func(cfg *Config) { cfg.LogBytesKept, cfg.LogBytesMax = 1<<20, 4<<20 })
 		c.mustPut("a")
@@ -290,8 +290,8 @@ func TestASecondImageIsUrgent(t *testing.T) {
 		<-held
 		write()
 		c.net.set(func() { // the second is lost once
-			c.net.image = func(context.Context) error {
-				c.net.set(func() { c.net.image = nil })
+			c.net.dbSnapshot = func(context.Context) error {
+				c.net.set(func() { c.net.dbSnapshot = nil })
 				return errors.New("lost")
 			}
 		})

@@ -56,8 +56,8 @@ type network struct {
 	cut    map[[2]uint64]bool
 	// filter, if set, sees each message before it is sent; false takes it out.
 	filter func(m *raftpb.Message) bool
-	// image, if set, is what becomes of images that are sent.
-	image func(ctx context.Context) error
+	// dbSnapshot, if set, is what becomes of images that are sent.
+	dbSnapshot func(ctx context.Context) error
 	// refuses are members that take no image.
 	refuses map[uint64]bool
 	// held, if set, holds images up on their way: each says so, and goes on when the channel is closed.
@@ -122,14 +122,14 @@ func (w *network) node(id uint64) *Node {
 	return nil
 }
 
-func (l *link) SendSnapshot(ctx context.Context, m *raftpb.Message, img Image, urgent func() bool) error {
+func (l *link) SendSnapshot(ctx context.Context, m *raftpb.Message, img DBSnapshot, urgent func() bool) error {
 	w := l.net
 	w.mu.Lock()
-	lost, to, image, held := w.cut[[2]uint64{l.from, m.GetTo()}], w.nodes[m.GetTo()], w.image, w.held
+	lost, to, dbSnapshot, held := w.cut[[2]uint64{l.from, m.GetTo()}], w.nodes[m.GetTo()], w.dbSnapshot, w.held
 	refused := w.refuses[m.GetTo()]
 	w.mu.Unlock()
-	if image != nil {
-		return image(ctx)
+	if dbSnapshot != nil {
+		return dbSnapshot(ctx)
 	}
 	if refused {
 		return errors.New("refused")
@@ -143,7 +143,7 @@ func (l *link) SendSnapshot(ctx context.Context, m *raftpb.Message, img Image, u
 	if lost || node == nil {
 		return errors.New("unreachable")
 	}
-	path := IncomingImage(to.dir, m.GetSnapshot().GetMetadata().GetIndex())
+	path := IncomingSnapshot(to.dir, m.GetSnapshot().GetMetadata().GetIndex())
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -256,9 +256,9 @@ func (m *member) start(bootstrap []raft.Peer) {
 // mend does what the assembly does at a start: an image for which the log has a mark, and which is not installed, takes the database's place.
 func (m *member) mend() {
 	if mark := m.log.durable.mark.Index; m.state.durable.Index < mark {
-		image, err := readImage(IncomingImage(m.dir, mark))
+		dbSnapshot, err := readSnapshot(IncomingSnapshot(m.dir, mark))
 		require.NoError(m.c.t, err)
-		m.state.durable = image
+		m.state.durable = dbSnapshot
 		m.state.crash()
 	}
 	require.NoError(m.c.t, RemoveIncoming(m.dir))

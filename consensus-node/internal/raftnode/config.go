@@ -73,7 +73,7 @@ type Config struct {
 
 	// Mark, Entries and HardState are the log's content at startup (zero for a new log). Entries
 	// must follow Mark.Index without a gap.
-	Mark      wal.SnapshotMark
+	Mark      wal.SnapshotRecord
 	Entries   []*raftpb.Entry
 	HardState *raftpb.HardState
 	// Applied, AppliedTerm and ConfState come from a single database transaction (zero for a new

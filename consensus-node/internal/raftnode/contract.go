@@ -17,9 +17,9 @@ type Log interface {
 	// hard state if it is not empty. If sync is set, they and all earlier appends are durable on
 	// return. Append does not retain its arguments.
 	Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync bool) error
-	// MarkSnapshot durably records that the log starts after m.Index. If the log ends before
+	// RecordSnapshot durably records that the log starts after m.Index. If the log ends before
 	// m.Index or has a different term there, all its entries are discarded.
-	MarkSnapshot(m wal.SnapshotMark) error
+	RecordSnapshot(m wal.SnapshotRecord) error
 	// Release frees the space of entries at or below index, which a snapshot record must cover.
 	Release(index uint64) error
 	// Confirm makes everything durable and protects the last record, so that corruption in it can
@@ -30,25 +30,25 @@ type Log interface {
 var _ Log = (*wal.Log)(nil)
 
 // Applier is the replicated state machine and its database. Apply and InstallSnapshot are called
-// from one goroutine. Image and Durable may be called concurrently from any goroutine.
+// from one goroutine. DBSnapshot and Durable may be called concurrently from any goroutine.
 type Applier interface {
 	// Apply applies committed entries in order; entries without data are internal to Raft. It must
 	// not retain or modify them. An error is fatal: the state machine is deterministic, so a retry
 	// would fail too.
 	Apply(entries []*raftpb.Entry) error
 	// InstallSnapshot replaces the whole state with the database snapshot at path, which snap
-	// describes. The file is verified, durable and named by [IncomingImage]. The Applier takes
+	// describes. The file is verified, durable and named by [IncomingSnapshot]. The Applier takes
 	// ownership of it, for example by renaming it over the database. The new database must be
 	// durable on return.
 	InstallSnapshot(ctx context.Context, snap *raftpb.SnapshotMetadata, path string) error
-	// Image opens a consistent database snapshot for sending.
-	Image(ctx context.Context) (Image, error)
+	// DBSnapshot opens a consistent database snapshot for sending.
+	DBSnapshot(ctx context.Context) (DBSnapshot, error)
 	// Durable returns the consistent index of the last durable database transaction.
 	Durable() uint64
 }
 
-// Image is a database snapshot as of one transaction.
-type Image interface {
+// DBSnapshot is a database snapshot as of one transaction.
+type DBSnapshot interface {
 	// Metadata returns the index, term and ConfState, read in the transaction that WriteTo streams.
 	Metadata() *raftpb.SnapshotMetadata
 	// Size returns the number of bytes that WriteTo writes.
@@ -65,7 +65,7 @@ type Transport interface {
 	// SendSnapshot streams img, described by the MsgSnap m, and returns nil once the receiver has
 	// installed it. It does not close img. While urgent returns true, the transfer may bypass rate
 	// limits.
-	SendSnapshot(ctx context.Context, m *raftpb.Message, img Image, urgent func() bool) error
+	SendSnapshot(ctx context.Context, m *raftpb.Message, img DBSnapshot, urgent func() bool) error
 }
 
 // Hooks report the progress of writes, for tracing, and of snapshot installations, for tests. Nil

@@ -21,7 +21,7 @@ import (
 
 // logContent is what a log holds; entries is never changed in place.
 type logContent struct {
-	mark    wal.SnapshotMark
+	mark    wal.SnapshotRecord
 	entries []*raftpb.Entry
 	hard    *raftpb.HardState
 }
@@ -81,7 +81,7 @@ func (l *testLog) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync boo
 	return nil
 }
 
-func (l *testLog) MarkSnapshot(m wal.SnapshotMark) error {
+func (l *testLog) RecordSnapshot(m wal.SnapshotRecord) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m.Index < l.now.mark.Index {
@@ -246,7 +246,7 @@ func (s *testState) InstallSnapshot(_ context.Context, meta *raftpb.SnapshotMeta
 	if s.failAt != nil {
 		return s.failAt
 	}
-	t, err := readImage(path)
+	t, err := readSnapshot(path)
 	if err != nil {
 		return err
 	}
@@ -262,7 +262,7 @@ func (s *testState) InstallSnapshot(_ context.Context, meta *raftpb.SnapshotMeta
 	return os.Remove(path)
 }
 
-func readImage(path string) (t tables, err error) {
+func readSnapshot(path string) (t tables, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return t, err
@@ -270,7 +270,7 @@ func readImage(path string) (t tables, err error) {
 	return t, gob.NewDecoder(bytes.NewReader(b)).Decode(&t)
 }
 
-func (s *testState) Image(context.Context) (Image, error) {
+func (s *testState) DBSnapshot(context.Context) (DBSnapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.flush()
@@ -279,7 +279,7 @@ func (s *testState) Image(context.Context) (Image, error) {
 		return nil, err
 	}
 	d := s.durable
-	return &testImage{
+	return &testSnapshot{
 		meta: &raftpb.SnapshotMetadata{Index: &d.Index, Term: &d.Term, ConfState: d.confState()},
 		data: b.Bytes(),
 	}, nil
@@ -340,15 +340,15 @@ func (s *testState) snapshot() tables {
 	return t
 }
 
-type testImage struct {
+type testSnapshot struct {
 	meta *raftpb.SnapshotMetadata
 	data []byte
 }
 
-func (i *testImage) Metadata() *raftpb.SnapshotMetadata { return i.meta }
-func (i *testImage) Size() int64                        { return int64(len(i.data)) }
-func (i *testImage) Close() error                       { return nil }
-func (i *testImage) WriteTo(w io.Writer) (int64, error) {
+func (i *testSnapshot) Metadata() *raftpb.SnapshotMetadata { return i.meta }
+func (i *testSnapshot) Size() int64                        { return int64(len(i.data)) }
+func (i *testSnapshot) Close() error                       { return nil }
+func (i *testSnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(i.data)
 	return int64(n), err
 }

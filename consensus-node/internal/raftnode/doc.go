@@ -23,7 +23,7 @@
 //     changes that it accepts.
 //   - Before New, open the database and read its index, term and ConfState from one transaction. If
 //     the database is behind the log's snapshot record, first replace it with the snapshot that
-//     [IncomingImage] names.
+//     [IncomingSnapshot] names.
 //   - The [Transport] must not block in Send or modify messages.
 //   - After ReadIndex, wait until the local state has applied the index before reading.
 //

@@ -15,10 +15,10 @@ const (
 	PartialSuffix = ".partial"
 )
 
-// IncomingImage returns the path in dir of the received snapshot for index. If the database is
+// IncomingSnapshot returns the path in dir of the received snapshot for index. If the database is
 // behind the log's snapshot record at startup, the node stopped between writing the record and
 // installing the snapshot, and the snapshot with the record's index must replace the database.
-func IncomingImage(dir string, index uint64) string {
+func IncomingSnapshot(dir string, index uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%s%016x%s", incomingPrefix, index, incomingSuffix))
 }
 
@@ -31,8 +31,8 @@ func RemoveIncoming(dir string) error {
 	}
 	for _, e := range names {
 		name := e.Name()
-		image := strings.HasSuffix(name, incomingSuffix) || strings.HasSuffix(name, PartialSuffix)
-		if !strings.HasPrefix(name, incomingPrefix) || !image || e.IsDir() {
+		dbSnapshot := strings.HasSuffix(name, incomingSuffix) || strings.HasSuffix(name, PartialSuffix)
+		if !strings.HasPrefix(name, incomingPrefix) || !dbSnapshot || e.IsDir() {
 			continue
 		}
 		if err := os.Remove(filepath.Join(dir, name)); err != nil {

@@ -125,7 +125,7 @@ func (n *Node) tick() {
 		n.leaveSlowLog()
 	}
 	n.loop.called.ticks++
-	n.tickImages()
+	n.tickSnapshots()
 	n.release()
 	n.tickReads()
 	n.repeatTransfer()

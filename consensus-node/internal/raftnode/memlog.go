@@ -16,7 +16,7 @@ import (
 // a returned slice are never overwritten, because truncation copies.
 type memlog struct {
 	mu        sync.Mutex
-	mark      wal.SnapshotMark // the entry before the first
+	mark      wal.SnapshotRecord // the entry before the first
 	entries   []*raftpb.Entry
 	bytes     uint64 // total entryBytes of entries
 	hardState *raftpb.HardState
@@ -158,7 +158,7 @@ func (l *memlog) append(entries []*raftpb.Entry) {
 }
 
 // reset empties the log and makes it start after m.
-func (l *memlog) reset(m wal.SnapshotMark) {
+func (l *memlog) reset(m wal.SnapshotRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mark, l.entries, l.bytes = m, nil, 0
@@ -166,7 +166,7 @@ func (l *memlog) reset(m wal.SnapshotMark) {
 
 // cut drops the entries up to index, which must be applied, and returns the snapshot record that
 // replaces them.
-func (l *memlog) cut(index uint64) wal.SnapshotMark {
+func (l *memlog) cut(index uint64) wal.SnapshotRecord {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if index <= l.mark.Index || index > l.last() {
@@ -179,7 +179,7 @@ func (l *memlog) cut(index uint64) wal.SnapshotMark {
 	}
 	// Copy to a new array, so that the dropped entries can be garbage collected.
 	l.entries = append(make([]*raftpb.Entry, 0, 2*(uint64(len(l.entries))-n)), l.entries[n:]...)
-	l.mark = wal.SnapshotMark{Index: index, Term: term}
+	l.mark = wal.SnapshotRecord{Index: index, Term: term}
 	return l.mark
 }
 

@@ -118,12 +118,12 @@ func (n *Node) Inherited(
 // first, with the latest time of all.
 func (n *Node) gather(ctx context.Context, own time.Duration, since <-chan time.Duration, others int) (time.Duration, error) {
 	enough := (others + 1) / 2
-	var told []time.Duration
+	var reports []time.Duration
 	var late <-chan time.Time
-	for len(told) < others {
+	for len(reports) < others {
 		select {
 		case at := <-since:
-			if told = append(told, at); len(told) == enough {
+			if reports = append(reports, at); len(reports) == enough {
 				timer := time.NewTimer(n.cfg.Tick)
 				defer timer.Stop()
 				late = timer.C
@@ -140,8 +140,8 @@ func (n *Node) gather(ctx context.Context, own time.Duration, since <-chan time.
 	if enough == 0 {
 		return own, nil
 	}
-	slices.Sort(told)
-	return max(own, told[enough-1]), nil
+	slices.Sort(reports)
+	return max(own, reports[enough-1]), nil
 }
 
 // askSilence retries until the member responds, because it may not know the new term yet.

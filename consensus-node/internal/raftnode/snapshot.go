@@ -35,7 +35,7 @@ type receivedSnapshot struct {
 }
 
 // ReceiveSnapshot offers Raft the database snapshot at path, described by the MsgSnap m. The file
-// must be verified, durable and named by [IncomingImage]. It returns:
+// must be verified, durable and named by [IncomingSnapshot]. It returns:
 //
 //   - nil once the snapshot is installed. The file no longer exists.
 //   - [ErrSnapshotRefused] if the snapshot is not accepted. The caller still owns the file.
@@ -134,7 +134,7 @@ func (n *Node) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSnapsho
 		return nil, errors.New("raft accepted a snapshot without a database file")
 	}
 	began := time.Now()
-	if err := n.cfg.Log.MarkSnapshot(snapshotMark(meta)); err != nil {
+	if err := n.cfg.Log.RecordSnapshot(snapshotMark(meta)); err != nil {
 		return nil, err
 	}
 	if err := n.step(SnapshotMarked); err != nil {
@@ -149,8 +149,8 @@ func (n *Node) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSnapsho
 	return w, nil
 }
 
-func snapshotMark(meta *raftpb.SnapshotMetadata) wal.SnapshotMark {
-	return wal.SnapshotMark{Index: meta.GetIndex(), Term: meta.GetTerm(), ConfState: meta.GetConfState()}
+func snapshotMark(meta *raftpb.SnapshotMetadata) wal.SnapshotRecord {
+	return wal.SnapshotRecord{Index: meta.GetIndex(), Term: meta.GetTerm(), ConfState: meta.GetConfState()}
 }
 
 // awaitInstall waits until the snapshot is installed.
@@ -174,7 +174,7 @@ func (n *Node) step(s SnapshotStep) error {
 // sendSnapshot starts sending a snapshot to the recipient of m.
 func (n *Node) sendSnapshot(m *raftpb.Message) {
 	to, sending := m.GetTo(), n.loop.sending
-	if _, busy := sending[to]; busy || n.imagesOpen() >= snapshotSendersMax {
+	if _, busy := sending[to]; busy || n.snapshotsOpen() >= snapshotSendersMax {
 		n.raw.ReportSnapshot(to, raft.SnapshotFailure) // Raft retries after a heartbeat
 		return
 	}
@@ -184,7 +184,7 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	sending[to] = 0
 	delete(n.loop.catchUps, to)
 	if n.stepper != nil {
-		n.stepper.images = append(n.stepper.images, &Sending{s: n.stepper, raft: m})
+		n.stepper.dbSnapshots = append(n.stepper.dbSnapshots, &Sending{s: n.stepper, raft: m})
 		return
 	}
 	if n.loop.leading == nil {
@@ -192,7 +192,7 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	}
 	leading := n.loop.leading
 	n.senders.Go(func() {
-		err := n.sendImage(leading, m)
+		err := n.sendDBSnapshot(leading, m)
 		if err != nil && leading.Err() == nil {
 			n.pauseSending(leading, to, err)
 		}
@@ -200,8 +200,8 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	})
 }
 
-// imagesOpen returns the number of snapshots being sent, excluding those in backoff.
-func (n *Node) imagesOpen() (count int) {
+// snapshotsOpen returns the number of snapshots being sent, excluding those in backoff.
+func (n *Node) snapshotsOpen() (count int) {
 	for _, index := range n.loop.sending {
 		if index != nothingHeld {
 			count++
@@ -215,10 +215,10 @@ func (n *Node) imagesOpen() (count int) {
 // Raft resets its activity flags.
 const shortTicks = 3
 
-// tickImages marks outgoing snapshots as urgent if nothing can commit until one arrives, or if a
+// tickSnapshots marks outgoing snapshots as urgent if nothing can commit until one arrives, or if a
 // member fell behind the log again while catching up from a snapshot, which could otherwise repeat
 // forever.
-func (n *Node) tickImages() {
+func (n *Node) tickSnapshots() {
 	l := &n.loop
 	if l.calm++; len(l.sending)+len(l.catchUps) > 0 {
 		l.calm = 0
@@ -294,9 +294,9 @@ func (n *Node) endSends() {
 	}
 }
 
-// sendImage opens a database snapshot and sends it with its own index, term and membership.
-func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
-	own, img, err := n.openImage(ctx, m)
+// sendDBSnapshot opens a database snapshot and sends it with its own index, term and membership.
+func (n *Node) sendDBSnapshot(ctx context.Context, m *raftpb.Message) (err error) {
+	own, img, err := n.openDBSnapshot(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -310,10 +310,10 @@ func (n *Node) sendImage(ctx context.Context, m *raftpb.Message) (err error) {
 	return nil
 }
 
-// openImage opens a database snapshot for Raft's MsgSnap m and returns it with the message to send.
+// openDBSnapshot opens a database snapshot for Raft's MsgSnap m and returns it with the message to send.
 // The caller must close the snapshot.
-func (n *Node) openImage(ctx context.Context, m *raftpb.Message) (*raftpb.Message, Image, error) {
-	img, err := n.applier.Image(ctx)
+func (n *Node) openDBSnapshot(ctx context.Context, m *raftpb.Message) (*raftpb.Message, DBSnapshot, error) {
+	img, err := n.applier.DBSnapshot(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a database snapshot: %w", err)
 	}

@@ -111,7 +111,7 @@ func TestStartRefusesWhatDoesNotBelongTogether(t *testing.T) {
 			"the database is ahead of the log, which has no snapshot record for it (database at index 9, log holds 1 to 8)",
 		},
 		"database behind": {
-			Config{Applied: 4, Mark: wal.SnapshotMark{Index: 5, Term: 2}},
+			Config{Applied: 4, Mark: wal.SnapshotRecord{Index: 5, Term: 2}},
 			"the database ends before the log begins",
 		},
 		"gap": {Config{Entries: append(entries(1, 3), entries(5, 6)...)}, "the log has entry 5 where entry 4 was expected"},

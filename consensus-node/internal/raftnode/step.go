@@ -19,10 +19,10 @@ type Stepper struct {
 	n      *Node
 	append *appender
 	// installing is the append work that is waiting for its snapshot to be installed.
-	installing appendWork
-	install    *installWork
-	images     []*Sending
-	fatal      error // first failure, possibly of a loop step nested in another step
+	installing  appendWork
+	install     *installWork
+	dbSnapshots []*Sending
+	fatal       error // first failure, possibly of a loop step nested in another step
 }
 
 // NewStepper returns a Stepper for a node that is not running, and runs its first step. queue is
@@ -291,8 +291,8 @@ type Sending struct {
 
 // Sendings returns the snapshots that Raft has requested since the last call.
 func (s *Stepper) Sendings() []*Sending {
-	all := s.images
-	s.images = nil
+	all := s.dbSnapshots
+	s.dbSnapshots = nil
 	return all
 }
 
@@ -301,7 +301,9 @@ func (w *Sending) To() uint64 { return w.raft.GetTo() }
 
 // Open opens the snapshot and returns it with the message to send. The caller must close the
 // snapshot.
-func (w *Sending) Open() (*raftpb.Message, Image, error) { return w.s.n.openImage(w.s.n.ctx, w.raft) }
+func (w *Sending) Open() (*raftpb.Message, DBSnapshot, error) {
+	return w.s.n.openDBSnapshot(w.s.n.ctx, w.raft)
+}
 
 // Done reports the result to Raft. A nil err means that the receiver installed the snapshot.
 func (w *Sending) Done(err error) error {

@@ -216,7 +216,7 @@ func createLog(p Plan, dir string, clusterID uint64, c *conversion) error {
 	if err != nil {
 		return err
 	}
-	err = log.MarkSnapshot(wal.SnapshotMark{Index: c.index(), Term: firstTerm, ConfState: c.confState()})
+	err = log.RecordSnapshot(wal.SnapshotRecord{Index: c.index(), Term: firstTerm, ConfState: c.confState()})
 	if err == nil {
 		err = log.Confirm()
 	}

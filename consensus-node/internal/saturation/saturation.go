@@ -14,16 +14,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// lookEvery is the sampling interval. The kernel counts in hundredths of a second.
-const lookEvery = 200 * time.Millisecond
+// checkInterval is the sampling interval. The kernel counts in hundredths of a second.
+const checkInterval = 200 * time.Millisecond
 
-// Saturation starts at a utilization of saturatedFrom and ends after spareLooks consecutive samples
+// Saturation starts at a utilization of saturatedFrom and ends after spareChecks consecutive samples
 // below spareBelow. The hysteresis is needed because batching, and clients that pause briefly,
 // leave the CPUs slightly idle.
 const (
 	saturatedFrom = 0.9
 	spareBelow    = 0.75
-	spareLooks    = 3
+	spareChecks   = 3
 )
 
 // Times holds the cumulative busy and idle time of a set of CPUs, in seconds.
@@ -65,7 +65,7 @@ func (m *Meter) Run(ctx context.Context) error {
 func (m *Meter) follow(ctx context.Context) {
 	defer m.saturated.Store(false)
 	left := 0 // samples until saturation ends
-	for last := m.times(); clock.Pause(ctx, lookEvery) == nil; {
+	for last := m.times(); clock.Pause(ctx, checkInterval) == nil; {
 		select {
 		case <-m.asked:
 		default:
@@ -78,7 +78,7 @@ func (m *Meter) follow(ctx context.Context) {
 		busy, idle := now.BusyS-last.BusyS, now.IdleS-last.IdleS
 		left = max(0, left-1)
 		if busy > 0 && busy >= share*(busy+idle) {
-			left = spareLooks
+			left = spareChecks
 		}
 		m.saturated.Store(left > 0)
 		last = now

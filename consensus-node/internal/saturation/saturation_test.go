@@ -24,7 +24,7 @@ func TestMeter(t *testing.T) {
 			synctest.Wait()
 			m.Saturated()
 			times.Store(&Times{times.Load().BusyS + busyS, times.Load().IdleS + idleS})
-			time.Sleep(lookEvery)
+			time.Sleep(checkInterval)
 			synctest.Wait()
 			return m.Saturated()
 		}
@@ -35,7 +35,7 @@ func TestMeter(t *testing.T) {
 		require.True(t, after(95, 5))
 		for range 2 {
 			require.True(t, after(80, 20), "in between it stays")
-			for range spareLooks - 1 {
+			for range spareChecks - 1 {
 				require.True(t, after(70, 30), "a moment's rest")
 			}
 		}

@@ -126,7 +126,7 @@ func (m *machine) open() error {
 		return err
 	}
 	mark := state.Snapshot.Index
-	if w.mutation == lostImage {
+	if w.mutation == lostSnapshot {
 		mark = 0
 	}
 	if err := m.db.open(mark); err != nil {
@@ -175,7 +175,7 @@ func (m *machine) open() error {
 func (m *machine) clock() time.Duration { return time.Duration(m.w.now) * time.Second }
 
 // SendSnapshot implements raftnode.Transport; a stepper's images are sent by the simulation.
-func (wire) SendSnapshot(context.Context, *raftpb.Message, raftnode.Image, func() bool) error {
+func (wire) SendSnapshot(context.Context, *raftpb.Message, raftnode.DBSnapshot, func() bool) error {
 	panic("sent by the simulation")
 }
 
@@ -307,8 +307,10 @@ func (m *machine) InstallSnapshot(ctx context.Context, meta *raftpb.SnapshotMeta
 	return m.point()
 }
 
-// Image implements raftnode.Applier.
-func (m *machine) Image(ctx context.Context) (raftnode.Image, error) { return m.node.Image(ctx) }
+// DBSnapshot implements raftnode.Applier.
+func (m *machine) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
+	return m.node.DBSnapshot(ctx)
+}
 
 // Durable implements raftnode.Applier.
 func (m *machine) Durable() uint64 {
@@ -361,13 +363,13 @@ func (l *memberLog) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync b
 	return m.point()
 }
 
-// MarkSnapshot implements raftnode.Log.
-func (l *memberLog) MarkSnapshot(s wal.SnapshotMark) error {
+// RecordSnapshot implements raftnode.Log.
+func (l *memberLog) RecordSnapshot(s wal.SnapshotRecord) error {
 	if err := l.m.point(); err != nil {
 		return err
 	}
 	l.m.w.note(l.m, evMark, s.Index, s.Term, 0)
-	if err := l.log.MarkSnapshot(s); err != nil {
+	if err := l.log.RecordSnapshot(s); err != nil {
 		return err
 	}
 	l.synced()

@@ -38,7 +38,7 @@ type database interface {
 	// crash ends the process; landed of the waiting batches were committed all the same.
 	crash(landed int)
 	// payload reads an image for sending, receive puts it durably beside the database and returns its path, discard removes it.
-	payload(img raftnode.Image) (any, error)
+	payload(img raftnode.DBSnapshot) (any, error)
 	receive(index uint64, payload any) (string, error)
 	discard(path string)
 }
@@ -117,7 +117,7 @@ func (p *picture) apply(b *store.Batch, torn bool) {
 type memory struct {
 	committed, now *picture
 	waiting        []store.Batch
-	images         map[string]*picture // received, by path; they survive a crash
+	dbSnapshots    map[string]*picture // received, by path; they survive a crash
 	generation     uint64
 	torn           bool // a mutation
 	durable        func()
@@ -126,7 +126,7 @@ type memory struct {
 var _ database = (*memory)(nil)
 
 func newMemory(durable func()) *memory {
-	return &memory{committed: newPicture(), now: newPicture(), images: map[string]*picture{}, durable: durable}
+	return &memory{committed: newPicture(), now: newPicture(), dbSnapshots: map[string]*picture{}, durable: durable}
 }
 
 // Apply implements node.Store.
@@ -153,17 +153,17 @@ func (m *memory) ForEach(bucket string, fn func(key, value []byte) error) error 
 	return nil
 }
 
-// Image implements node.Store.
-func (m *memory) Image(context.Context) (raftnode.Image, error) {
+// DBSnapshot implements node.Store.
+func (m *memory) DBSnapshot(context.Context) (raftnode.DBSnapshot, error) {
 	if err := m.commit(-1); err != nil {
 		return nil, err
 	}
-	return pictureImage{m.committed.clone()}, nil
+	return pictureSnapshot{m.committed.clone()}, nil
 }
 
 // Install implements node.Store.
 func (m *memory) Install(path string) error {
-	p := m.images[path]
+	p := m.dbSnapshots[path]
 	switch {
 	case p == nil:
 		return fmt.Errorf("no image %s", path)
@@ -176,8 +176,8 @@ func (m *memory) Install(path string) error {
 }
 
 func (m *memory) take(path string) {
-	p := m.images[path]
-	delete(m.images, path)
+	p := m.dbSnapshots[path]
+	delete(m.dbSnapshots, path)
 	m.committed, m.now, m.waiting = p.clone(), p, nil
 	m.generation++
 }
@@ -189,10 +189,10 @@ func (m *memory) Flush(context.Context) error { return m.commit(-1) }
 func (m *memory) Durable() uint64 { return m.committed.index }
 
 func (m *memory) open(mark uint64) error {
-	if path := raftnode.IncomingImage("", mark); mark > 0 && m.images[path] != nil && m.committed.index < mark {
+	if path := raftnode.IncomingSnapshot("", mark); mark > 0 && m.dbSnapshots[path] != nil && m.committed.index < mark {
 		m.take(path)
 	}
-	clear(m.images)
+	clear(m.dbSnapshots)
 	return nil
 }
 
@@ -223,24 +223,24 @@ func (m *memory) crash(landed int) {
 	m.now, m.waiting = m.committed.clone(), nil
 }
 
-func (m *memory) payload(img raftnode.Image) (any, error) { return img.(pictureImage).p, nil }
+func (m *memory) payload(img raftnode.DBSnapshot) (any, error) { return img.(pictureSnapshot).p, nil }
 
 func (m *memory) receive(index uint64, payload any) (string, error) {
-	path := raftnode.IncomingImage("", index)
-	m.images[path] = payload.(*picture).clone()
+	path := raftnode.IncomingSnapshot("", index)
+	m.dbSnapshots[path] = payload.(*picture).clone()
 	return path, nil
 }
 
-func (m *memory) discard(path string) { delete(m.images, path) }
+func (m *memory) discard(path string) { delete(m.dbSnapshots, path) }
 
-type pictureImage struct{ p *picture }
+type pictureSnapshot struct{ p *picture }
 
-func (i pictureImage) Metadata() *raftpb.SnapshotMetadata {
+func (i pictureSnapshot) Metadata() *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{Index: new(i.p.index), Term: new(i.p.term), ConfState: i.p.conf}
 }
-func (i pictureImage) Size() int64  { return int64(len(i.p.revs)) }
-func (i pictureImage) Close() error { return nil }
-func (i pictureImage) WriteTo(io.Writer) (int64, error) {
+func (i pictureSnapshot) Size() int64  { return int64(len(i.p.revs)) }
+func (i pictureSnapshot) Close() error { return nil }
+func (i pictureSnapshot) WriteTo(io.Writer) (int64, error) {
 	return 0, errors.New("a picture is handed over as it is")
 }
 

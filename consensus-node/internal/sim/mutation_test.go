@@ -21,8 +21,8 @@ const (
 	reusedReadIDs
 	// unknownIsRefused says "not proposed" where the outcome is open.
 	unknownIsRefused
-	// lostImage forgets at the start the image that the log's mark needs.
-	lostImage
+	// lostSnapshot forgets at the start the image that the log's mark needs.
+	lostSnapshot
 )
 
 // mutations are the broken rules, and within how many seeds the simulation must see each. Where that takes rare chances, tune makes them less
@@ -41,8 +41,8 @@ var mutations = []struct {
 	{"reads before it has applied", readBeforeApplied, 50, asDrawn},
 	{"uses ids of reads again", reusedReadIDs, 50, asDrawn},
 	{"refuses what is open", unknownIsRefused, 100, asDrawn},
-	{"forgets a received image", lostImage, 200, func(f *Faults) {
-		// Images all the time, and processes that end while they install them.
+	{"forgets a received image", lostSnapshot, 200, func(f *Faults) {
+		// DBSnapshots all the time, and processes that end while they install them.
 		f.SnapshotCount, f.CatchUpEntries, f.Partition, f.Pause, f.Kill, f.Every, f.Voters = 1, 1, 4, 4, 6, 2*tickMoments, 3
 	}},
 }

@@ -14,7 +14,7 @@ type packet struct {
 	due, order uint64
 	from, to   uint64
 	msg        *raftpb.Message
-	image      any // with msg, the MsgSnap that names it
+	dbSnapshot any // with msg, the MsgSnap that names it
 	sending    *sending
 	answer     bool // to sending
 	err        error

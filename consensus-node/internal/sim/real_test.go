@@ -41,9 +41,9 @@ func (d *onDisk) open(mark uint64) error {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		image := raftnode.IncomingImage(d.dir, mark)
-		if _, err := os.Stat(image); err == nil && meta.Index < mark {
-			if err := os.Rename(image, d.path()); err != nil {
+		dbSnapshot := raftnode.IncomingSnapshot(d.dir, mark)
+		if _, err := os.Stat(dbSnapshot); err == nil && meta.Index < mark {
+			if err := os.Rename(dbSnapshot, d.path()); err != nil {
 				return err
 			}
 		}
@@ -69,9 +69,9 @@ func (d *onDisk) Apply(b store.Batch) error {
 	return d.Store.Apply(b)
 }
 
-// Image implements node.Store. It commits first, as the real one does.
-func (d *onDisk) Image(ctx context.Context) (raftnode.Image, error) {
-	img, err := d.Store.Image(ctx)
+// DBSnapshot implements node.Store. It commits first, as the real one does.
+func (d *onDisk) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
+	img, err := d.Store.DBSnapshot(ctx)
 	d.waiting = 0
 	d.m.refresh()
 	return img, err
@@ -126,14 +126,14 @@ func (d *onDisk) crash(landed int) {
 	d.real, d.waiting = nil, 0
 }
 
-func (d *onDisk) payload(img raftnode.Image) (any, error) {
+func (d *onDisk) payload(img raftnode.DBSnapshot) (any, error) {
 	var b bytes.Buffer
 	_, err := img.WriteTo(&b)
 	return b.Bytes(), err
 }
 
 func (d *onDisk) receive(index uint64, payload any) (string, error) {
-	path := raftnode.IncomingImage(d.dir, index)
+	path := raftnode.IncomingSnapshot(d.dir, index)
 	return path, os.WriteFile(path, payload.([]byte), 0o600)
 }
 

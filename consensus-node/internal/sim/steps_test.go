@@ -15,7 +15,7 @@ const confirmAfter = tickMoments / 2
 // memberSteps are the steps that a process can take, each of which says whether there was anything to do.
 var memberSteps = [...]func(m *machine) (bool, error){
 	(*machine).stepDeliver, (*machine).stepTick, (*machine).stepAnswer, (*machine).stepAppend, (*machine).stepApply, (*machine).stepAsk,
-	(*machine).stepPack, (*machine).stepNode, (*machine).stepCommit, (*machine).stepImages, (*machine).stepReceipts, (*machine).stepLost, (*machine).stepRefused,
+	(*machine).stepPack, (*machine).stepNode, (*machine).stepCommit, (*machine).stepSnapshots, (*machine).stepReceipts, (*machine).stepLost, (*machine).stepRefused,
 	(*machine).stepConfirm, (*machine).stepPrepare,
 }
 
@@ -175,8 +175,8 @@ func (m *machine) stepCommit() (bool, error) {
 	return true, m.point()
 }
 
-// stepImages opens an image that raft wants sent, and sends it.
-func (m *machine) stepImages() (bool, error) {
+// stepSnapshots opens an image that raft wants sent, and sends it.
+func (m *machine) stepSnapshots() (bool, error) {
 	if len(m.outgoing) == 0 {
 		return false, nil
 	}
@@ -191,12 +191,12 @@ func (m *machine) stepImages() (bool, error) {
 	if err := errors.Join(err, img.Close()); err != nil {
 		return true, err
 	}
-	m.w.note(m, evImage, s.To(), msg.GetSnapshot().GetMetadata().GetIndex(), 0)
+	m.w.note(m, evSnapshot, s.To(), msg.GetSnapshot().GetMetadata().GetIndex(), 0)
 	f := &m.w.faults
 	if !m.w.healed && (m.w.net.cut[[2]uint64{m.id, s.To()}] || m.w.rng.Float64() < f.Drop) {
 		return true, s.Done(errLost)
 	}
-	m.w.net.put(&packet{from: m.id, to: s.To(), msg: msg, image: payload, sending: s}, 1+m.w.rng.Uint64N(1+f.DelayMax))
+	m.w.net.put(&packet{from: m.id, to: s.To(), msg: msg, dbSnapshot: payload, sending: s}, 1+m.w.rng.Uint64N(1+f.DelayMax))
 	return true, nil
 }
 
@@ -208,7 +208,7 @@ func (m *machine) receive(p *packet) error {
 		m.w.net.answer(p.sending, m.id, errLost)
 		return nil
 	}
-	path, err := m.db.receive(index, p.image)
+	path, err := m.db.receive(index, p.dbSnapshot)
 	if err != nil {
 		return err
 	}

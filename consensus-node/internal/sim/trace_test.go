@@ -29,22 +29,22 @@ const (
 	evCommit  // index
 	evInstall // index
 	evAsk
-	evPropose // index, term
-	evImage   // to, index
-	evReceive // from, index
-	evCompact // compact revision
-	evStart   // mark, last index, applied
-	evRefuse  // refused to start
-	evCrash   // 1 for a power cut
-	evPoint   // crash point
-	evFault   // kind, argument
-	evInvoke  // operation, type
-	evReturn  // operation, outcome, index
-	evRead    // operation, index
-	evLead    // term
-	evMember  // kind, member
-	evPrepare // a segment of the log
-	evFlip    // offset
+	evPropose  // index, term
+	evSnapshot // to, index
+	evReceive  // from, index
+	evCompact  // compact revision
+	evStart    // mark, last index, applied
+	evRefuse   // refused to start
+	evCrash    // 1 for a power cut
+	evPoint    // crash point
+	evFault    // kind, argument
+	evInvoke   // operation, type
+	evReturn   // operation, outcome, index
+	evRead     // operation, index
+	evLead     // term
+	evMember   // kind, member
+	evPrepare  // a segment of the log
+	evFlip     // offset
 	evHeal
 )
 

@@ -13,7 +13,7 @@ import (
 )
 
 // base is the committed state, read through one bbolt transaction that all Readers of a generation
-// share. The Store and each Reader and Image hold one reference.
+// share. The Store and each Reader and DBSnapshot hold one reference.
 //
 // A bbolt transaction is not safe for concurrent use, because a bucket lookup caches the bucket.
 // Reading from a bucket that was already looked up is safe: it modifies only atomic counters.

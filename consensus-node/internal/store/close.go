@@ -41,7 +41,7 @@ func (s *Store) flush(ctx context.Context) error {
 	return s.err
 }
 
-// Close commits pending changes, waits for all Readers and Images to be closed, and closes the
+// Close commits pending changes, waits for all Readers and DBSnapshots to be closed, and closes the
 // file. Scans in progress fail with ErrClosed. If ctx is done first, Close returns its error and
 // may be called again to keep waiting. The Store accepts no writes after the first call.
 func (s *Store) Close(ctx context.Context) error {

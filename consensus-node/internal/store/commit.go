@@ -87,15 +87,15 @@ func (s *Store) slot(after time.Time) time.Time {
 	return after.Add(time.Duration(interval - past))
 }
 
-// SetTurn assigns this store the commit slot number (from 0) out of a total of "of", one per
+// SetCommitSlot assigns this store the commit slot number (from 0) out of a total of "of", one per
 // replica. If the replicas' clocks agree, their commits are spread evenly over CommitInterval, so
 // most replicas are not committing at any given time. It may be called at any time.
-func (s *Store) SetTurn(number, of int) {
+func (s *Store) SetCommitSlot(number, of int) {
 	s.turn.Store(int64(s.opts.CommitInterval) / int64(max(of, 1)) * int64(number))
 }
 
-// Turn returns the offset of this store's commit slot from the multiples of CommitInterval.
-func (s *Store) Turn() time.Duration { return time.Duration(s.turn.Load()) }
+// CommitSlot returns the offset of this store's commit slot from the multiples of CommitInterval.
+func (s *Store) CommitSlot() time.Duration { return time.Duration(s.turn.Load()) }
 
 // full reports whether g should be committed because of its size alone.
 func (s *Store) full(g *generation) bool {

@@ -56,9 +56,9 @@ func TestReadersBesideCommitsAndInstalls(t *testing.T) {
 		for ; sourceAt < i+50; sourceAt++ {
 			require.NoError(t, source.Apply(crashEntry(sourceAt)))
 		}
-		path, image := imageFile(t, source)
+		path, dbSnapshot := snapshotFile(t, source)
 		require.NoError(t, s.Install(path))
-		i = image.Index + 1
+		i = dbSnapshot.Index + 1
 	}
 	close(stop)
 	group.Wait()

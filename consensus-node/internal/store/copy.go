@@ -141,7 +141,7 @@ func (w *chunkWriter) rest(took time.Duration) error {
 		return w.d.ctx.Err()
 	}
 	w.applied = applied
-	return clock.Pause(w.d.ctx, min(chunkRests*took, chunkRestMax))
+	return clock.Pause(w.d.ctx, min(chunkPauses*took, chunkPauseMax))
 }
 
 func (w *chunkWriter) abandon() {

@@ -55,10 +55,10 @@ func initialize(tx *bbolt.Tx) error {
 	)
 }
 
-// CreateFromImage writes the bytes of an Image to a new database at path and returns its metadata.
+// CreateFromSnapshot writes the bytes of a DBSnapshot to a new database at path and returns its metadata.
 // It returns a wrapped fs.ErrExist if path exists, and ErrForeign, ErrFormat or ErrCorrupt if the
 // input is not a complete, supported Holdfast snapshot. In those cases no database is created.
-func CreateFromImage(path string, image io.Reader) (meta Meta, err error) {
+func CreateFromSnapshot(path string, dbSnapshot io.Reader) (meta Meta, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
 			err = fs.ErrExist
@@ -71,7 +71,7 @@ func CreateFromImage(path string, image io.Reader) (meta Meta, err error) {
 			err = errors.Join(err, removeStale(temp))
 		}
 	}()
-	if err := writeDurably(temp, image); err != nil {
+	if err := writeDurably(temp, dbSnapshot); err != nil {
 		return Meta{}, fmt.Errorf("create database %s: %w", path, err)
 	}
 	if meta, err = ReadMeta(temp); err != nil {

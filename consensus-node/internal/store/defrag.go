@@ -21,11 +21,11 @@ const (
 	// time.
 	chunkBytes = 256 << 10
 	chunkKeys  = 500
-	// While entries are being applied, the copy pauses after each chunk for chunkRests times the
-	// chunk's duration. chunkRestMax caps the pause, because the duration includes waiting for a
+	// While entries are being applied, the copy pauses after each chunk for chunkPauses times the
+	// chunk's duration. chunkPauseMax caps the pause, because the duration includes waiting for a
 	// CPU.
-	chunkRests   = 3
-	chunkRestMax = 12 * time.Millisecond
+	chunkPauses   = 3
+	chunkPauseMax = 12 * time.Millisecond
 	// syncBytes is the interval between syncs of the copy. It limits the data that a log sync can
 	// queue behind.
 	syncBytes = 1 << 20
@@ -42,7 +42,7 @@ var errReplaced = errors.New("the database was replaced while it was being copie
 
 // Defragment rewrites the database without its free pages while Apply, commits and Readers
 // continue. Commits, but not Apply, wait while the last changes are copied and the files are
-// swapped. Existing Readers and Images keep the old file until the last one is closed. Concurrent
+// swapped. Existing Readers and DBSnapshots keep the old file until the last one is closed. Concurrent
 // calls run one at a time, and an Install restarts the copy.
 //
 // It needs disk space for a second copy. A crash leaves either the old or the new file intact, and
@@ -240,7 +240,7 @@ func (d *defragmentation) finish() error {
 		return err
 	}
 	start := time.Now()
-	if err := d.copyRest(); err != nil {
+	if err := d.copyPause(); err != nil {
 		return err
 	}
 	d.step("copied")
@@ -275,9 +275,9 @@ func (d *defragmentation) finish() error {
 	return nil
 }
 
-// copyRest brings the copy up to the last commit. The caller holds commitMu. The recorded rows are
+// copyPause brings the copy up to the last commit. The caller holds commitMu. The recorded rows are
 // all newer than the last round, so replaying them reproduces the source.
-func (d *defragmentation) copyRest() error {
+func (d *defragmentation) copyPause() error {
 	src, err := d.src.db.Begin(false)
 	if err != nil {
 		return err

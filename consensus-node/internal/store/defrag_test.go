@@ -255,7 +255,7 @@ func TestInstallDuringDefragment(t *testing.T) {
 	dir := t.TempDir()
 	source := open(t, filepath.Join(dir, "source"), testOptions())
 	applyEntries(t, source, 1, 500)
-	path, _ := imageFile(t, source)
+	path, _ := snapshotFile(t, source)
 	for _, at := range []string{"chunk", "round", "rows"} {
 		received := filepath.Join(dir, "received-"+at)
 		data, err := os.ReadFile(path)
@@ -387,12 +387,12 @@ func TestDefragmentMakesWay(t *testing.T) {
 			require.NoError(t, w.rest(took))
 			return time.Since(began)
 		}
-		require.Equal(t, chunkRests*time.Millisecond, rested(time.Millisecond))
+		require.Equal(t, chunkPauses*time.Millisecond, rested(time.Millisecond))
 		require.Zero(t, rested(time.Millisecond))
 		s.applied++
-		require.Equal(t, chunkRests*time.Millisecond, rested(time.Millisecond))
+		require.Equal(t, chunkPauses*time.Millisecond, rested(time.Millisecond))
 		s.applied++
-		require.Equal(t, chunkRestMax, rested(time.Second))
+		require.Equal(t, chunkPauseMax, rested(time.Second))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		w.d.ctx = ctx

@@ -13,7 +13,7 @@
 //     it.
 //   - A Reader is an immutable snapshot of committed and uncommitted changes. Opening and using one
 //     takes no lock that the writer holds.
-//   - An Image is a database snapshot from one bbolt transaction, which also supplies its index,
+//   - a DBSnapshot is a database snapshot from one bbolt transaction, which also supplies its index,
 //     term and ConfState.
 //   - Defragment rewrites the file without its free pages while the Store stays in use, and
 //     replaces the old file atomically. A crash leaves one of the two intact.
@@ -21,7 +21,7 @@
 //     the error. There is no retry, because after a failed fsync the kernel may treat lost pages as
 //     clean. The exception is a write that fails for lack of space, which is retried until space is
 //     available.
-//   - Image.Verify and VerifyFile check every page and row. Damage reports corruption that a
+//   - DBSnapshot.Verify and VerifyFile check every page and row. Damage reports corruption that a
 //     verification or a read found in the open file.
 //
 // # Caller requirements

@@ -9,7 +9,7 @@ import (
 
 // Install replaces the database with the snapshot file at path, which must be complete and on the
 // same file system. Pending changes are discarded, because the snapshot includes them. Existing
-// Readers and Images keep the old file until the last one is closed. Install must be called from
+// Readers and DBSnapshots keep the old file until the last one is closed. Install must be called from
 // the goroutine that calls Apply.
 //
 // An error before the rename leaves the Store and the file unchanged: ErrForeign, ErrFormat,

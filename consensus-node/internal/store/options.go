@@ -24,7 +24,7 @@ type Options struct {
 	// open. Open raises it to at least 64 KiB and twice the file's size.
 	MapBytes int
 	// CommitInterval is the longest a change waits for a commit to start. Timed commits start at
-	// wall-clock multiples of it, plus the offset set by SetTurn.
+	// wall-clock multiples of it, plus the offset set by SetCommitSlot.
 	CommitInterval time.Duration
 	// CommitOps and CommitBytes are the pending amounts that trigger an early commit.
 	CommitOps   int
@@ -37,17 +37,17 @@ type Options struct {
 	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool
 
-	// CheckRows, if set, is run by Image.Verify and Defragment.
+	// CheckRows, if set, is run by DBSnapshot.Verify and Defragment.
 	CheckRows RowCheck
 
 	// OnDurable is called after each commit, Install and Defragment, in order, with the new Durable
-	// index. It may call Reader. It must not block or call Apply, Flush, Image, Install or Close.
+	// index. It may call Reader. It must not block or call Apply, Flush, DBSnapshot, Install or Close.
 	OnDurable func(index uint64)
 	// ObserveCommit and ObserveDefragment, if set, receive the duration of each commit and each
-	// successful Defragment. ObserveImage receives how long each Image was open. None may block.
+	// successful Defragment. ObserveSnapshot receives how long each DBSnapshot was open. None may block.
 	ObserveCommit     func(CommitTimes)
 	ObserveDefragment func(time.Duration)
-	ObserveImage      func(time.Duration)
+	ObserveSnapshot   func(time.Duration)
 	// OnFailure is called at most once, with the Store's fatal error, on the goroutine that hit it.
 	OnFailure func(error)
 	// OnDamage is called each time damage is found; see Store.Damage. It must not block.

@@ -21,7 +21,7 @@ type Store struct {
 	view       atomic.Pointer[view] // nil once closed
 	generation atomic.Uint64
 	durable    atomic.Uint64
-	turn       atomic.Int64 // see Turn
+	turn       atomic.Int64 // see CommitSlot
 	bytes      atomic.Int64 // size of uncommitted changes in memory
 	grows      atomic.Int64 // their estimated size in the database
 	size       atomic.Int64
@@ -178,7 +178,7 @@ func (s *Store) Apply(b Batch) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.waitForRoom(memory); err != nil {
+	if err := s.waitForCapacity(memory); err != nil {
 		return err
 	}
 	g := s.cur
@@ -214,8 +214,8 @@ const (
 	spareShare = 4
 )
 
-// waitForRoom waits until a batch of the given size can be accepted. It releases mu while waiting.
-func (s *Store) waitForRoom(bytes int) error {
+// waitForCapacity waits until a batch of the given size can be accepted. It releases mu while waiting.
+func (s *Store) waitForCapacity(bytes int) error {
 	for {
 		switch {
 		case s.err != nil:

@@ -136,7 +136,7 @@ func TestCommitsInTurns(t *testing.T) {
 			opts := testOptions()
 			opts.CommitInterval = interval
 			s := open(t, filepath.Join(t.TempDir(), "db"), opts)
-			s.SetTurn(i, stores)
+			s.SetCommitSlot(i, stores)
 			began[i] = make(chan time.Time, 2)
 			s.opts.OnDurable = func(uint64) { began[i] <- time.Now() }
 			defer func() { require.NoError(t, s.Close(t.Context())) }()
@@ -156,10 +156,10 @@ func TestTurns(t *testing.T) {
 	for _, of := range []int{1, 3, 5, 1000} {
 		seen := map[time.Duration]bool{}
 		for number := range of {
-			s.SetTurn(number, of)
-			require.GreaterOrEqual(t, s.Turn(), time.Duration(0))
-			require.Less(t, s.Turn(), time.Second)
-			seen[s.Turn()] = true
+			s.SetCommitSlot(number, of)
+			require.GreaterOrEqual(t, s.CommitSlot(), time.Duration(0))
+			require.Less(t, s.CommitSlot(), time.Second)
+			seen[s.CommitSlot()] = true
 			for _, ns := range []int64{0, 1, 999_999_999, 1_000_000_000, 1_796_000_000_123_456_789} {
 				wait := s.slot(time.Unix(0, ns)).Sub(time.Unix(0, ns))
 				require.Greater(t, wait, time.Duration(0))
@@ -189,8 +189,8 @@ func TestFailedCommitEndsTheStore(t *testing.T) {
 	// It is over, and says so each time.
 	require.Equal(t, err, s.Apply(Batch{Index: 3, Term: 1}))
 	require.Equal(t, err, s.Flush(t.Context()))
-	_, imageErr := s.Image(t.Context())
-	require.ErrorIs(t, imageErr, err)
+	_, snapshotErr := s.DBSnapshot(t.Context())
+	require.ErrorIs(t, snapshotErr, err)
 	require.Equal(t, uint64(1), s.Durable())
 	_, valueErr := reader(t, s).Value(rev(3, 0))
 	require.NoError(t, valueErr, "what was applied can be read until the process ends")

@@ -52,7 +52,7 @@ func (s *Store) Damage() error {
 //
 // It returns ctx's error, ErrClosed, or an error that wraps ErrCorrupt, which Store.Damage reports
 // from then on.
-func (i *Image) Verify(ctx context.Context) error {
+func (i *DBSnapshot) Verify(ctx context.Context) error {
 	if i.closed.Load() {
 		return ErrClosed
 	}
@@ -84,13 +84,13 @@ func (i *Image) Verify(ctx context.Context) error {
 
 // verifyCurrent verifies all that has been applied.
 func (s *Store) verifyCurrent(ctx context.Context) error {
-	image, err := s.Image(ctx)
+	dbSnapshot, err := s.DBSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	image.observe = nil // not a snapshot
-	defer image.Close()
-	return image.Verify(ctx)
+	dbSnapshot.observe = nil // not a snapshot
+	defer dbSnapshot.Close()
+	return dbSnapshot.Verify(ctx)
 }
 
 // VerifyFile checks that a node could start from the database at path, without changing the file,

@@ -167,12 +167,12 @@ func TestAHealthyStoreAlwaysVerifies(t *testing.T) {
 func TestACanceledVerificationIsNoDamage(t *testing.T) {
 	t.Parallel()
 	s := open(t, writeDamaged(t, large(t)), testOptions())
-	image, err := s.Image(t.Context())
+	dbSnapshot, err := s.DBSnapshot(t.Context())
 	require.NoError(t, err)
-	defer image.Close()
+	defer dbSnapshot.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.ErrorIs(t, image.Verify(ctx), context.Canceled)
+	require.ErrorIs(t, dbSnapshot.Verify(ctx), context.Canceled)
 	require.NoError(t, s.Damage())
 }
 

@@ -129,12 +129,12 @@ func (s *state) confState() *raftpb.ConfState {
 	return cs
 }
 
-type stateImage struct {
+type stateSnapshot struct {
 	meta *raftpb.SnapshotMetadata
 	data []byte
 }
 
-func (s *state) Image(context.Context) (raftnode.Image, error) {
+func (s *state) DBSnapshot(context.Context) (raftnode.DBSnapshot, error) {
 	b := s.encode()
 	var t table
 	if err := gob.NewDecoder(bytes.NewReader(b)).Decode(&t); err != nil {
@@ -144,13 +144,13 @@ func (s *state) Image(context.Context) (raftnode.Image, error) {
 	if err := proto.Unmarshal(t.Conf, cs); err != nil {
 		return nil, err
 	}
-	return &stateImage{&raftpb.SnapshotMetadata{Index: &t.Index, Term: &t.Term, ConfState: cs}, b}, nil
+	return &stateSnapshot{&raftpb.SnapshotMetadata{Index: &t.Index, Term: &t.Term, ConfState: cs}, b}, nil
 }
 
-func (i *stateImage) Metadata() *raftpb.SnapshotMetadata { return i.meta }
-func (i *stateImage) Size() int64                        { return int64(len(i.data)) }
-func (i *stateImage) Close() error                       { return nil }
-func (i *stateImage) WriteTo(w io.Writer) (int64, error) {
+func (i *stateSnapshot) Metadata() *raftpb.SnapshotMetadata { return i.meta }
+func (i *stateSnapshot) Size() int64                        { return int64(len(i.data)) }
+func (i *stateSnapshot) Close() error                       { return nil }
+func (i *stateSnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(i.data)
 	return int64(n), err
 }
@@ -238,14 +238,14 @@ func TestMembersOverGRPC(t *testing.T) {
 	}
 	put := func(value string) {
 		t.Helper()
-		const patience = 5 * time.Second // a leader that is just replaced may lose what it took
+		const timeout = 5 * time.Second // a leader that is just replaced may lose what it took
 		var proposed time.Time
 		eventually(t, value[:min(len(value), 9)]+" is applied", func() bool {
 			if slices.ContainsFunc(members, func(m *real) bool { return slices.Contains(m.state.values(), value) }) {
 				return true
 			}
 			for _, m := range members {
-				if time.Since(proposed) < patience {
+				if time.Since(proposed) < timeout {
 					break
 				}
 				if _, err := m.node.Propose(t.Context(), []byte(value)); err == nil {

@@ -14,12 +14,12 @@ type Metrics struct {
 	disconnected                                           *prometheus.CounterVec
 	sentBytes, receivedBytes, sentFailures, receivedFailed *prometheus.CounterVec
 	roundTrip                                              *prometheus.HistogramVec
-	sends, receives                                        imageMetrics
-	imageSaved, imageSynced                                prometheus.Histogram
+	sends, receives                                        snapshotMetrics
+	snapshotSaved, snapshotSynced                          prometheus.Histogram
 }
 
-// imageMetrics holds the snapshot metrics for one direction.
-type imageMetrics struct {
+// snapshotMetrics holds the snapshot metrics for one direction.
+type snapshotMetrics struct {
 	success, failures *prometheus.CounterVec
 	inflight          *prometheus.GaugeVec
 	seconds           *prometheus.HistogramVec
@@ -42,9 +42,9 @@ func networkSeconds(name, help, label string, buckets []float64) *prometheus.His
 		prometheus.HistogramOpts{Namespace: "etcd", Subsystem: "network", Name: name, Help: help, Buckets: buckets}, []string{label})
 }
 
-func newImageMetrics(verb, past, label string) imageMetrics {
+func newSnapshotMetrics(verb, past, label string) snapshotMetrics {
 	prefix := "snapshot_" + verb + "_"
-	return imageMetrics{
+	return snapshotMetrics{
 		success:  networkCounter(prefix+"success", "Database snapshots "+past+" successfully.", label),
 		failures: networkCounter(prefix+"failures", "Database snapshots that failed to be "+past+".", label),
 		inflight: networkGauge(prefix+"inflights_total", "Database snapshots being "+past+".", label),
@@ -55,7 +55,7 @@ func newImageMetrics(verb, past, label string) imageMetrics {
 
 // NewMetrics returns unregistered metrics. Call Register to export them.
 func NewMetrics() *Metrics {
-	image := func(name, help string) prometheus.Histogram {
+	dbSnapshot := func(name, help string) prometheus.Histogram {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "etcd", Subsystem: "snap_db", Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(0.1, 2, 10),
 		})
@@ -70,10 +70,10 @@ func NewMetrics() *Metrics {
 		receivedFailed: networkCounter("peer_received_failures_total", "Messages and snapshots from a member that could not be accepted.", "From"),
 		roundTrip: networkSeconds("peer_round_trip_time_seconds", "Round-trip time to a member.", "To",
 			prometheus.ExponentialBuckets(0.0001, 2, 16)),
-		sends:       newImageMetrics("send", "sent", "To"),
-		receives:    newImageMetrics("receive", "received", "From"),
-		imageSaved:  image("save_total_duration_seconds", "Time from the first bytes of a received snapshot until it is on disk."),
-		imageSynced: image("fsync_duration_seconds", "Duration of the final fsync of a received snapshot."),
+		sends:          newSnapshotMetrics("send", "sent", "To"),
+		receives:       newSnapshotMetrics("receive", "received", "From"),
+		snapshotSaved:  dbSnapshot("save_total_duration_seconds", "Time from the first bytes of a received snapshot until it is on disk."),
+		snapshotSynced: dbSnapshot("fsync_duration_seconds", "Duration of the final fsync of a received snapshot."),
 	}
 }
 
@@ -82,7 +82,7 @@ func (m *Metrics) Register(registerer prometheus.Registerer) error {
 	for _, c := range []prometheus.Collector{
 		m.active, m.known, m.disconnected, m.sentBytes, m.receivedBytes, m.sentFailures, m.receivedFailed, m.roundTrip,
 		m.sends.success, m.sends.failures, m.sends.inflight, m.sends.seconds,
-		m.receives.success, m.receives.failures, m.receives.inflight, m.receives.seconds, m.imageSaved, m.imageSynced,
+		m.receives.success, m.receives.failures, m.receives.inflight, m.receives.seconds, m.snapshotSaved, m.snapshotSynced,
 	} {
 		if err := registerer.Register(c); err != nil {
 			return fmt.Errorf("transport: %w", err)
@@ -112,7 +112,7 @@ func (m *Metrics) peer(local, remote uint64) peerMetrics {
 
 // begin records the start of a snapshot transfer to or from a member. Call the returned function
 // with the transfer's result.
-func (m *imageMetrics) begin(id uint64) func(error) {
+func (m *snapshotMetrics) begin(id uint64) func(error) {
 	began, name := time.Now(), label(id)
 	m.inflight.WithLabelValues(name).Inc()
 	return func(err error) {

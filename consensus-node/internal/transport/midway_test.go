@@ -77,7 +77,7 @@ func (w *wire) pass(in, out net.Conn) {
 }
 
 // An image whose stream breaks or stalls midway leaves nothing with the receiver, and the next attempt carries it whole.
-func TestImageIsSentAgainAfterABreak(t *testing.T) {
+func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 	for name, freeze := range map[string]bool{"the connection is cut": false, "the connection stands still": true} {
 		t.Run(name, func(t *testing.T) {
 			const stall = 300 * time.Millisecond
@@ -94,18 +94,18 @@ func TestImageIsSentAgainAfterABreak(t *testing.T) {
 			targets, err := parseTargets([]string{w.url})
 			require.NoError(t, err)
 			peer.move(targets)
-			img := &bytesImage{data: data, size: int64(len(data))}
+			img := &bytesSnapshot{data: data, size: int64(len(data))}
 			require.Error(t, out.SendSnapshot(t.Context(), snapMessage(), img, calm))
 			eventually(t, "nothing is left", func() bool {
 				names, err := os.ReadDir(dir)
 				require.NoError(t, err)
 				return len(names) == 0
 			})
-			require.Empty(t, n.images)
+			require.Empty(t, n.dbSnapshots)
 
 			require.NoError(t, out.UpdatePeer(2, []string{url}))
 			eventually(t, "the next attempt", func() bool { return out.SendSnapshot(t.Context(), snapMessage(), img, calm) == nil })
-			require.Equal(t, data, n.images[0])
+			require.Equal(t, data, n.dbSnapshots[0])
 		})
 	}
 }
@@ -136,7 +136,7 @@ func TestAMemberVanishesWhileItInstalls(t *testing.T) {
 	require.NoError(t, out.AddPeer(2, []string{w.url}))
 	ended := make(chan error, 1)
 	go func() {
-		ended <- out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: noise(10), size: 10}, calm)
+		ended <- out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(10), size: 10}, calm)
 	}()
 	<-n.begun
 	select {
@@ -165,7 +165,7 @@ func TestSenderLeavesMidway(t *testing.T) {
 	ended := make(chan error, 1)
 	data := noise(64 << 20) // takes a minute
 	go func() {
-		ended <- out.SendSnapshot(ctx, snapMessage(), &bytesImage{data: data, size: int64(len(data))}, calm)
+		ended <- out.SendSnapshot(ctx, snapMessage(), &bytesSnapshot{data: data, size: int64(len(data))}, calm)
 	}()
 	partial := func() int {
 		names, err := os.ReadDir(dir)
@@ -174,18 +174,18 @@ func TestSenderLeavesMidway(t *testing.T) {
 	}
 	eventually(t, "it has begun", func() bool { return partial() == 1 })
 	// Another sender is turned away meanwhile and may come again.
-	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: data[:1], size: 1}, calm)
+	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: data[:1], size: 1}, calm)
 	require.Equal(t, codes.ResourceExhausted, status.Code(errors.Unwrap(err)), "%v", err)
 	cancel()
 	require.Error(t, <-ended)
 	eventually(t, "nothing is left", func() bool { return partial() == 0 })
 	eventually(t, "another may send", func() bool { // the file goes first, then its place is free
-		return out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: data[:1], size: 1}, calm) == nil
+		return out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: data[:1], size: 1}, calm) == nil
 	})
 }
 
 // The image of a leader that is cut off, and does not know that another leads, does not hold up the other's.
-func TestALaterLeadersImageComesFirst(t *testing.T) {
+func TestALaterLeadersSnapshotComesFirst(t *testing.T) {
 	n := &fakeNode{}
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, n, "127.0.0.1:0")
 	data := noise(8 << 20)
@@ -195,7 +195,7 @@ func TestALaterLeadersImageComesFirst(t *testing.T) {
 	require.NoError(t, old.AddPeer(2, []string{w.url}))
 	ended := make(chan error, 1)
 	go func() {
-		ended <- old.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: data, size: int64(len(data))}, calm)
+		ended <- old.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: data, size: int64(len(data))}, calm)
 	}()
 	eventually(t, "it stands still", func() bool { return w.left.Load() < 0 })
 
@@ -204,7 +204,7 @@ func TestALaterLeadersImageComesFirst(t *testing.T) {
 	require.NoError(t, next.AddPeer(2, []string{url}))
 	m := snapMessage()
 	m.From = new(uint64(3))
-	img := &bytesImage{data: data[:1], size: 1}
+	img := &bytesSnapshot{data: data[:1], size: 1}
 	require.ErrorContains(t, next.SendSnapshot(t.Context(), m, img, calm), "another snapshot is being received")
 	m.Term = new(m.GetTerm() + 1)
 	began := time.Now()
@@ -212,7 +212,7 @@ func TestALaterLeadersImageComesFirst(t *testing.T) {
 	require.Less(t, time.Since(began), 5*time.Second)
 	old.Close()
 	require.Error(t, <-ended)
-	require.Len(t, n.images, 1)
+	require.Len(t, n.dbSnapshots, 1)
 }
 
 // What a receiver that was killed midway left behind is removed at its next start, the same as an image that it never marked.
@@ -221,7 +221,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 	f, err := os.CreateTemp(dir, raftnode.PartialPattern)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	require.NoError(t, os.WriteFile(raftnode.IncomingImage(dir, 5), nil, 0o600))
+	require.NoError(t, os.WriteFile(raftnode.IncomingSnapshot(dir, 5), nil, 0o600))
 	require.NoError(t, os.WriteFile(dir+"/db", nil, 0o600))
 	require.NoError(t, raftnode.RemoveIncoming(dir))
 	names, err := os.ReadDir(dir)
@@ -230,7 +230,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 }
 
 // An image that would fill the disk is not begun: a full disk stops the writes of all members.
-func TestAnImageThatHasNoRoomIsRefused(t *testing.T) {
+func TestASnapshotThatHasNoRoomIsRefused(t *testing.T) {
 	t.Parallel()
 	const room = 10
 	var claimed atomic.Int64
@@ -246,12 +246,12 @@ func TestAnImageThatHasNoRoomIsRefused(t *testing.T) {
 	out := New(Config{ID: 1, ClusterID: cluster})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
-	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: noise(room + 1), size: room + 1}, calm)
+	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(room + 1), size: room + 1}, calm)
 	require.ErrorContains(t, err, "the disk is full")
 	names, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, names)
-	require.NoError(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: noise(room), size: room}, calm))
+	require.NoError(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(room), size: room}, calm))
 	eventually(t, "the room is given back", func() bool { return claimed.Load() == 0 })
 }
 

@@ -36,7 +36,7 @@ type peer struct {
 	counts peerMetrics
 
 	gone            func(id uint64) // called when all addresses refuse connections
-	urgent, appends *lane
+	urgent, appends *sendQueue
 	cancel          context.CancelFunc
 	ended           chan struct{}
 
@@ -47,28 +47,28 @@ type peer struct {
 	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
 
-	refusals int    // consecutive sessions whose connection was refused
-	reason   string // last logged reason for being unreachable
-	reasonAt time.Time
-	told     bool      // the member has not been logged as reachable since its last logged failure
-	since    time.Time // when the member last connected
+	refusals   int    // consecutive sessions whose connection was refused
+	reason     string // last logged reason for being unreachable
+	reasonAt   time.Time
+	loggedDown bool      // the member has not been logged as reachable since its last logged failure
+	since      time.Time // when the member last connected
 }
 
 func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
 	return &peer{
-		id: id, cfg: cfg, gone: gone, counts: cfg.Metrics.peer(cfg.ID, id), targets: targets, ended: make(chan struct{}), told: true,
-		urgent:  newLane(urgentCountMax, urgentBytesMax),
-		appends: newLane(appendCountMax, appendBytesMax),
+		id: id, cfg: cfg, gone: gone, counts: cfg.Metrics.peer(cfg.ID, id), targets: targets, ended: make(chan struct{}), loggedDown: true,
+		urgent:  newSendQueue(urgentCountMax, urgentBytesMax),
+		appends: newSendQueue(appendCountMax, appendBytesMax),
 	}
 }
 
 // send queues m and reports whether it was accepted.
 func (p *peer) send(m *raftpb.Message) bool {
-	lane := p.urgent
+	sendQueue := p.urgent
 	if m.GetType() == raftpb.MsgApp {
-		lane = p.appends
+		sendQueue = p.appends
 	}
-	if lane.push(m) {
+	if sendQueue.push(m) {
 		return true
 	}
 	p.counts.sentFailures.Inc()
@@ -133,19 +133,19 @@ func (p *peer) session(ctx context.Context) error {
 	defer cancel(nil)
 	late := time.AfterFunc(identifyTimeout, func() { cancel(errors.New("the member did not respond to the handshake")) })
 	var senders []*sender
-	for _, lane := range []*lane{p.urgent, p.appends} {
+	for _, sendQueue := range []*sendQueue{p.urgent, p.appends} {
 		stream, err := open(ctx, client, p.cfg.hello(p.id))
 		if err != nil {
 			return reason(ctx, err)
 		}
-		senders = append(senders, newSender(lane, stream, p.cfg.StallTimeout, p.counts.sentBytes))
+		senders = append(senders, newSender(sendQueue, stream, p.cfg.StallTimeout, p.counts.sentBytes))
 	}
 	late.Stop()
 	p.connected(to)
 	ended := make(chan error, len(senders))
 	var running sync.WaitGroup
 	for _, s := range senders { // open both queues before sending anything
-		s.lane.reset(true)
+		s.sendQueue.reset(true)
 	}
 	for _, s := range senders {
 		running.Go(func() { ended <- s.run(cancel) })
@@ -240,9 +240,9 @@ func (p *peer) addresses() []target {
 // connected marks the member as active and logs it, unless it is already logged as reachable.
 func (p *peer) connected(to target) {
 	p.since = time.Now()
-	if p.told {
+	if p.loggedDown {
 		p.cfg.Logger.Info("member reachable", "member", fmt.Sprintf("%x", p.id), "url", to.url)
-		p.told = false
+		p.loggedDown = false
 	}
 	p.setActive(time.Now())
 }
@@ -266,6 +266,6 @@ func (p *peer) note(err error) {
 	if !lasted && !p.reasonAt.IsZero() && time.Since(p.reasonAt) < silent {
 		return
 	}
-	p.reason, p.reasonAt, p.told = reason, time.Now(), true
+	p.reason, p.reasonAt, p.loggedDown = reason, time.Now(), true
 	p.cfg.Logger.Warn("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
 }

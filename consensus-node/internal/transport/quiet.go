@@ -14,30 +14,30 @@ const (
 // quiet limits repeated log messages to one per minute for each text. It tracks a bounded number of
 // texts, because untrusted clients can choose them.
 type quiet struct {
-	mu   sync.Mutex
-	said map[string]time.Time
+	mu       sync.Mutex
+	loggedAt map[string]time.Time
 }
 
 // may reports whether text may be logged now.
 func (q *quiet) may(text string, now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if at, ok := q.said[text]; ok && now.Sub(at) < quietFor {
+	if at, ok := q.loggedAt[text]; ok && now.Sub(at) < quietFor {
 		return false
 	}
-	if len(q.said) >= quietKeysMax {
-		for key, at := range q.said {
+	if len(q.loggedAt) >= quietKeysMax {
+		for key, at := range q.loggedAt {
 			if now.Sub(at) >= quietFor {
-				delete(q.said, key)
+				delete(q.loggedAt, key)
 			}
 		}
-		if len(q.said) >= quietKeysMax {
+		if len(q.loggedAt) >= quietKeysMax {
 			return false
 		}
 	}
-	if q.said == nil {
-		q.said = map[string]time.Time{}
+	if q.loggedAt == nil {
+		q.loggedAt = map[string]time.Time{}
 	}
-	q.said[text] = now
+	q.loggedAt[text] = now
 	return true
 }

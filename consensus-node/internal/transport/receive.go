@@ -67,7 +67,7 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 	if err != nil {
 		return err
 	}
-	s.cfg.Metrics.imageSaved.Observe(time.Since(began).Seconds())
+	s.cfg.Metrics.snapshotSaved.Observe(time.Since(began).Seconds())
 	received()
 	return stream.SendAndClose(s.install(stream.Context(), m, path))
 }
@@ -147,14 +147,14 @@ func (s *Server) receive(ctx context.Context, index uint64, first *peerv1.Snapsh
 			err = errors.Join(err, os.Remove(name))
 		}
 	}()
-	image := &imageFile{
+	dbSnapshot := &snapshotFile{
 		file: f, size: first.GetSize(), sum: sha256.New(), bytes: s.cfg.Metrics.receivedBytes.WithLabelValues(label(first.GetHello().GetFrom())),
 	}
-	err = s.copyChunks(ctx, image, first, chunks)
+	err = s.copyChunks(ctx, dbSnapshot, first, chunks)
 	if err == nil {
 		began := time.Now()
 		err = f.Sync()
-		s.cfg.Metrics.imageSynced.Observe(time.Since(began).Seconds())
+		s.cfg.Metrics.snapshotSynced.Observe(time.Since(began).Seconds())
 	}
 	if cerr := f.Close(); err == nil {
 		err = cerr
@@ -162,7 +162,7 @@ func (s *Server) receive(ctx context.Context, index uint64, first *peerv1.Snapsh
 	if err != nil {
 		return "", err
 	}
-	path = raftnode.IncomingImage(s.cfg.Dir, index)
+	path = raftnode.IncomingSnapshot(s.cfg.Dir, index)
 	if err := os.Rename(name, path); err != nil {
 		return "", err
 	}
@@ -170,14 +170,14 @@ func (s *Server) receive(ctx context.Context, index uint64, first *peerv1.Snapsh
 	return path, s.cfg.syncDir(s.cfg.Dir)
 }
 
-func (s *Server) copyChunks(ctx context.Context, image *imageFile, c *peerv1.SnapshotChunk, chunks <-chan chunkOrError) (err error) {
+func (s *Server) copyChunks(ctx context.Context, dbSnapshot *snapshotFile, c *peerv1.SnapshotChunk, chunks <-chan chunkOrError) (err error) {
 	for {
-		last, err := image.add(c)
+		last, err := dbSnapshot.add(c)
 		if last || err != nil {
 			return err
 		}
 		if c, err = s.nextChunk(ctx, chunks); err != nil {
-			return fmt.Errorf("after %d of %d bytes: %w", image.written, image.size, err)
+			return fmt.Errorf("after %d of %d bytes: %w", dbSnapshot.written, dbSnapshot.size, err)
 		}
 	}
 }
@@ -186,8 +186,8 @@ func (s *Server) copyChunks(ctx context.Context, image *imageFile, c *peerv1.Sna
 // database would delay all other syncs on the disk for seconds.
 const syncEveryBytes = 8 << 20
 
-// imageFile verifies a snapshot while writing it.
-type imageFile struct {
+// snapshotFile verifies a snapshot while writing it.
+type snapshotFile struct {
 	file          *os.File
 	size, written uint64
 	unsynced      int
@@ -197,7 +197,7 @@ type imageFile struct {
 }
 
 // add writes one chunk and reports whether it was the last.
-func (f *imageFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
+func (f *snapshotFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
 	f.crc = crc32.Update(f.crc, castagnoli, c.GetData())
 	f.sum.Write(c.GetData())
 	f.written += uint64(len(c.GetData()))

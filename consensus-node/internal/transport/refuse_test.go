@@ -91,7 +91,7 @@ func TestWrongVersionIsNotTalkedTo(t *testing.T) {
 }
 
 // An image goes to nobody else than the member that it is for.
-func TestImageIsNotSentToAStranger(t *testing.T) {
+func TestSnapshotIsNotSentToAStranger(t *testing.T) {
 	for says, cfg := range map[string]Config{
 		"is member 3, not 2":             {ID: 3, ClusterID: cluster},
 		"is in cluster 00000000000000c2": {ID: 2, ClusterID: 0xc2},
@@ -100,8 +100,8 @@ func TestImageIsNotSentToAStranger(t *testing.T) {
 		n := &fakeNode{}
 		url, _ := serve(t, cfg, n, "127.0.0.1:0")
 		out, _, _ := sending(t, url)
-		require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: noise(10), size: 10}, calm), says)
-		require.Empty(t, n.images)
+		require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(10), size: 10}, calm), says)
+		require.Empty(t, n.dbSnapshots)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestWhatIsSaidIsBounded(t *testing.T) {
 	for i := range 10 * quietKeysMax {
 		q.may(fmt.Sprint(i), now)
 	}
-	require.Len(t, q.said, quietKeysMax)
+	require.Len(t, q.loggedAt, quietKeysMax)
 	require.False(t, q.may("0", now))
 	require.True(t, q.may("0", now.Add(quietFor)))
 	require.True(t, q.may("new", now.Add(quietFor)), "what is old makes room")

@@ -24,7 +24,7 @@ import (
 
 // SendSnapshot implements raftnode.Transport. It uses a dedicated connection, so that messages do
 // not queue behind the snapshot.
-func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raftnode.Image, urgent func() bool) (err error) {
+func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raftnode.DBSnapshot, urgent func() bool) (err error) {
 	p, err := t.peer(m.GetTo())
 	if err != nil {
 		return err
@@ -89,8 +89,8 @@ func (t *Transport) awaitInstall(ctx context.Context, client peerv1.PeerClient,
 			case <-waiting.Done():
 				return
 			}
-			patience, answered := context.WithTimeout(waiting, t.cfg.StallTimeout)
-			_, err := client.Identify(patience, &peerv1.IdentifyRequest{})
+			timeout, answered := context.WithTimeout(waiting, t.cfg.StallTimeout)
+			_, err := client.Identify(timeout, &peerv1.IdentifyRequest{})
 			answered()
 			if status.Code(err) == codes.DeadlineExceeded {
 				cancel(errVanished)
@@ -118,14 +118,14 @@ func reason(ctx context.Context, err error) error {
 
 // stream sends the whole snapshot.
 func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClient[peerv1.SnapshotChunk, peerv1.SnapshotReply],
-	m *raftpb.Message, img raftnode.Image, urgent func() bool, stalled *time.Timer, sent prometheus.Counter,
+	m *raftpb.Message, img raftnode.DBSnapshot, urgent func() bool, stalled *time.Timer, sent prometheus.Counter,
 ) error {
 	raw, err := proto.Marshal(m)
 	if err != nil {
 		return err
 	}
 	w := &chunkWriter{
-		ctx: ctx, rate: t.images, urgent: urgent, keepRate: t.cfg.KeepRate, sum: sha256.New(),
+		ctx: ctx, rate: t.dbSnapshots, urgent: urgent, keepRate: t.cfg.KeepRate, sum: sha256.New(),
 		next: &peerv1.SnapshotChunk{Hello: t.cfg.hello(m.GetTo()), Message: raw, Size: uint64(img.Size())},
 		buf:  make([]byte, 0, chunkBytes),
 		send: func(c *peerv1.SnapshotChunk) error {

@@ -87,7 +87,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 
 // takeAll delivers and acknowledges batches until the stream ends.
 func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck], from uint64, batch *peerv1.MessageBatch) (err error) {
-	var unmarked window
+	var unacked window
 	bytes, failed := s.cfg.Metrics.receivedBytes.WithLabelValues(label(from)), s.cfg.Metrics.receivedFailed.WithLabelValues(label(from))
 	for taken := uint64(1); ; taken++ {
 		size := batchBytes(batch.GetMessages())
@@ -96,8 +96,8 @@ func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, pe
 			failed.Inc()
 			return err
 		}
-		if unmarked.sent(size); unmarked.due() {
-			unmarked.mark(taken)
+		if unacked.sent(size); unacked.due() {
+			unacked.mark(taken)
 			if err := stream.Send(&peerv1.MessageAck{Taken: taken}); err != nil {
 				return err
 			}

@@ -23,18 +23,18 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-type bytesImage struct {
+type bytesSnapshot struct {
 	data []byte
 	size int64
 	fail error
 }
 
-func (i *bytesImage) Metadata() *raftpb.SnapshotMetadata {
+func (i *bytesSnapshot) Metadata() *raftpb.SnapshotMetadata {
 	return snapMessage().GetSnapshot().GetMetadata()
 }
-func (i *bytesImage) Size() int64  { return i.size }
-func (i *bytesImage) Close() error { return nil }
-func (i *bytesImage) WriteTo(w io.Writer) (int64, error) {
+func (i *bytesSnapshot) Size() int64  { return i.size }
+func (i *bytesSnapshot) Close() error { return nil }
+func (i *bytesSnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(i.data)
 	if err == nil {
 		err = i.fail
@@ -57,38 +57,38 @@ func noise(n int) []byte {
 	return b
 }
 
-func TestImageArrivesWhole(t *testing.T) {
+func TestSnapshotArrivesWhole(t *testing.T) {
 	for _, size := range []int{0, 1, chunkBytes, 2*chunkBytes + 5} {
 		p := newPair(t, Config{}, &fakeNode{})
 		data := noise(size)
-		require.NoError(t, p.out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: data, size: int64(size)}, calm))
-		require.Len(t, p.to.images, 1)
-		require.Equal(t, sha256.Sum256(data), sha256.Sum256(p.to.images[0]))
+		require.NoError(t, p.out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: data, size: int64(size)}, calm))
+		require.Len(t, p.to.dbSnapshots, 1)
+		require.Equal(t, sha256.Sum256(data), sha256.Sum256(p.to.dbSnapshots[0]))
 		require.Contains(t, p.to.paths[0], "incoming-0000000000000011.db")
 	}
 }
 
-func TestRefusedImageIsRemovedAndAnyOtherIsKept(t *testing.T) {
+func TestRefusedSnapshotIsRemovedAndAnyOtherIsKept(t *testing.T) {
 	for _, tc := range []struct {
 		err  error
 		kept bool
 	}{{raftnode.ErrSnapshotIgnored, false}, {raftnode.ErrStopped, true}} {
 		p := newPair(t, Config{}, &fakeNode{refuse: tc.err})
-		err := p.out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: noise(10), size: 10}, calm)
+		err := p.out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(10), size: 10}, calm)
 		require.ErrorContains(t, err, tc.err.Error())
 		_, err = os.Stat(p.to.paths[0])
 		require.Equal(t, !tc.kept, errors.Is(err, os.ErrNotExist))
 	}
 }
 
-func TestImageThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
+func TestSnapshotThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
 	for name, tc := range map[string]struct {
-		img  *bytesImage
+		img  *bytesSnapshot
 		says string
 	}{
-		"too long":     {&bytesImage{data: noise(2 * chunkBytes), size: 100}, "longer than the 100 bytes announced"},
-		"too short":    {&bytesImage{data: noise(50), size: 100}, "ends after 50 of 100 bytes"},
-		"sender fails": {&bytesImage{data: noise(2 * chunkBytes), size: 3 * chunkBytes, fail: errors.New("bad page")}, "bad page"},
+		"too long":     {&bytesSnapshot{data: noise(2 * chunkBytes), size: 100}, "longer than the 100 bytes announced"},
+		"too short":    {&bytesSnapshot{data: noise(50), size: 100}, "ends after 50 of 100 bytes"},
+		"sender fails": {&bytesSnapshot{data: noise(2 * chunkBytes), size: 3 * chunkBytes, fail: errors.New("bad page")}, "bad page"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -102,25 +102,25 @@ func TestImageThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
 			names, err := os.ReadDir(dir)
 			require.NoError(t, err)
 			require.Empty(t, names)
-			require.Empty(t, n.images)
+			require.Empty(t, n.dbSnapshots)
 		})
 	}
 }
 
 // An image whose name may not survive a crash is not given to the node, and takes no room.
-func TestAnImageWithoutADurableNameIsRemoved(t *testing.T) {
+func TestASnapshotWithoutADurableNameIsRemoved(t *testing.T) {
 	dir, n := t.TempDir(), &fakeNode{}
 	failing := func(string) error { return errors.New("the disk is broken") }
 	url, stop := serve(t, Config{ID: 2, ClusterID: cluster, Dir: dir, syncDir: failing}, n, "127.0.0.1:0")
 	out := New(Config{ID: 1, ClusterID: cluster})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
-	require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesImage{data: noise(10), size: 10}, calm), "the disk is broken")
+	require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(10), size: 10}, calm), "the disk is broken")
 	stop() // waits for the handler
 	names, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, names)
-	require.Empty(t, n.images)
+	require.Empty(t, n.dbSnapshots)
 }
 
 func TestDamagedChunksAreRefused(t *testing.T) {
@@ -168,7 +168,7 @@ func TestDamagedChunksAreRefused(t *testing.T) {
 }
 
 // All images together keep to the rate: two at once take twice as long.
-func TestRateBoundsTheImages(t *testing.T) {
+func TestRateBoundsTheSnapshots(t *testing.T) {
 	const rate, size = 8 << 20, 3 << 20
 	p := newPair(t, Config{SnapshotBytesPerSecond: rate}, &fakeNode{})
 	third, _ := serve(t, Config{ID: 3, ClusterID: cluster, Dir: t.TempDir()}, &fakeNode{}, "127.0.0.1:0")
@@ -180,7 +180,7 @@ func TestRateBoundsTheImages(t *testing.T) {
 		sending.Go(func() {
 			m := snapMessage()
 			m.To = &id
-			assert.NoError(t, p.out.SendSnapshot(t.Context(), m, &bytesImage{data: data, size: size}, calm))
+			assert.NoError(t, p.out.SendSnapshot(t.Context(), m, &bytesSnapshot{data: data, size: size}, calm))
 		})
 	}
 	sending.Wait()
@@ -189,14 +189,14 @@ func TestRateBoundsTheImages(t *testing.T) {
 }
 
 // An urgent image goes as fast as it can, unless the rate is to be kept.
-func TestUrgentImages(t *testing.T) {
+func TestUrgentSnapshots(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		p := newPair(t, Config{SnapshotBytesPerSecond: 1 << 20, KeepRate: keep}, &fakeNode{})
 		var asked atomic.Bool
 		const size = burstBytes + 1<<20
 		start := time.Now()
-		image := &bytesImage{data: noise(size), size: size}
-		require.NoError(t, p.out.SendSnapshot(t.Context(), snapMessage(), image, func() bool { asked.Store(true); return true }))
+		dbSnapshot := &bytesSnapshot{data: noise(size), size: size}
+		require.NoError(t, p.out.SendSnapshot(t.Context(), snapMessage(), dbSnapshot, func() bool { asked.Store(true); return true }))
 		require.NotEqual(t, keep, asked.Load())
 		if keep {
 			require.Greater(t, time.Since(start), 900*time.Millisecond)

@@ -24,20 +24,20 @@ type messageStream = grpc.BidiStreamingClient[peerv1.MessageBatch, peerv1.Messag
 // returns before delivery, so a slow receiver would otherwise fill this process's memory instead of
 // the bounded queue.
 type sender struct {
-	lane    *lane
-	stream  messageStream
-	stall   time.Duration
-	moves   atomic.Uint64 // counts sent batches and received acknowledgements
-	sending atomic.Bool
-	batch   []*raftpb.Message
-	bytes   prometheus.Counter // sent
+	sendQueue *sendQueue
+	stream    messageStream
+	stall     time.Duration
+	moves     atomic.Uint64 // counts sent batches and received acknowledgements
+	sending   atomic.Bool
+	batch     []*raftpb.Message
+	bytes     prometheus.Counter // sent
 
 	mu     sync.Mutex
 	window window
 }
 
-func newSender(lane *lane, stream messageStream, stall time.Duration, bytes prometheus.Counter) *sender {
-	s := &sender{lane: lane, stream: stream, stall: stall, bytes: bytes}
+func newSender(sendQueue *sendQueue, stream messageStream, stall time.Duration, bytes prometheus.Counter) *sender {
+	s := &sender{sendQueue: sendQueue, stream: stream, stall: stall, bytes: bytes}
 	s.window.sent(0) // the hello is a batch too
 	return s
 }
@@ -86,7 +86,7 @@ func (s *sender) run(cancel context.CancelCauseFunc) error {
 		select {
 		case err := <-ended:
 			return err
-		case <-s.lane.wake:
+		case <-s.sendQueue.wake:
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (s *sender) room() bool {
 // sendWaiting sends batches until the queue is empty or the window is full.
 func (s *sender) sendWaiting() error {
 	for s.room() {
-		s.batch = s.lane.take(s.batch[:0])
+		s.batch = s.sendQueue.take(s.batch[:0])
 		if len(s.batch) == 0 {
 			return nil
 		}
@@ -163,7 +163,7 @@ func (s *sender) readAcks() error {
 		s.mu.Unlock()
 		s.moves.Add(1)
 		if full {
-			s.lane.signal()
+			s.sendQueue.signal()
 		}
 	}
 }

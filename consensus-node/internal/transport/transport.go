@@ -16,10 +16,10 @@ import (
 
 // Transport is the sending side. It is safe for concurrent use.
 type Transport struct {
-	cfg    Config
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
-	images *bucket // rate limit shared by all snapshots
+	cfg         Config
+	ctx         context.Context // canceled by Close
+	cancel      context.CancelFunc
+	dbSnapshots *bucket // rate limit shared by all snapshots
 
 	mu    sync.RWMutex
 	peers map[uint64]*peer // nil once closed
@@ -30,7 +30,7 @@ var _ raftnode.Transport = (*Transport)(nil)
 // New returns a Transport with no peers.
 func New(cfg Config) *Transport {
 	t := &Transport{cfg: cfg.withDefaults(), peers: map[uint64]*peer{}}
-	t.images = newBucket(t.cfg.SnapshotBytesPerSecond)
+	t.dbSnapshots = newBucket(t.cfg.SnapshotBytesPerSecond)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.cfg.Metrics.known.WithLabelValues(label(t.cfg.ID), label(t.cfg.ID)).Set(1)
 	return t

@@ -30,15 +30,15 @@ const cluster = 0xc1
 
 // fakeNode keeps what it is given.
 type fakeNode struct {
-	gate   chan struct{} // if set, Step waits for it to close
-	refuse error         // of ReceiveSnapshot
-	mu     sync.Mutex
-	got    []*raftpb.Message
-	lost   map[uint64]int
-	gone   map[uint64]int // reports
-	images [][]byte
-	paths  []string
-	silent time.Duration // in term 7
+	gate        chan struct{} // if set, Step waits for it to close
+	refuse      error         // of ReceiveSnapshot
+	mu          sync.Mutex
+	got         []*raftpb.Message
+	lost        map[uint64]int
+	gone        map[uint64]int // reports
+	dbSnapshots [][]byte
+	paths       []string
+	silent      time.Duration // in term 7
 }
 
 func (n *fakeNode) Silence(_ context.Context, term uint64) (time.Duration, error) {
@@ -93,7 +93,7 @@ func (n *fakeNode) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, path st
 	if err != nil {
 		return err
 	}
-	n.images, n.paths = append(n.images, b), append(n.paths, path)
+	n.dbSnapshots, n.paths = append(n.dbSnapshots, b), append(n.paths, path)
 	if n.refuse != nil {
 		return n.refuse
 	}

@@ -7,8 +7,8 @@ const (
 	windowBytesMax = 8 << 20
 	// The receiver acknowledges after this many batches or bytes: rarely enough to be cheap, and
 	// often enough that the window never fills while the receiver keeps up.
-	markBatches  = 16
-	markBytesMax = 1 << 20
+	ackBatches  = 16
+	ackBytesMax = 1 << 20
 )
 
 // window tracks the batches that have been sent but not acknowledged.
@@ -41,7 +41,7 @@ func (w *window) mark(taken uint64) {
 func (w *window) room() bool { return len(w.sizes) < windowBatches && w.bytes < windowBytesMax }
 
 // due reports whether a receiver that had processed every batch would have sent an acknowledgement.
-func (w *window) due() bool { return len(w.sizes) >= markBatches || w.bytes >= markBytesMax }
+func (w *window) due() bool { return len(w.sizes) >= ackBatches || w.bytes >= ackBytesMax }
 
 // batchBytes returns the size of a batch as both sides count it.
 func batchBytes(messages [][]byte) int {

@@ -8,7 +8,7 @@ import (
 
 // A receiver that takes everything never leaves a sender without room, and marks a small part of what it takes.
 func TestMarksComeInTimeAndSeldom(t *testing.T) {
-	for name, size := range map[string]int{"small": 100, "half a mark": markBytesMax / 2, "full": batchBytesMax, "larger than the window": 2 * windowBytesMax} {
+	for name, size := range map[string]int{"small": 100, "half a mark": ackBytesMax / 2, "full": batchBytesMax, "larger than the window": 2 * windowBytesMax} {
 		t.Run(name, func(t *testing.T) {
 			var w, taken window
 			marks := 0
@@ -23,7 +23,7 @@ func TestMarksComeInTimeAndSeldom(t *testing.T) {
 					marks++
 				}
 			}
-			require.LessOrEqual(t, marks, batches/min(markBatches, max(1, markBytesMax/size)))
+			require.LessOrEqual(t, marks, batches/min(ackBatches, max(1, ackBytesMax/size)))
 		})
 	}
 }

@@ -46,7 +46,7 @@ func benchmarkAppend(b *testing.B, size int, sync bool) {
 		}
 		if next%(1<<17) < uint64(size) { // keep the disk from filling up
 			mark := next - 1
-			require.NoError(b, log.MarkSnapshot(wal.SnapshotMark{Index: mark, Term: term}))
+			require.NoError(b, log.RecordSnapshot(wal.SnapshotRecord{Index: mark, Term: term}))
 			require.NoError(b, log.Release(mark))
 		}
 	}

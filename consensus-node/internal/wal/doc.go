@@ -3,7 +3,7 @@
 //
 // # Guarantees
 //
-//   - Once Append with sync, MarkSnapshot or Confirm returns nil, its data and everything appended
+//   - Once Append with sync, RecordSnapshot or Confirm returns nil, its data and everything appended
 //     before it survive any crash. Data appended without sync may be lost in a power failure, but
 //     only from the end: Open always returns the result of a prefix of the calls.
 //   - Open distinguishes a torn tail from corruption. A power failure during an append leaves a torn
@@ -23,7 +23,7 @@
 //     rotation creates the next segment's file.
 //   - Call Confirm when idle (about 100 ms without an append), so that corruption of the last group
 //     is detectable too.
-//   - Call MarkSnapshot(m) only once everything up to m.Index is durable in the database, or in a
+//   - Call RecordSnapshot(m) only once everything up to m.Index is durable in the database, or in a
 //     received snapshot that the next start will find. Then call Release with the highest index
 //     that followers allow.
 //   - The hard state's commit index may lag behind the applied index. Start with the larger of it

@@ -14,14 +14,14 @@ type RecordKind string
 
 // The record kinds, as printed in a dump.
 const (
-	RecordSegment   RecordKind = "segment"
-	RecordBase      RecordKind = "base"
-	RecordEntry     RecordKind = "entry"
-	RecordHardState RecordKind = "hard-state"
-	RecordMark      RecordKind = "snapshot-mark"
-	RecordConfirm   RecordKind = "confirm"
-	RecordSeal      RecordKind = "seal"
-	RecordEnd       RecordKind = "end"
+	RecordSegment      RecordKind = "segment"
+	RecordBase         RecordKind = "base"
+	RecordEntry        RecordKind = "entry"
+	RecordHardState    RecordKind = "hard-state"
+	RecordKindSnapshot RecordKind = "snapshot-mark"
+	RecordConfirm      RecordKind = "confirm"
+	RecordSeal         RecordKind = "seal"
+	RecordEnd          RecordKind = "end"
 )
 
 // Record is one element of the on-disk log. Only the pointer field for its Kind is set, and the
@@ -36,7 +36,7 @@ type Record struct {
 	Metadata  Metadata // set for RecordSegment
 	Entry     *raftpb.Entry
 	HardState *raftpb.HardState
-	Mark      SnapshotMark
+	Mark      SnapshotRecord
 	Reset     bool // the snapshot record discards all earlier entries
 }
 

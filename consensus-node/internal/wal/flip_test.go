@@ -26,7 +26,7 @@ func closedLog(t *testing.T, rng *rand.Rand) (*faultfs.FS, string) {
 		entries := []*raftpb.Entry{entry(i, 1+i/8, data), entry(i+1, 1+i/8, data)}
 		require.NoError(t, log.Append(entries, hardState(1+i/8, 1, i), i%3 > 0))
 		if i == 15 {
-			require.NoError(t, log.MarkSnapshot(wal.SnapshotMark{Index: 10, Term: 2, ConfState: &raftpb.ConfState{Voters: []uint64{1}}}))
+			require.NoError(t, log.RecordSnapshot(wal.SnapshotRecord{Index: 10, Term: 2, ConfState: &raftpb.ConfState{Voters: []uint64{1}}}))
 			require.NoError(t, log.Release(10))
 		}
 	}

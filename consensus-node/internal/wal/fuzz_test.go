@@ -131,7 +131,7 @@ func seedSegments(f *testing.F) (one, two []byte) {
 		require.NoError(f, log.Append([]*raftpb.Entry{{Index: &i, Term: &term, Data: make([]byte, 20)}},
 			&raftpb.HardState{Term: &term, Commit: &i}, i%2 == 0))
 	}
-	require.NoError(f, log.MarkSnapshot(SnapshotMark{Index: 8, Term: 3, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}}))
+	require.NoError(f, log.RecordSnapshot(SnapshotRecord{Index: 8, Term: 3, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}}))
 	require.NoError(f, log.Close())
 	return fsys.Content(path(fuzzDir, 1)), fsys.Content(path(fuzzDir, 2))
 }

@@ -105,14 +105,14 @@ type place struct {
 
 func recordSize(length uint32) int { return int(align(recordHeaderSize + int64(length))) }
 
-// SnapshotMark is a snapshot record: it states that the database covers the log up to Index.
-type SnapshotMark struct {
+// SnapshotRecord is a snapshot record: it states that the database covers the log up to Index.
+type SnapshotRecord struct {
 	Index, Term uint64
 	// ConfState is the membership at Index; nil means none.
 	ConfState *raftpb.ConfState
 }
 
-func (m SnapshotMark) message() *raftpb.SnapshotMetadata {
+func (m SnapshotRecord) message() *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{Index: &m.Index, Term: &m.Term, ConfState: m.ConfState}
 }
 

@@ -123,10 +123,10 @@ func (l *Log) checkEntries(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// MarkSnapshot durably records that the database covers the log up to m.Index, so that Open returns
+// RecordSnapshot durably records that the database covers the log up to m.Index, so that Open returns
 // only later entries. If the log ends before m.Index or has a different term there, all its entries
 // are discarded. A record older than the current one is rejected, and the Log remains usable.
-func (l *Log) MarkSnapshot(m SnapshotMark) error {
+func (l *Log) RecordSnapshot(m SnapshotRecord) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {

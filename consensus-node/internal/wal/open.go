@@ -16,7 +16,7 @@ import (
 type State struct {
 	Metadata Metadata
 	// Snapshot is the last snapshot record; its index is 0 if there is none.
-	Snapshot SnapshotMark
+	Snapshot SnapshotRecord
 	// Entries holds all entries after Snapshot.Index, without gaps.
 	Entries []*raftpb.Entry
 	// HardState is never nil. If an installed snapshot was recorded but its hard state was not, the
@@ -82,7 +82,7 @@ func (l *Log) resume(s *scan) error {
 	if err != nil {
 		return err
 	}
-	if err := mendTail(f, s); err != nil {
+	if err := repairTail(f, s); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	cur := s.cur
@@ -104,10 +104,10 @@ func (l *Log) sealPrevious(seg *segment) error {
 	return errors.Join(err, f.Close())
 }
 
-// mendTail rewrites the data after the last durability claim, which a failed sync may have left
+// repairTail rewrites the data after the last durability claim, which a failed sync may have left
 // only in the page cache. It then zeroes the remainder of the segment, so that records from the
 // torn tail can never be read as following new ones.
-func mendTail(f vfs.File, s *scan) error {
+func repairTail(f vfs.File, s *scan) error {
 	data, end := s.cur.data, s.cur.off
 	if s.claimed < end {
 		if _, err := f.WriteAt(data[s.claimed:end], s.claimed); err != nil {

@@ -25,7 +25,7 @@ func TestOnRealFiles(t *testing.T) {
 	for i := uint64(1); i <= last; i++ {
 		require.NoError(t, log.Append([]*raftpb.Entry{entry(i, 1, strings.Repeat("v", 1000))}, nil, i%10 == 0))
 		if i%150 == 0 {
-			require.NoError(t, log.MarkSnapshot(wal.SnapshotMark{Index: i - 50, Term: 1}))
+			require.NoError(t, log.RecordSnapshot(wal.SnapshotRecord{Index: i - 50, Term: 1}))
 			require.NoError(t, log.Release(i-50))
 		}
 	}

@@ -53,12 +53,12 @@ func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) err
 		s.hard = hardState{r.HardState.GetTerm(), r.HardState.GetVote(), r.HardState.GetCommit()}
 		return nil
 	case recordMark, recordReset:
-		r.Kind = RecordMark
+		r.Kind = RecordKindSnapshot
 		var m raftpb.SnapshotMetadata
 		if err := proto.Unmarshal(payload, &m); err != nil {
 			return err
 		}
-		r.Mark, r.Reset = SnapshotMark{m.GetIndex(), m.GetTerm(), m.GetConfState()}, t == recordReset
+		r.Mark, r.Reset = SnapshotRecord{m.GetIndex(), m.GetTerm(), m.GetConfState()}, t == recordReset
 		return s.setMark(r.Mark, r.Reset)
 	}
 	return fmt.Errorf("unknown record type %d", t)
@@ -97,7 +97,7 @@ func (s *scan) entry(e *raftpb.Entry) error {
 	return nil
 }
 
-func (s *scan) setMark(m SnapshotMark, reset bool) error {
+func (s *scan) setMark(m SnapshotRecord, reset bool) error {
 	if err := s.checkMark(m); err != nil {
 		return err
 	}

@@ -220,7 +220,7 @@ func (s *sim) step() error {
 	case 2:
 		index, term := s.snapshot(&now)
 		s.versions = append(s.versions, now.snapshot(index, term))
-		return s.done(s.log.MarkSnapshot(wal.SnapshotMark{
+		return s.done(s.log.RecordSnapshot(wal.SnapshotRecord{
 			Index: index, Term: term, ConfState: &raftpb.ConfState{Voters: []uint64{1}},
 		}), true)
 	default:

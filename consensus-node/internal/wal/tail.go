@@ -19,7 +19,7 @@ func (h hardState) message() *raftpb.HardState {
 type tail struct {
 	last uint64 // index of the last entry, or of the snapshot record if no entry follows it
 	hard hardState
-	mark SnapshotMark
+	mark SnapshotRecord
 	runs []termRun // terms of the entries up to last, by ascending index
 }
 
@@ -64,7 +64,7 @@ func (t *tail) term(index uint64) (uint64, bool) {
 // conflicts reports whether snapshot m discards all entries, because the log ends before m.Index or
 // has a different term there. When Raft installs a snapshot over a diverging log, it keeps only the
 // snapshot.
-func (t *tail) conflicts(m SnapshotMark) bool {
+func (t *tail) conflicts(m SnapshotRecord) bool {
 	if m.Index > t.last {
 		return true
 	}
@@ -73,7 +73,7 @@ func (t *tail) conflicts(m SnapshotMark) bool {
 }
 
 // setMark applies a snapshot record. reset is the result of conflicts when it was written.
-func (t *tail) setMark(m SnapshotMark, reset bool) {
+func (t *tail) setMark(m SnapshotRecord, reset bool) {
 	t.mark = m
 	if reset {
 		t.last, t.runs = m.Index, t.runs[:0]
@@ -87,7 +87,7 @@ func (t *tail) setMark(m SnapshotMark, reset bool) {
 
 // checkMark returns an error if m is older than the current snapshot record, or has the same index
 // and a different term.
-func (t *tail) checkMark(m SnapshotMark) error {
+func (t *tail) checkMark(m SnapshotRecord) error {
 	if m.Index < t.mark.Index || m.Index == t.mark.Index && m.Index > 0 && m.Term != t.mark.Term {
 		return fmt.Errorf("snapshot record (index %d, term %d) cannot follow (index %d, term %d)", m.Index, m.Term, t.mark.Index, t.mark.Term)
 	}

@@ -51,11 +51,11 @@ func (p *player) run(t *testing.T, d *datadriven.TestData) string {
 	case "append":
 		err = p.append(t, d)
 	case "mark":
-		var m wal.SnapshotMark
+		var m wal.SnapshotRecord
 		d.ScanArgs(t, "index", &m.Index)
 		d.ScanArgs(t, "term", &m.Term)
 		m.ConfState = &raftpb.ConfState{Voters: []uint64{1, 2, 3}}
-		err = p.log.MarkSnapshot(m)
+		err = p.log.RecordSnapshot(m)
 	case "release":
 		var index uint64
 		d.ScanArgs(t, "index", &index)
@@ -171,7 +171,7 @@ func describeRecord(r wal.Record) string {
 		fmt.Fprintf(&b, " %d/%d %d bytes", r.Entry.GetIndex(), r.Entry.GetTerm(), len(r.Entry.GetData()))
 	case wal.RecordHardState:
 		fmt.Fprintf(&b, " term %d vote %d commit %d", r.HardState.GetTerm(), r.HardState.GetVote(), r.HardState.GetCommit())
-	case wal.RecordMark:
+	case wal.RecordKindSnapshot:
 		fmt.Fprintf(&b, " index %d term %d reset %v", r.Mark.Index, r.Mark.Term, r.Reset)
 	case wal.RecordSegment, wal.RecordBase, wal.RecordConfirm, wal.RecordSeal, wal.RecordEnd:
 	}

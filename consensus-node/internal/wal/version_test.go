@@ -59,7 +59,7 @@ func TestTakingTurns(t *testing.T) {
 			if i%20 != 0 {
 				continue
 			}
-			if err := log.MarkSnapshot(wal.SnapshotMark{Index: i - 10, Term: 1}); err != nil {
+			if err := log.RecordSnapshot(wal.SnapshotRecord{Index: i - 10, Term: 1}); err != nil {
 				t.Error(err)
 			}
 			if err := log.Release(i); err != nil {

@@ -17,12 +17,12 @@ const feedBytesMax = 1 << 20
 type Source struct {
 	backend   *backend.Backend
 	ring      *outbox.Ring
-	publisher outbox.Speaker
+	publisher outbox.Origin
 	throttle  throttle
 }
 
 // New returns a Source that serves recent changes from ring, and identifies itself as publisher.
-func New(b *backend.Backend, ring *outbox.Ring, publisher outbox.Speaker) *Source {
+func New(b *backend.Backend, ring *outbox.Ring, publisher outbox.Origin) *Source {
 	head := func() int64 { return ring.State().Head }
 	return &Source{backend: b, ring: ring, publisher: publisher, throttle: newThrottle(head, runtime.GOMAXPROCS(0))}
 }

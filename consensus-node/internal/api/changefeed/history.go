@@ -130,7 +130,7 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 		}
 		reached, ok, err = m.fill(h.past, view, until)
 	}
-	if ok && h.past.Told() {
+	if ok && h.past.Drained() {
 		h.past = nil
 	}
 	return m.revisions, reached, ok, err

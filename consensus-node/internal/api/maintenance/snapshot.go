@@ -48,7 +48,7 @@ func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send bac
 	if err := s.awaitAcknowledged(ctx, call); err != nil {
 		return err
 	}
-	snapshot, err := s.backend.Store.Image(ctx)
+	snapshot, err := s.backend.Store.DBSnapshot(ctx)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 // a proxy can still turn to another member, but it does not wait long for it.
 const verifyAheadMax = 500 * time.Millisecond
 
-// verification is a store.Image.Verify that runs in the background.
+// verification is a store.DBSnapshot.Verify that runs in the background.
 type verification struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -19,7 +19,7 @@ type verification struct {
 }
 
 // startVerification starts to verify a snapshot. The caller must call stop before closing the snapshot.
-func startVerification(ctx context.Context, snapshot *store.Image) *verification {
+func startVerification(ctx context.Context, snapshot *store.DBSnapshot) *verification {
 	ctx, cancel := context.WithCancel(ctx)
 	v := &verification{cancel: cancel, done: make(chan struct{})}
 	go func() {

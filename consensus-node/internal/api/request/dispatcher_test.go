@@ -145,7 +145,7 @@ func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
 func TestAHungClientEndsItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		closed := 0
-		n, database := newNode(t, store.Options{ObserveImage: func(time.Duration) { closed++ }}, func(db node.Store) node.Store { return db })
+		n, database := newNode(t, store.Options{ObserveSnapshot: func(time.Duration) { closed++ }}, func(db node.Store) node.Store { return db })
 		var log bytes.Buffer
 		d := newDispatcher(backend.Backend{
 			Raft: &raftnode.Node{}, Node: n, Store: database, Limits: backend.Limits{RequestTimeout: time.Second}, Logger: slog.New(slog.NewTextHandler(&log, nil)),

@@ -6,8 +6,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// lane is the bounded send queue of one stream. It is closed while the member is disconnected.
-type lane struct {
+// sendQueue is the bounded send queue of one stream. It is closed while the member is disconnected.
+type sendQueue struct {
 	countMax, bytesMax int
 	wake               chan struct{} // signals that the state may have changed
 
@@ -17,8 +17,8 @@ type lane struct {
 	bytes int
 }
 
-func newLane(countMax, bytesMax int) *lane {
-	return &lane{countMax: countMax, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
+func newSendQueue(countMax, bytesMax int) *sendQueue {
+	return &sendQueue{countMax: countMax, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
 }
 
 // messageBytes estimates the size of a message in memory and on the wire.
@@ -32,7 +32,7 @@ func messageBytes(m *raftpb.Message) int {
 
 // push queues a message and reports whether it was accepted. An empty queue accepts a message
 // larger than the limit.
-func (l *lane) push(m *raftpb.Message) bool {
+func (l *sendQueue) push(m *raftpb.Message) bool {
 	size := messageBytes(m)
 	l.mu.Lock()
 	full := len(l.msgs) >= l.countMax || (l.bytes > 0 && l.bytes+size > l.bytesMax)
@@ -48,7 +48,7 @@ func (l *lane) push(m *raftpb.Message) bool {
 }
 
 // take dequeues one batch of messages and appends them to batch.
-func (l *lane) take(batch []*raftpb.Message) []*raftpb.Message {
+func (l *sendQueue) take(batch []*raftpb.Message) []*raftpb.Message {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	taken, size := 0, 0
@@ -68,14 +68,14 @@ func (l *lane) take(batch []*raftpb.Message) []*raftpb.Message {
 }
 
 // reset empties the queue and opens or closes it.
-func (l *lane) reset(open bool) {
+func (l *sendQueue) reset(open bool) {
 	l.mu.Lock()
 	l.open, l.msgs, l.bytes = open, nil, 0
 	l.mu.Unlock()
 	l.signal()
 }
 
-func (l *lane) signal() {
+func (l *sendQueue) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:

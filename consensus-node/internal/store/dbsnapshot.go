@@ -10,9 +10,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Image is a snapshot of the whole database as of one transaction. Close it promptly: pages freed
+// DBSnapshot is a snapshot of the whole database as of one transaction. Close it promptly: pages freed
 // while it is open cannot be reused.
-type Image struct {
+type DBSnapshot struct {
 	// Index, Term and ConfState are read from the snapshot itself.
 	Index, Term uint64
 	ConfState   *raftpb.ConfState
@@ -28,11 +28,11 @@ type Image struct {
 	closed    atomic.Bool
 }
 
-var _ io.WriterTo = (*Image)(nil)
+var _ io.WriterTo = (*DBSnapshot)(nil)
 
-// Image commits everything applied before the call and returns a snapshot that includes it. Its
+// DBSnapshot commits everything applied before the call and returns a snapshot that includes it. Its
 // errors are those of Flush.
-func (s *Store) Image(ctx context.Context) (*Image, error) {
+func (s *Store) DBSnapshot(ctx context.Context) (*DBSnapshot, error) {
 	if err := s.Flush(ctx); err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
@@ -40,19 +40,19 @@ func (s *Store) Image(ctx context.Context) (*Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	// The Image takes over the Reader's reference to the base, whose metadata was read in the same
+	// The DBSnapshot takes over the Reader's reference to the base, whose metadata was read in the same
 	// transaction.
 	b := r.v.base
-	return &Image{
+	return &DBSnapshot{
 		Index: b.meta.Index, Term: b.meta.Term, ConfState: cloneConfState(b.meta.ConfState),
 		StorageVersion: b.meta.StorageVersion, Size: b.tx.Size(), base: b, checkRows: s.opts.CheckRows,
-		opened: time.Now(), observe: s.opts.ObserveImage,
+		opened: time.Now(), observe: s.opts.ObserveSnapshot,
 	}, nil
 }
 
-// WriteTo writes the snapshot as a bbolt file that CreateFromImage and Install accept. Pages are
+// WriteTo writes the snapshot as a bbolt file that CreateFromSnapshot and Install accept. Pages are
 // copied unchecked; see Verify.
-func (i *Image) WriteTo(w io.Writer) (int64, error) {
+func (i *DBSnapshot) WriteTo(w io.Writer) (int64, error) {
 	if i.closed.Load() {
 		return 0, ErrClosed
 	}
@@ -60,7 +60,7 @@ func (i *Image) WriteTo(w io.Writer) (int64, error) {
 }
 
 // Close releases the snapshot. It is idempotent and must not run concurrently with WriteTo.
-func (i *Image) Close() {
+func (i *DBSnapshot) Close() {
 	if !i.closed.Swap(true) {
 		i.base.release()
 		if i.observe != nil {

@@ -16,23 +16,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// imageFile writes an image of s to a new file in the directory of s.
-func imageFile(t *testing.T, s *Store) (path string, image *Image) {
+// snapshotFile writes an image of s to a new file in the directory of s.
+func snapshotFile(t *testing.T, s *Store) (path string, dbSnapshot *DBSnapshot) {
 	t.Helper()
-	image, err := s.Image(t.Context())
+	dbSnapshot, err := s.DBSnapshot(t.Context())
 	require.NoError(t, err)
-	defer image.Close()
+	defer dbSnapshot.Close()
 	path = filepath.Join(filepath.Dir(s.path), "received")
 	f, err := os.Create(path)
 	require.NoError(t, err)
-	n, err := image.WriteTo(f)
+	n, err := dbSnapshot.WriteTo(f)
 	require.NoError(t, err)
-	require.Equal(t, image.Size, n)
+	require.Equal(t, dbSnapshot.Size, n)
 	require.NoError(t, f.Close())
-	return path, image
+	return path, dbSnapshot
 }
 
-func TestImageUnderLoad(t *testing.T) {
+func TestSnapshotUnderLoad(t *testing.T) {
 	opts := testOptions()
 	opts.CommitInterval, opts.CommitOps, opts.MaxPendingBytes = time.Millisecond, 50, 64<<10
 	s := open(t, filepath.Join(t.TempDir(), "db"), opts)
@@ -55,20 +55,20 @@ func TestImageUnderLoad(t *testing.T) {
 	})
 	waitDurable(t, s, 1)
 	for range 4 {
-		image, err := s.Image(t.Context())
+		dbSnapshot, err := s.DBSnapshot(t.Context())
 		require.NoError(t, err)
-		waitDurable(t, s, image.Index+20) // the image is of the past when it is written
+		waitDurable(t, s, dbSnapshot.Index+20) // the image is of the past when it is written
 		var b bytes.Buffer
-		_, err = image.WriteTo(&b)
+		_, err = dbSnapshot.WriteTo(&b)
 		require.NoError(t, err)
-		image.Close()
+		dbSnapshot.Close()
 
 		path := filepath.Join(t.TempDir(), "db")
-		meta, err := CreateFromImage(path, &b)
+		meta, err := CreateFromSnapshot(path, &b)
 		require.NoError(t, err)
-		require.Equal(t, [2]uint64{image.Index, image.Term}, [2]uint64{meta.Index, meta.Term})
+		require.Equal(t, [2]uint64{dbSnapshot.Index, dbSnapshot.Term}, [2]uint64{meta.Index, meta.Term})
 		copied := open(t, path, testOptions())
-		requirePrefix(t, copied, image.Index)
+		requirePrefix(t, copied, dbSnapshot.Index)
 		require.NoError(t, copied.Close(t.Context()))
 	}
 }
@@ -89,9 +89,9 @@ func TestInstall(t *testing.T) {
 		}
 		require.NoError(t, source.Apply(b))
 	}
-	path, image := imageFile(t, source)
-	require.Equal(t, uint64(90), image.Index)
-	require.True(t, proto.Equal(&raftpb.ConfState{Voters: []uint64{4, 5}}, image.ConfState))
+	path, dbSnapshot := snapshotFile(t, source)
+	require.Equal(t, uint64(90), dbSnapshot.Index)
+	require.True(t, proto.Equal(&raftpb.ConfState{Voters: []uint64{4, 5}}, dbSnapshot.ConfState))
 
 	opts := testOptions()
 	var told []uint64
@@ -132,10 +132,10 @@ func TestInstallRefuses(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, filepath.Join(dir, "db"), testOptions())
 	require.NoError(t, s.Apply(crashEntry(1)))
-	path, image := imageFile(t, s)
+	path, dbSnapshot := snapshotFile(t, s)
 	generation := s.Generation()
 	require.ErrorIs(t, s.Install(path), ErrStale)
-	require.NoError(t, os.Truncate(path, image.Size-1))
+	require.NoError(t, os.Truncate(path, dbSnapshot.Size-1))
 	require.NoError(t, s.Apply(crashEntry(2)))
 	require.ErrorIs(t, s.Install(path), ErrCorrupt)
 	require.ErrorIs(t, s.Install(filepath.Join(dir, "none")), fs.ErrNotExist)
@@ -147,26 +147,26 @@ func TestInstallRefuses(t *testing.T) {
 	requirePrefix(t, s, 2)
 }
 
-func TestCreateFromImageRefuses(t *testing.T) {
+func TestCreateFromSnapshotRefuses(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, filepath.Join(dir, "db"), testOptions())
 	require.NoError(t, s.Apply(crashEntry(1)))
-	path, _ := imageFile(t, s)
+	path, _ := snapshotFile(t, s)
 	whole, err := os.ReadFile(path)
 	require.NoError(t, err)
 
-	_, err = CreateFromImage(s.path, bytes.NewReader(whole))
+	_, err = CreateFromSnapshot(s.path, bytes.NewReader(whole))
 	require.ErrorIs(t, err, fs.ErrExist)
 	fresh := filepath.Join(dir, "fresh")
-	_, err = CreateFromImage(fresh, bytes.NewReader(whole[:len(whole)-1]))
+	_, err = CreateFromSnapshot(fresh, bytes.NewReader(whole[:len(whole)-1]))
 	require.ErrorIs(t, err, ErrCorrupt)
 	broken := errors.New("connection lost")
-	_, err = CreateFromImage(fresh, errorReader{broken})
+	_, err = CreateFromSnapshot(fresh, errorReader{broken})
 	require.ErrorIs(t, err, broken)
 	for _, name := range []string{fresh, fresh + newSuffix} {
 		require.NoFileExists(t, name)
 	}
-	_, err = CreateFromImage(fresh, bytes.NewReader(whole))
+	_, err = CreateFromSnapshot(fresh, bytes.NewReader(whole))
 	require.NoError(t, err)
 }
 
@@ -174,19 +174,19 @@ type errorReader struct{ err error }
 
 func (r errorReader) Read([]byte) (int, error) { return 0, r.err }
 
-func TestImageAfterClose(t *testing.T) {
+func TestSnapshotAfterClose(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())
-	image, err := s.Image(t.Context())
+	dbSnapshot, err := s.DBSnapshot(t.Context())
 	require.NoError(t, err)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, s.Close(ctx), context.DeadlineExceeded, "the image is still open")
-	image.Close()
-	image.Close()
+	dbSnapshot.Close()
+	dbSnapshot.Close()
 	require.NoError(t, s.Close(t.Context()))
-	_, err = s.Image(t.Context())
+	_, err = s.DBSnapshot(t.Context())
 	require.ErrorIs(t, err, ErrClosed)
-	_, err = image.WriteTo(nil)
+	_, err = dbSnapshot.WriteTo(nil)
 	require.ErrorIs(t, err, ErrClosed)
 }
