@@ -9,22 +9,23 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// held are appends without entries: a leader tells its followers with them how far the log is committed. The next append with entries
-// says the same, so one that waits for it for a moment costs a single writer no message, no wake-up and no write of each follower. What
-// is held longer than Config.CommitHold goes alone, as does everything held at a tick. The loop's own.
+// held holds delayed commit notifications: appends without entries. The next append with entries
+// carries the same commit index, so a short delay saves each follower a message, a wake-up and a write
+// per request of a single writer. A notification is sent alone after Config.CommitHold, or at the next
+// tick. It is owned by the loop.
 type held struct {
 	byMember map[uint64]*raftpb.Message
 	timer    *time.Timer
-	// beaten is the commit index in the last heartbeat to each member, which is no more than that is known to have.
+	// beaten is the commit index in the last heartbeat to each member, capped at its known log.
 	beaten map[uint64]uint64
-	// eager are the members whose last acknowledgement said that they want to hear of commits at once.
+	// eager holds the members whose last acknowledgement asked for commits without delay.
 	eager map[uint64]bool
 }
 
-// eagerMark is the context of an acknowledgement whose sender wants to hear of commits at once. Raft does not look at it.
+// eagerMark is the context of such an acknowledgement. Raft ignores it.
 var eagerMark = []byte("eager") //nolint:gochecknoglobals // a constant
 
-// markEager marks acknowledgements that go to a leader.
+// markEager flags the acknowledgements among msgs if this member wants commits without delay.
 func (n *Node) markEager(msgs []*raftpb.Message) {
 	if n.cfg.Eager == nil || !n.cfg.Eager() {
 		return
@@ -36,7 +37,8 @@ func (n *Node) markEager(msgs []*raftpb.Message) {
 	}
 }
 
-// noteEager takes in whether an acknowledgement is marked. What is held for a member that has become eager goes.
+// noteEager records whether an acknowledgement is flagged. When a member becomes eager, the delayed
+// notifications are sent.
 func (n *Node) noteEager(m *raftpb.Message) {
 	if n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgAppResp {
 		return
@@ -56,7 +58,7 @@ func (n *Node) noteEager(m *raftpb.Message) {
 	n.release()
 }
 
-// holds takes a message that can wait, and drops one that waited where m says as much.
+// holds reports whether it has delayed m. An append with entries replaces the delayed notification.
 func (n *Node) holds(m *raftpb.Message) bool {
 	h := &n.loop.held
 	if n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgApp || h.eager[m.GetTo()] {
@@ -76,7 +78,7 @@ func (n *Node) holds(m *raftpb.Message) bool {
 	return true
 }
 
-// beats notes what a heartbeat tells of the commit index.
+// beats records the commit index of a heartbeat.
 func (h *held) beats(m *raftpb.Message) {
 	if h.beaten == nil {
 		h.beaten = map[uint64]uint64{}
@@ -84,8 +86,8 @@ func (h *held) beats(m *raftpb.Message) {
 	h.beaten[m.GetTo()] = m.GetCommit()
 }
 
-// answers appends the answer to a question for a read index to out. What is held for its member goes first, unless the heartbeat of the round
-// has said as much: a read waits there.
+// answers appends a read index response to out. A read is waiting on that member, so its delayed
+// notification goes first, unless the round's heartbeat already carried the index.
 func (n *Node) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
 	h := &n.loop.held
 	if waiting, ok := h.byMember[m.GetTo()]; ok && waiting.GetTerm() == m.GetTerm() && h.beaten[m.GetTo()] < m.GetIndex() {
@@ -95,8 +97,8 @@ func (n *Node) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Messa
 	return append(out, m)
 }
 
-// holdEnded lets go what is held, unless entries are expected. Where processors are saturated their writers take longer to come back than
-// the hold lasts, and each commit would cost each follower a message, a write and a wake-up of its own just then.
+// holdEnded sends the delayed notifications, unless more entries are expected. On saturated CPUs
+// writers take longer than the delay to return, just when separate notifications cost the most.
 func (n *Node) holdEnded() {
 	if h := &n.loop.held; len(h.byMember) > 0 && n.cfg.Expects != nil && n.cfg.Expects() {
 		h.timer.Reset(n.cfg.CommitHold)
@@ -105,7 +107,7 @@ func (n *Node) holdEnded() {
 	n.release()
 }
 
-// release lets go what is held. Of another term it is of no use.
+// release sends the delayed notifications and drops those of earlier terms.
 func (n *Node) release() {
 	h := &n.loop.held
 	if len(h.byMember) == 0 {
