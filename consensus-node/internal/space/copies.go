@@ -2,6 +2,7 @@ package space
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 )
@@ -19,9 +20,20 @@ type copies struct {
 
 // ClaimCopy reserves space for a copy of the database until release is called, or returns an error
 // if the copy would leave the member low on space. A copy that is smaller than the database frees
-// space in the end, so it may use half of the reserve. A member that is low already takes any copy
-// that fits: nothing else shrinks its database, or lets it catch up when the quorum needs it.
+// space in the end, so it may use half of the reserve. A member that is low already may use all of it:
+// nothing else shrinks a database that has filled its volume.
 func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
+	return m.claim(bytes, math.MaxInt64)
+}
+
+// ClaimSnapshot is ClaimCopy for a received snapshot, whose size is exact. A member that is low on
+// space needs only a margin of that size, because the quorum may depend on it catching up.
+func (m *Monitor) ClaimSnapshot(bytes int64) (release func(), err error) {
+	return m.claim(bytes, 2*bytes)
+}
+
+// claim reserves bytes and a margin. If space is low it reserves no more than lowBytesMax.
+func (m *Monitor) claim(bytes, lowBytesMax int64) (release func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	needed := bytes
@@ -31,7 +43,7 @@ func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 		needed += reserve / copyMarginShare
 		switch {
 		case m.state.Low:
-			needed = min(needed, 2*bytes)
+			needed = min(needed, lowBytesMax)
 		case needed < m.cfg.Database.Size():
 			available -= reserve / 2
 		default:

@@ -134,8 +134,8 @@ func TestALowMemberTakesASnapshotThatFits(t *testing.T) {
 	disk := &fake{volume: usage(5*mib, 256*mib), size: 32 << 10, inUse: 32 << 10, path: filepath.Join(t.TempDir(), "db")}
 	m := disk.monitor()
 	require.True(t, check(t, m).Low)
-	_, err := m.ClaimCopy(3 * mib)
+	_, err := m.ClaimSnapshot(3 * mib)
 	require.Error(t, err, "too little would be left")
-	_, err = m.ClaimCopy(2 * mib)
+	_, err = m.ClaimSnapshot(2 * mib)
 	require.NoError(t, err)
 }
