@@ -58,7 +58,7 @@ linters:
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: contracts know no way to run them
             - pkg: github.com/holdfastdb/holdfast/tests
-              desc: nobody imports the suites
+              desc: no package imports the test suites
         services:
           list-mode: lax
           files: ["${config-path}/services/**"]
@@ -74,7 +74,7 @@ linters:
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: what every service is made of knows no way to run it
             - pkg: github.com/holdfastdb/holdfast/tests
-              desc: nobody imports the suites
+              desc: no package imports the test suites
         proxy:
           list-mode: lax
           files: ["${config-path}/proxy/**"]
@@ -88,7 +88,7 @@ linters:
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: a service knows no way to run it
             - pkg: github.com/holdfastdb/holdfast/tests
-              desc: nobody imports the suites
+              desc: no package imports the test suites
         consensus-node:
           list-mode: lax
           files: ["${config-path}/consensus-node/**"]
@@ -102,7 +102,7 @@ linters:
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: a service knows no way to run it
             - pkg: github.com/holdfastdb/holdfast/tests
-              desc: nobody imports the suites
+              desc: no package imports the test suites
         watch-hub:
           list-mode: lax
           files: ["${config-path}/watch-hub/**"]
@@ -116,7 +116,7 @@ linters:
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: a service knows no way to run it
             - pkg: github.com/holdfastdb/holdfast/tests
-              desc: nobody imports the suites
+              desc: no package imports the test suites
         lease-service:
           list-mode: lax
           files: ["${config-path}/lease-service/**"]
@@ -130,7 +130,7 @@ linters:
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: a service knows no way to run it
             - pkg: github.com/holdfastdb/holdfast/tests
-              desc: nobody imports the suites
+              desc: no package imports the test suites
         bus:
           list-mode: lax
           files: ["**/*.go", "!${config-path}/services/bus/**", "!${config-path}/tests/**"]

@@ -127,7 +127,7 @@ func TestAnUnreadableLogIsNotMissing(t *testing.T) {
 	cfg := testConfig(t, t.TempDir())
 	cfg.logFS = unreadable{vfs.OS{}}
 	err := Join(t.Context(), cfg, slog.New(slog.DiscardHandler))
-	require.ErrorContains(t, err, "mend its permissions")
+	require.ErrorContains(t, err, "fix its permissions")
 	_, err = Open(cfg, discarding())
-	require.ErrorContains(t, err, "mend its permissions")
+	require.ErrorContains(t, err, "fix its permissions")
 }

@@ -107,7 +107,7 @@ func (l *Lane[T]) Put(item T) error {
 }
 
 // PutLater queues an item, blocking while the queue is full. It returns ErrFull if ctx ends or no
-// item leaves the queue for the duration patience, and ErrClosed after Close.
+// item leaves the queue for the timeout, and ErrClosed after Close.
 func (l *Lane[T]) PutLater(ctx context.Context, timeout time.Duration, item T) error {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

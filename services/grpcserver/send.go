@@ -11,7 +11,7 @@ import (
 var ErrStalled = status.Error(codes.DeadlineExceeded, "holdfast: stream closed because the client stopped reading")
 
 // SendWithin calls send, which sends one stream message and blocks while the client is not reading.
-// It returns send's error, or ErrStalled if send takes longer than patience. After ErrStalled the
+// It returns send's error, or ErrStalled if send takes longer than timeout. After ErrStalled the
 // handler must return, which ends the stream and unblocks send.
 func SendWithin(timeout time.Duration, send func() error) error {
 	sent := make(chan error, 1)

@@ -58,7 +58,7 @@ func (d Dir) HasLog() bool { return wal.Exists(d.logFS(), d.LogDir()) }
 
 // Check returns an error if the named member cannot use the directory. It writes nothing.
 func (d Dir) Check(name string) error {
-	const remedy = " cannot be read: mend its permissions or choose another --data-dir"
+	const remedy = " cannot be read: fix its permissions or choose another --data-dir"
 	info, err := os.Stat(d.Path)
 	switch {
 	case os.IsNotExist(err):

@@ -13,9 +13,9 @@ import (
 
 // copyRevisions copies the revisions above d.last. Revisions only increase, so none is ever added
 // below it.
-func (d *defragmentation) copyRevisions(src *bbolt.Tx, rests bool) (bytes int, err error) {
+func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes int, err error) {
 	defer recoverDamage(d.src.db.Path(), &err)()
-	w := &chunkWriter{d: d, rests: rests}
+	w := &chunkWriter{d: d, throttled: throttled}
 	defer w.abandon()
 	c := src.Bucket([]byte(BucketKey)).Cursor()
 	next := mvcc.Revision{Main: d.last.Main, Sub: d.last.Sub + 1}
@@ -36,7 +36,7 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, rests bool) (bytes int, e
 // copyRows copies all buckets except the revision bucket, which it only creates if missing.
 func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 	defer recoverDamage(d.src.db.Path(), &err)()
-	w := &chunkWriter{d: d, rests: true}
+	w := &chunkWriter{d: d, throttled: true}
 	defer w.abandon()
 	err = src.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		if err := w.open(string(name)); err != nil { // create empty buckets too
@@ -58,8 +58,8 @@ func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 // chunkWriter writes to the copy in transactions of bounded size. Keys and values are valid for the
 // lifetime of the source transaction.
 type chunkWriter struct {
-	d     *defragmentation
-	rests bool
+	d         *defragmentation
+	throttled bool
 
 	tx          *bbolt.Tx // nil between transactions
 	name        string
@@ -122,7 +122,7 @@ func (w *chunkWriter) flush() error {
 			return err
 		}
 	}
-	if !w.rests {
+	if !w.throttled {
 		return nil
 	}
 	if err := w.rest(time.Since(w.since)); err != nil {

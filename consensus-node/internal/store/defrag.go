@@ -194,14 +194,14 @@ func (d *defragmentation) copyAhead() error {
 }
 
 // round copies the revisions above d.last from one transaction, and the other buckets if rows is
-// set. If rests is set, the copy is throttled under write load.
-func (d *defragmentation) round(rows, rests bool) (bytes int, err error) {
+// set. If throttled is set, the copy is throttled under write load.
+func (d *defragmentation) round(rows, throttled bool) (bytes int, err error) {
 	tx, err := d.snapshot(rows)
 	if err != nil {
 		return 0, err
 	}
 	defer tx.Rollback() //nolint:errcheck // read-only
-	if bytes, err = d.copyRevisions(tx, rests); err != nil || !rows {
+	if bytes, err = d.copyRevisions(tx, throttled); err != nil || !rows {
 		return bytes, err
 	}
 	return bytes, d.copyRows(tx)

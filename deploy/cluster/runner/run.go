@@ -79,7 +79,7 @@ func (r *run) signal(s os.Signal) error {
 	return nil
 }
 
-// end sends SIGTERM and waits for the process to exit. It sends SIGKILL if patience is closed
+// end sends SIGTERM and waits for the process to exit. It sends SIGKILL if timeout is closed
 // first.
 func (r *run) end(timeout <-chan struct{}) {
 	_ = r.signal(syscall.SIGTERM)

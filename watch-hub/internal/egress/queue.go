@@ -65,10 +65,10 @@ type Queue struct {
 	sent    int64 // live position of the last response
 	marked  int64 // highest watermark queued
 	wanted  int64 // the receiver is waiting for a watermark at or above this
-	// rests is true if a response was taken since the last Tick. It throttles lone watermarks.
-	rests   bool
-	armed   bool
-	leaving bool
+	// throttled is true if a response was taken since the last Tick. It throttles lone watermarks.
+	throttled bool
+	armed     bool
+	leaving   bool
 	// lagging is set when the queue is over half full and cleared when it drains to a quarter.
 	lagging bool
 	// working is the number of further heartbeats (see Word) that report work in progress.
@@ -173,14 +173,14 @@ func (q *Queue) urgent() bool {
 	if len(q.entries) != 1 || q.entries[0].mark == 0 {
 		return len(q.entries) > 0
 	}
-	return !q.rests || q.sent < q.wanted
+	return !q.throttled || q.sent < q.wanted
 }
 
 // Tick allows the next watermark to be sent on its own.
 func (q *Queue) Tick() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.rests = false
+	q.throttled = false
 }
 
 // Want disables watermark throttling until a watermark at or above position has been sent.
@@ -214,7 +214,7 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	}
 	q.drop(n)
 	q.bytes -= bytes
-	q.sent, q.rests = response.LiveTo, true
+	q.sent, q.throttled = response.LiveTo, true
 	if q.lagging && q.bytes <= q.limits.QueueBytes/4 {
 		q.lagging, relieved = false, true
 	}
