@@ -26,7 +26,7 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 	if len(unknown) == 0 {
 		return response, nil
 	}
-	read, err := s.read(ctx, unknown)
+	read, err := s.consensus.read(ctx, unknown)
 	if err != nil {
 		return response, nil //nolint:nilerr // the response marks these leases as unavailable
 	}

@@ -20,7 +20,7 @@ func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 	if !s.clearing {
 		if epoch, ids := s.core.Clears(checkpointsMax); len(ids) > 0 {
 			s.clearing = true
-			request := s.checkpoints(epoch)
+			request := s.consensus.checkpointRequest(epoch)
 			for _, id := range ids {
 				request.Checkpoints = append(request.Checkpoints, &feedv1.LeaseCheckpoint{Id: id})
 			}
@@ -30,23 +30,17 @@ func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 	if !s.recording {
 		if epoch, sequence, due := s.core.Checkpoints(now, checkpointsMax); len(due) > 0 {
 			s.recording = true
-			request := s.checkpoints(epoch)
+			request := s.consensus.checkpointRequest(epoch)
 			request.Checkpoints, request.DecidedSequence = due, sequence
 			s.work.Go(func() { s.checkpoint(ctx, request, "recorded", &s.recording) })
 		}
 	}
 }
 
-func (s *Service) checkpoints(epoch uint64) *consensusv1.CheckpointLeasesRequest {
-	return &consensusv1.CheckpointLeasesRequest{
-		Epoch: epoch, Name: s.cfg.Instance.GetName(), Incarnation: s.cfg.Instance.GetIncarnation(),
-	}
-}
-
 // checkpoint makes one call. Its result arrives through the lease sequence, which keepalives wait
 // for. A checkpoint that does not reach the table is proposed again when it is next due.
 func (s *Service) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest, what string, underWay *bool) {
-	sequence, err := s.checkpointOnce(ctx, request)
+	sequence, err := s.consensus.checkpoint(ctx, request)
 	if err != nil {
 		what = "failed"
 		s.cfg.Logger.DebugContext(ctx, "failed to record or clear lease checkpoints", "leases", len(request.GetCheckpoints()), "error", err)
@@ -61,19 +55,4 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	if err == nil && len(request.GetCheckpoints()) == checkpointsMax {
 		signal(s.tickNow) // more are probably waiting
 	}
-}
-
-func (s *Service) checkpointOnce(ctx context.Context, request *consensusv1.CheckpointLeasesRequest) (sequence uint64, err error) {
-	node, err := s.cfg.Nodes.Node()
-	if err != nil {
-		return 0, err
-	}
-	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, proposeTimeout)
-	defer cancel()
-	response, err := node.CheckpointLeases(bounded, request)
-	if err != nil {
-		s.blame(ctx, node)
-		return 0, err
-	}
-	return response.GetSequence(), nil
 }

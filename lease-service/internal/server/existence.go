@@ -2,10 +2,8 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"time"
 
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
@@ -46,7 +44,7 @@ func (s *Service) prove(ctx context.Context) bool {
 	}
 	// These requests all arrived before the read starts, so a lease that it does not find did not
 	// exist.
-	response, err := s.read(ctx, ids)
+	response, err := s.consensus.read(ctx, ids)
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,23 +71,4 @@ func (s *Service) prove(ctx context.Context) bool {
 		s.revisitLocked()
 	}
 	return true
-}
-
-// read returns which leases exist, at a read index taken after this call started.
-func (s *Service) read(ctx context.Context, ids []int64) (*consensusv1.ReadLeasesResponse, error) {
-	node, err := s.cfg.Nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, readTimeout)
-	defer cancel()
-	response, err := node.ReadLeases(bounded, &consensusv1.ReadLeasesRequest{Ids: ids})
-	if err == nil && len(response.GetTtlS()) != len(ids) {
-		err = fmt.Errorf("server: got %d results for %d leases", len(response.GetTtlS()), len(ids))
-	}
-	if err != nil {
-		s.blame(ctx, node)
-		return nil, fmt.Errorf("server: read leases at %s: %w", node.Address, err)
-	}
-	return response, nil
 }

@@ -2,14 +2,12 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
@@ -147,7 +145,7 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 	defer span.End()
 	began := s.cfg.Clock.Now()
 	for {
-		response, err := s.expireOnce(ctx, decision)
+		response, err := s.consensus.expire(ctx, decision)
 		now := s.cfg.Clock.Now()
 		s.mu.Lock()
 		if err == nil {
@@ -182,30 +180,9 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 	}
 }
 
-func (s *Service) expireOnce(ctx context.Context, decision decider.Decision) (*consensusv1.ExpireLeasesResponse, error) {
-	node, err := s.cfg.Nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := s.cfg.Nodes.Ask(telemetry.Outgoing(ctx), node, proposeTimeout)
-	defer cancel()
-	response, err := node.ExpireLeases(bounded, &consensusv1.ExpireLeasesRequest{
-		Ids: decision.IDs, Epoch: decision.Epoch, Name: s.cfg.Instance.GetName(), Incarnation: s.cfg.Instance.GetIncarnation(),
-		DecidedSequence: decision.Sequence,
-	})
-	if err == nil && len(response.GetOutcomes()) != len(decision.IDs) {
-		err = fmt.Errorf("server: got %d outcomes for %d expiries", len(response.GetOutcomes()), len(decision.IDs))
-	}
-	if err != nil {
-		s.blame(ctx, node)
-		return nil, fmt.Errorf("server: expire leases at %s: %w", node.Address, err)
-	}
-	return response, nil
-}
-
 // settle resolves client revokes with a linearizable read that starts after began.
 func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64) {
-	response, err := s.read(ctx, ids)
+	response, err := s.consensus.read(ctx, ids)
 	if err == nil {
 		s.awaitChanges(ctx, response.GetSequence())
 	}

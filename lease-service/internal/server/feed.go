@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 )
@@ -24,8 +23,11 @@ const (
 	fetchTimeout = time.Second
 )
 
-// source tracks the health of the bus and of the direct stream.
+// source passes feed messages to the service, from the bus or a direct stream, and tracks the
+// health of both.
 type source struct {
+	service *Service
+
 	mu sync.Mutex
 	// bus and direct are the times of each source's last message. A bus message below known, the
 	// head at the last check, is late and does not count.
@@ -44,42 +46,42 @@ func (f *source) drop() {
 	}
 }
 
-// runFeed follows the bus, and a node directly while the bus is silent or late, until the context ends.
-func (s *Service) runFeed(ctx context.Context) error {
-	cluster, ok := s.awaitCluster(ctx)
+// run follows the bus, and a node directly while the bus is silent or late, until the context ends.
+func (f *source) run(ctx context.Context) error {
+	cluster, ok := f.service.consensus.awaitCluster(ctx)
 	if !ok {
 		return nil
 	}
-	if s.cfg.Bus != nil {
-		subscription, err := s.cfg.Bus.Subscribe(bus.LeasesSubject(cluster), s.fromBus, func(bus.Cause) { signal(s.fixNow) })
+	if f.service.cfg.Bus != nil {
+		subscription, err := f.service.cfg.Bus.Subscribe(bus.LeasesSubject(cluster), f.fromBus, func(bus.Cause) { signal(f.service.fixNow) })
 		if err != nil {
 			return fmt.Errorf("server: subscribe to changes: %w", err)
 		}
 		defer func() { _ = subscription.Unsubscribe() }() // the bus is about to be closed
 	}
-	ticker := s.cfg.Clock.NewTicker(sourceCheckInterval)
+	ticker := f.service.cfg.Clock.NewTicker(sourceCheckInterval)
 	defer ticker.Stop()
 	var direct sync.WaitGroup
 	defer direct.Wait()
 	var end context.CancelFunc
 	for {
-		known := s.head()
-		now := s.cfg.Clock.Now()
-		s.source.mu.Lock()
-		s.source.known = known
-		silent := s.cfg.Bus == nil || now-s.source.bus > silence
-		stuck := end != nil && now-s.source.direct > silence
-		s.source.mu.Unlock()
+		known := f.service.head()
+		now := f.service.cfg.Clock.Now()
+		f.mu.Lock()
+		f.known = known
+		silent := f.service.cfg.Bus == nil || now-f.bus > silence
+		stuck := end != nil && now-f.direct > silence
+		f.mu.Unlock()
 		switch {
 		case silent && end == nil:
 			var streaming context.Context
 			streaming, end = context.WithCancel(ctx)
-			direct.Go(func() { s.streamDirectly(streaming) })
+			direct.Go(func() { f.streamDirectly(streaming) })
 		case !silent && end != nil:
 			end()
 			end = nil
 		case stuck:
-			s.source.drop()
+			f.drop()
 		}
 		select {
 		case <-ticker.C():
@@ -92,21 +94,6 @@ func (s *Service) runFeed(ctx context.Context) error {
 	}
 }
 
-// awaitCluster waits until a node has reported the cluster ID.
-func (s *Service) awaitCluster(ctx context.Context) (uint64, bool) {
-	for {
-		cluster, changed := s.cfg.Nodes.Cluster()
-		if cluster != 0 {
-			return cluster, true
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return 0, false
-		}
-	}
-}
-
 // decode decodes a bus message, skipping the key changes of an encoded one.
 func decode(message bus.Message) (*feedv1.Message, error) {
 	if message.Value != nil {
@@ -115,49 +102,49 @@ func decode(message bus.Message) (*feedv1.Message, error) {
 	return sequencer.Decode(message.Payload)
 }
 
-func (s *Service) fromBus(message bus.Message) {
+func (f *source) fromBus(message bus.Message) {
 	decoded, err := decode(message)
 	if err != nil {
-		s.cfg.Logger.Warn("failed to decode a bus message", "error", err)
+		f.service.cfg.Logger.Warn("failed to decode a bus message", "error", err)
 		return
 	}
-	if s.follow(decoded) {
-		s.source.mu.Lock()
-		if decoded.GetLeaseSequence() >= s.source.known {
-			s.source.bus = s.cfg.Clock.Now()
+	if f.service.follow(decoded) {
+		f.mu.Lock()
+		if decoded.GetLeaseSequence() >= f.known {
+			f.bus = f.service.cfg.Clock.Now()
 		}
-		s.source.mu.Unlock()
+		f.mu.Unlock()
 	}
 }
 
 // streamDirectly follows a node's feed, reconnecting until the context ends.
-func (s *Service) streamDirectly(ctx context.Context) {
+func (f *source) streamDirectly(ctx context.Context) {
 	for ctx.Err() == nil {
-		s.streamOnce(ctx)
-		s.pause(ctx, feedRetry)
+		f.streamOnce(ctx)
+		f.service.pause(ctx, feedRetry)
 	}
 }
 
-func (s *Service) streamOnce(ctx context.Context) {
-	node, err := s.cfg.Nodes.Node()
+func (f *source) streamOnce(ctx context.Context) {
+	node, err := f.service.cfg.Nodes.Node()
 	if err != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.source.mu.Lock()
-	s.source.stop, s.source.direct = cancel, s.cfg.Clock.Now()
-	s.source.mu.Unlock()
-	stream, err := node.Feed(ctx, s.feedFrom(s.position()))
+	f.mu.Lock()
+	f.stop, f.direct = cancel, f.service.cfg.Clock.Now()
+	f.mu.Unlock()
+	stream, err := node.Feed(ctx, f.service.consensus.feedFrom(f.service.position()))
 	for err == nil {
 		var message *feedv1.Message
-		if message, err = stream.Recv(); err == nil && s.follow(message) {
-			s.source.mu.Lock()
-			s.source.direct = s.cfg.Clock.Now()
-			s.source.mu.Unlock()
+		if message, err = stream.Recv(); err == nil && f.service.follow(message) {
+			f.mu.Lock()
+			f.direct = f.service.cfg.Clock.Now()
+			f.mu.Unlock()
 		}
 	}
-	s.cfg.Logger.DebugContext(ctx, "feed stream ended", "node", node.Address, "error", err)
+	f.service.cfg.Logger.DebugContext(ctx, "feed stream ended", "node", node.Address, "error", err)
 }
 
 // position returns the sequence up to which all changes are known, or nil before the first table.
@@ -177,10 +164,6 @@ func (s *Service) head() uint64 {
 	return s.follower.Head()
 }
 
-func (s *Service) feedFrom(position *uint64) *consensusv1.FeedRequest {
-	return &consensusv1.FeedRequest{Name: s.cfg.Instance.GetName(), AfterLeaseSequence: position}
-}
-
 // fetch applies the lease changes in (after, upTo] from a node's memory.
 func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 	node, err := s.cfg.Nodes.Node()
@@ -189,7 +172,7 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 	}
 	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, fetchTimeout)
 	defer cancel()
-	stream, err := node.Feed(bounded, s.feedFrom(&after))
+	stream, err := node.Feed(bounded, s.consensus.feedFrom(&after))
 	for err == nil && after < upTo {
 		var message *feedv1.Message
 		if message, err = stream.Recv(); err != nil {

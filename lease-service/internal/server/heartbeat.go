@@ -1,17 +1,11 @@
 package server
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
-	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
 // Heartbeat timing. With a removal timeout of 2 s, three in a row may be lost.
@@ -78,7 +72,7 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
 	// The ownership lease counts from before the send, because the response's delay is unknown.
 	sent := s.cfg.Clock.Now()
-	response, err := s.heartbeat(ctx, false)
+	response, err := s.consensus.heartbeat(ctx, false)
 	if err != nil {
 		s.cfg.Metrics.heartbeats.WithLabelValues("failed").Inc()
 		s.cfg.Logger.DebugContext(ctx, "heartbeat failed", "error", err)
@@ -102,30 +96,6 @@ func (s *Service) confirm(answer assignment.Confirmation) {
 	s.changedLocked()
 }
 
-func (s *Service) heartbeat(ctx context.Context, leave bool) (*consensusv1.LeaseHeartbeatResponse, error) {
-	node, err := s.cfg.Nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, beatTimeout)
-	defer cancel()
-	instance := proto.CloneOf(s.cfg.Instance)
-	instance.Address = cmp.Or(s.cfg.Address(), instance.GetAddress())
-	response, err := node.LeaseHeartbeat(bounded, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave})
-	if err != nil {
-		s.blame(ctx, node)
-		return nil, fmt.Errorf("server: heartbeat to %s: %w", node.Address, err)
-	}
-	return response, nil
-}
-
-// blame switches to another node, unless the caller cancelled the call.
-func (s *Service) blame(ctx context.Context, node nodeclient.Node) {
-	if ctx.Err() == nil {
-		s.cfg.Nodes.Blame(node)
-	}
-}
-
 // leave checkpoints the leases, stops acknowledging and notifies the consensus tier, which
 // reassigns the leases at once. If that fails, other instances take over after the removal timeout.
 func (s *Service) leave(ctx context.Context) error {
@@ -138,21 +108,12 @@ func (s *Service) leave(ctx context.Context) error {
 	s.changedLocked()
 	s.mu.Unlock()
 	for ctx.Err() == nil {
-		response, err := s.heartbeat(ctx, true)
-		if err == nil && !s.present(response) {
+		response, err := s.consensus.heartbeat(ctx, true)
+		if err == nil && !s.consensus.present(response) {
 			return nil
 		}
 		s.pause(ctx, beatRetry)
 	}
 	s.cfg.Logger.Warn("shutdown was not acknowledged by the leader; other instances take over these leases after the removal timeout")
 	return nil
-}
-
-func (s *Service) present(response *consensusv1.LeaseHeartbeatResponse) bool {
-	for _, instance := range response.GetView().GetInstances() {
-		if instance.GetName() == s.cfg.Instance.GetName() && instance.GetIncarnation() == s.cfg.Instance.GetIncarnation() {
-			return true
-		}
-	}
-	return false
 }

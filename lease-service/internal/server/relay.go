@@ -15,9 +15,10 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// passages holds the relay connections to other instances, by address. Each is closed when its last
+// relayPool holds the relay connections to other instances, by address. Each is closed when its last
 // call ends.
-type passages struct {
+type relayPool struct {
+	dial func(address string) (cluster.Conn, error)
 	mu   sync.Mutex
 	open map[string]*relay
 }
@@ -34,7 +35,7 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 	if err != nil {
 		return err
 	}
-	keeper, done, err := s.relay(first.GetInstance())
+	keeper, done, err := s.relays.client(s.View(), first.GetInstance())
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 
 // PassRemaining forwards the request to the named instance.
 func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
-	keeper, done, err := s.relay(request.GetInstance())
+	keeper, done, err := s.relays.client(s.View(), request.GetInstance())
 	if err != nil {
 		return nil, err
 	}
@@ -79,32 +80,32 @@ func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingR
 	return keeper.Remaining(ctx, &leasev1.RemainingRequest{Leases: request.GetLeases()})
 }
 
-// relay returns a client for another instance in the view. The caller must call done afterwards.
-func (s *Service) relay(name string) (_ leasev1.KeeperClient, done func(), err error) {
-	instances := s.View().GetInstances()
+// client returns a client for another instance in the view. The caller must call done afterwards.
+func (p *relayPool) client(view *feedv1.View, name string) (_ leasev1.KeeperClient, done func(), err error) {
+	instances := view.GetInstances()
 	at := slices.IndexFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name })
 	if at < 0 {
 		return nil, nil, status.Errorf(codes.Unavailable, "lease-service: instance %q is not in the current view", name)
 	}
-	address, p := instances[at].GetAddress(), &s.passages
+	address := instances[at].GetAddress()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	way := p.open[address]
-	if way == nil {
-		conn, err := s.cfg.Dial(address)
+	r := p.open[address]
+	if r == nil {
+		conn, err := p.dial(address)
 		if err != nil {
 			return nil, nil, status.Errorf(codes.Unavailable, "lease-service: dial %s: %v", name, err)
 		}
-		way = &relay{conn: conn}
-		p.open[address] = way
+		r = &relay{conn: conn}
+		p.open[address] = r
 	}
-	way.calls++
-	return leasev1.NewKeeperClient(way.conn), func() {
+	r.calls++
+	return leasev1.NewKeeperClient(r.conn), func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if way.calls--; way.calls == 0 {
+		if r.calls--; r.calls == 0 {
 			delete(p.open, address)
-			_ = way.conn.Close() // no calls remain
+			_ = r.conn.Close() // no calls remain
 		}
 	}, nil
 }

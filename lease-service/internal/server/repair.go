@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
 const (
@@ -71,7 +70,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	if s.position() == nil {
 		// Learn the current sequence first, because a member that has just restarted may have a
 		// stale table.
-		now, err := s.read(ctx, nil)
+		now, err := s.consensus.read(ctx, nil)
 		if err != nil {
 			return err
 		}
@@ -83,7 +82,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	build, least := s.follower.Begin(), s.follower.Head()
 	s.mu.Unlock()
 	for !build.Done() {
-		page, err := s.readPage(ctx, build.After(), least)
+		page, err := s.consensus.readPage(ctx, build.After(), least)
 		if err != nil {
 			s.mu.Lock()
 			s.follower.Abandon()
@@ -128,19 +127,4 @@ func (s *Service) take(now time.Duration, table *sequencer.Table) {
 	s.cfg.Logger.Info("lease table read", "sequence", table.Sequence, "leases", s.core.Known(), "owned", s.core.Owned(), "epoch", s.core.Epoch(),
 		"memory_bytes", s.core.Bytes())
 	s.changedLocked()
-}
-
-func (s *Service) readPage(ctx context.Context, after int64, least uint64) (*consensusv1.LeaseTableResponse, error) {
-	node, err := s.cfg.Nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := s.cfg.Nodes.Ask(ctx, node, pageTimeout)
-	defer cancel()
-	page, err := node.LeaseTable(bounded, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least, LeaderOnly: true})
-	if err != nil {
-		s.blame(ctx, node)
-		return nil, fmt.Errorf("server: read the lease table at %s: %w", node.Address, err)
-	}
-	return page, nil
 }

@@ -69,8 +69,9 @@ type Service struct {
 	left   atomic.Bool
 	served bool
 
-	source   source
-	passages passages
+	source    source
+	consensus consensusClient
+	relays    relayPool
 	// loaded is closed once there is a table.
 	loaded  chan struct{}
 	work    sync.WaitGroup
@@ -85,9 +86,11 @@ func New(cfg Config) *Service {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	s := &Service{
 		cfg: cfg, core: decider.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
-		passages: passages{open: map[string]*relay{}},
-		loaded:   make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
+		consensus: consensusClient{nodes: cfg.Nodes, instance: cfg.Instance, address: cfg.Address},
+		relays:    relayPool{dial: cfg.Dial, open: map[string]*relay{}},
+		loaded:    make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 	}
+	s.source.service = s
 	cfg.Metrics.observe(s)
 	return s
 }
@@ -95,7 +98,7 @@ func New(cfg Config) *Service {
 // Parts returns the service's components in start order.
 func (s *Service) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
-		{Name: "lease feed", Run: s.runFeed},
+		{Name: "lease feed", Run: s.source.run},
 		{Name: "lease table", Run: s.runRepairs},
 		{Name: "keepalive proofs", Run: s.runExistenceChecks},
 		{Name: "lease expiry", Run: s.runTicks},
