@@ -103,12 +103,12 @@ func (c *Core) catchUp() bool {
 // a history pass waits for them. The sweep serves all proxies, so it continues without the
 // registrations that need them.
 func (c *Core) passStep(p *catchUpScan, i window.Interval) {
-	shares, to := c.plan(p, i)
+	shares, to := c.previous.plan(p, i)
 	s := &step{to: to}
 	var held []*delivery
 	for _, share := range shares {
 		g := share.group
-		payload := c.payload(g, share.revisions, func(st *stream) int { return st.pastBytes })
+		payload := c.previous.payload(g, share.revisions, func(st *stream) int { return st.pastBytes })
 		g.Streams(func(id uint64, ids []uint64) {
 			st := c.streams[id]
 			if st == nil { // the stream was closed
@@ -122,7 +122,7 @@ func (c *Core) passStep(p *catchUpScan, i window.Interval) {
 			d := &delivery{stream: st, spec: g.Spec(), from: p.from, to: to, ids: ids, payload: payload}
 			switch {
 			case payload.missing == 0:
-				c.deliverPast(s, d)
+				s.deliver(d, c.limits.DeliveryBytes)
 			case st.pastBytes >= c.limits.HeldBytes:
 				s.refused = append(s.refused, refusal{st, ids, 0})
 			default:
@@ -152,15 +152,15 @@ func (c *Core) passStep(p *catchUpScan, i window.Interval) {
 	c.finishStep(p, s)
 }
 
-// deliverPast queues a catch-up delivery and records in s the registrations that did not receive
+// deliver queues a catch-up delivery and records in s the registrations that did not receive
 // it.
-func (c *Core) deliverPast(s *step, d *delivery) {
+func (s *step) deliver(d *delivery, maxBytes int) {
 	d.ids = d.stream.present(d.ids)
 	switch {
 	case len(d.ids) == 0:
 	case d.dropped:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
-	case d.payload.size() > c.limits.DeliveryBytes:
+	case d.payload.size() > maxBytes:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, d.payload.end()})
 	case !d.stream.queue.Deliver(d.message(), false, d.size()):
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
@@ -216,9 +216,9 @@ func (c *Core) park(r *registration) {
 func (c *Core) resume(d *delivery) {
 	d.stream.pastBytes -= d.held
 	d.uncount()
-	c.learn(d)
+	d.learn(c.limits.HeldBytes)
 	if p := d.catchUpScan; p != nil {
-		c.deliverPast(p.step, d)
+		p.step.deliver(d, c.limits.DeliveryBytes)
 		if p.step.held--; p.step.held == 0 {
 			c.finishStep(p, p.step)
 			c.processed(p)
@@ -226,7 +226,7 @@ func (c *Core) resume(d *delivery) {
 		return
 	}
 	var s step
-	c.deliverPast(&s, d)
+	s.deliver(d, c.limits.DeliveryBytes)
 	refused := len(s.refused) > 0
 	if refused && s.refused[0].compact > 0 {
 		c.giveUp(s.refused[0])

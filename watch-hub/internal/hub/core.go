@@ -41,9 +41,8 @@ type Core struct {
 	// near serves registrations that start at most PassSpan before the window, far the others.
 	near, far catchUpQueue
 
-	waiters map[keyAt][]waiter
-	toLook  []keyAt
-	dropped int // number of deliveries dropped for growing too large
+	previous previousValues
+	dropped  int // number of deliveries dropped for growing too large
 
 	effects    []Effect
 	dispatched []Dispatched
@@ -89,7 +88,7 @@ type stream struct {
 
 // New returns a Core that has no position yet.
 func New(config Config) *Core {
-	return &Core{
+	c := &Core{
 		limits:   config.Limits,
 		follower: window.NewFollower(config.ClusterID, config.Follower),
 		window:   window.New(config.WindowBytes),
@@ -99,13 +98,14 @@ func New(config Config) *Core {
 		passes:   map[uint64]*catchUpScan{},
 		near:     catchUpQueue{fetching: map[match.Range]*catchUpScan{}},
 		far:      catchUpQueue{fetching: map[match.Range]*catchUpScan{}},
-		waiters:  map[keyAt][]waiter{},
 	}
+	c.previous = previousValues{limits: &c.limits, window: c.window, streams: c.streams, effects: &c.effects, waiters: map[keyAt][]waiter{}}
+	return c
 }
 
 // Take returns the effects accumulated since the last Take.
 func (c *Core) Take() []Effect {
-	c.flushLookUps()
+	c.previous.flushLookUps()
 	effects := c.effects
 	c.effects = nil
 	return effects
@@ -257,7 +257,7 @@ func (c *Core) LiveCompacted() bool {
 	c.position = compact - 1
 	c.window.Reset(c.position)
 	for _, st := range c.streams {
-		c.mark(st, c.position)
+		st.mark(c.position)
 	}
 	for r := c.futures.first(); r != nil && r.covered <= c.position; r = c.futures.first() {
 		c.futures.remove(r)

@@ -22,5 +22,5 @@ func Holds(c *Core) bool {
 			return true
 		}
 	}
-	return len(c.waiters) > 0
+	return len(c.previous.waiters) > 0
 }

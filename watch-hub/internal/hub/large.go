@@ -21,14 +21,14 @@ type share struct {
 
 // plan matches i for a pass and shortens the step until the previous values of every group fit. It
 // returns the matches and the end of the step.
-func (c *Core) plan(p *catchUpScan, i window.Interval) (shares []share, to int64) {
+func (v *previousValues) plan(p *catchUpScan, i window.Interval) (shares []share, to int64) {
 	to = i.To
 	p.index.Match(i.Revisions, func(g *match.Group, wanted []*feedv1.Revision) {
 		s := share{group: g, revisions: wanted}
 		if g.Spec().PreviousKV {
 			covered := i.To
 			g.Streams(func(id uint64, ids []uint64) {
-				if st := c.streams[id]; st != nil {
+				if st := v.streams[id]; st != nil {
 					for _, id := range ids {
 						r := st.regs[id]
 						covered, s.valueBytes = min(covered, r.covered), max(s.valueBytes, r.valueBytes)
@@ -36,7 +36,7 @@ func (c *Core) plan(p *catchUpScan, i window.Interval) (shares []share, to int64
 				}
 			})
 			_, s.revisions = split(wanted, covered)
-			to = c.fit(s, to)
+			to = v.fit(s, to)
 		}
 		shares = append(shares, s)
 	})
@@ -48,15 +48,15 @@ func (c *Core) plan(p *catchUpScan, i window.Interval) (shares []share, to int64
 
 // fit returns the end of the step, at most to, that keeps the previous values of s within the
 // limit. The first revision always fits.
-func (c *Core) fit(s share, to int64) int64 {
+func (v *previousValues) fit(s share, to int64) int64 {
 	bytes := 0
 	for n, r := range s.revisions {
 		if r.GetRevision() > to || len(s.revisions) == 1 {
 			break
 		}
 		for _, e := range r.GetEvents() {
-			bytes += c.expected(e, s.valueBytes)
-			if bytes > c.limits.HeldBytes/2 {
+			bytes += v.expected(e, s.valueBytes)
+			if bytes > v.limits.HeldBytes/2 {
 				return min(to, s.revisions[max(n, 1)].GetRevision()-1)
 			}
 		}
@@ -65,11 +65,11 @@ func (c *Core) fit(s share, to int64) int64 {
 }
 
 // expected returns the estimated number of bytes that its previous value will add to e.
-func (c *Core) expected(e *feedv1.Event, valueBytes int) int {
+func (v *previousValues) expected(e *feedv1.Event, valueBytes int) int {
 	if !lacksPrevious(e) {
 		return 0
 	}
-	if value, ok := c.window.ValueAt(string(e.GetKey()), e.GetPreviousModRevision()); ok {
+	if value, ok := v.window.ValueAt(string(e.GetKey()), e.GetPreviousModRevision()); ok {
 		return len(value)
 	}
 	return valueBytes
@@ -85,18 +85,18 @@ func split(revisions []*feedv1.Revision, at int64) (upTo, after []*feedv1.Revisi
 }
 
 // excessMax returns the per-stream limit for previous values beyond the estimates.
-func (c *Core) excessMax() int { return 2 * c.limits.HeldBytes }
+func (l *Limits) excessMax() int { return 2 * l.HeldBytes }
 
 // grow charges the growth of a held delivery to its stream and reports whether the stream is within
 // its limit. A revision cannot be split, so one single-revision delivery at a time is exempt.
-func (c *Core) grow(d *delivery) bool {
+func (d *delivery) grow(excessMax int) bool {
 	st, more := d.stream, d.size()-d.held-d.excess
 	if more <= 0 || st.whole == d {
 		return true
 	}
 	d.excess += more
 	st.excess += more
-	if st.excess <= c.excessMax() {
+	if st.excess <= excessMax {
 		return true
 	}
 	if st.whole != nil || len(d.payload.revisions) > 1 {
@@ -131,14 +131,14 @@ func (c *Core) drop(d *delivery) {
 }
 
 // learn updates the value size estimates of the registrations in a catch-up delivery. After a drop
-// the estimate at least doubles, up to HeldBytes, so repeated drops lead to steps of one revision.
-func (c *Core) learn(d *delivery) {
+// the estimate at least doubles, up to heldBytes, so repeated drops lead to steps of one revision.
+func (d *delivery) learn(heldBytes int) {
 	st, seen := d.stream, d.payload.valueBytes()
 	for _, id := range d.ids {
 		switch r := st.regs[id]; {
 		case r == nil:
 		case d.dropped:
-			r.valueBytes = max(seen, min(2*r.valueBytes+1, c.limits.HeldBytes))
+			r.valueBytes = max(seen, min(2*r.valueBytes+1, heldBytes))
 		default:
 			r.valueBytes = max(seen, r.valueBytes/2)
 		}

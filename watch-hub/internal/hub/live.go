@@ -76,7 +76,7 @@ func (c *Core) joinFutures() {
 func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	from, count := c.position, 0
 	c.live.Match(revisions, func(g *match.Group, wanted []*feedv1.Revision) {
-		payload := c.payload(g, wanted, func(st *stream) int { return st.heldBytes })
+		payload := c.previous.payload(g, wanted, func(st *stream) int { return st.heldBytes })
 		g.Streams(func(id uint64, ids []uint64) {
 			st := c.streams[id]
 			if st == nil { // the stream was closed
@@ -95,7 +95,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	c.overflowed = c.overflowed[:0]
 	c.position = to
 	for _, st := range c.streams {
-		c.mark(st, to)
+		st.mark(to)
 	}
 	c.dispatched = append(c.dispatched, Dispatched{From: from, To: to, Revisions: revisions, Deliveries: count})
 }
@@ -105,7 +105,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 func (c *Core) deliverLive(d *delivery) {
 	st := d.stream
 	switch {
-	case d.payload.fromWindow > c.excessMax() && len(d.payload.revisions) > 1: // the sweep will split it
+	case d.payload.fromWindow > c.limits.excessMax() && len(d.payload.revisions) > 1: // the sweep will split it
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
@@ -128,7 +128,7 @@ func (c *Core) deliverLive(d *delivery) {
 
 // mark ends an interval on a stream, once every delivery up to position is queued or held. It
 // queues the watermark, or defers it until the held deliveries are released.
-func (c *Core) mark(st *stream, position int64) {
+func (st *stream) mark(position int64) {
 	switch {
 	case len(st.current) > 0:
 		st.held = append(st.held, heldInterval{deliveries: st.current, mark: position})

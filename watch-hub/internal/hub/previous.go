@@ -6,6 +6,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
+	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
 // payload holds a group's matches in one interval. The group's deliveries share it.
@@ -51,11 +52,23 @@ type waiter struct {
 	event   *feedv1.Event
 }
 
+// previousValues estimates the size of previous values, fills them in from the window and schedules
+// lookups for the others. The first four fields are shared with the Core.
+type previousValues struct {
+	limits  *Limits
+	window  *window.Window
+	streams map[uint64]*stream
+	effects *[]Effect
+
+	waiters map[keyAt][]waiter
+	toLook  []keyAt
+}
+
 // payload builds g's payload from its matching revisions. If g wants previous values, each event
 // that lacks one is copied and either filled from the window or scheduled for a lookup. Nothing is
 // copied if a lookup is needed and every stream already holds too much to accept the delivery,
 // because a great many groups may match the same large deletion.
-func (c *Core) payload(g *match.Group, revisions []*feedv1.Revision, holds func(*stream) int) *payload {
+func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, holds func(*stream) int) *payload {
 	p := &payload{revisions: revisions}
 	if !g.Spec().PreviousKV {
 		return p
@@ -66,16 +79,16 @@ func (c *Core) payload(g *match.Group, revisions []*feedv1.Revision, holds func(
 			continue
 		}
 		if !copied {
-			if !c.room(g, holds) && slices.ContainsFunc(revisions[i:], c.mustLook) {
+			if !v.room(g, holds) && slices.ContainsFunc(revisions[i:], v.mustLook) {
 				p.missing = 1 // never resolved
 				return p
 			}
 			p.revisions, copied = slices.Clone(revisions), true
 		}
-		p.revisions[i] = c.fill(p, r)
+		p.revisions[i] = v.fill(p, r)
 	}
-	if len(c.toLook) >= c.limits.LookUpKeys {
-		c.flushLookUps() // keep small lookups of other groups out of this large one
+	if len(v.toLook) >= v.limits.LookUpKeys {
+		v.flushLookUps() // keep small lookups of other groups out of this large one
 	}
 	return p
 }
@@ -85,29 +98,29 @@ func lacksPrevious(e *feedv1.Event) bool {
 }
 
 // room reports whether any of g's streams can hold more deliveries.
-func (c *Core) room(g *match.Group, holds func(*stream) int) bool {
+func (v *previousValues) room(g *match.Group, holds func(*stream) int) bool {
 	room := false
 	g.Streams(func(id uint64, _ []uint64) {
-		st := c.streams[id]
-		room = room || st != nil && holds(st) < c.limits.HeldBytes
+		st := v.streams[id]
+		room = room || st != nil && holds(st) < v.limits.HeldBytes
 	})
 	return room
 }
 
 // mustLook reports whether r needs a previous value that must be fetched from a node.
-func (c *Core) mustLook(r *feedv1.Revision) bool {
+func (v *previousValues) mustLook(r *feedv1.Revision) bool {
 	return slices.ContainsFunc(r.GetEvents(), func(e *feedv1.Event) bool {
 		if !lacksPrevious(e) {
 			return false
 		}
-		_, ok := c.window.ValueAt(string(e.GetKey()), e.GetPreviousModRevision())
+		_, ok := v.window.ValueAt(string(e.GetKey()), e.GetPreviousModRevision())
 		return !ok
 	})
 }
 
 // fill returns a copy of r with previous values from the window, and schedules lookups for the
 // others.
-func (c *Core) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
+func (v *previousValues) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 	filled := &feedv1.Revision{
 		Revision: r.GetRevision(), Events: make([]*feedv1.Event, len(r.GetEvents())),
 		SpanContext: r.GetSpanContext(), AppliedUnixNs: r.GetAppliedUnixNs(),
@@ -120,34 +133,34 @@ func (c *Core) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 		own := &feedv1.Event{Key: e.GetKey(), Deleted: e.GetDeleted(), Kv: e.GetKv(), PreviousModRevision: e.GetPreviousModRevision()}
 		filled.Events[i] = own
 		at := keyAt{string(e.GetKey()), e.GetPreviousModRevision()}
-		if value, ok := c.window.ValueAt(at.key, at.revision); ok {
+		if value, ok := v.window.ValueAt(at.key, at.revision); ok {
 			own.PreviousKv = value
 			p.fromWindow += len(value)
 			continue
 		}
-		waiting, asked := c.waiters[at]
+		waiting, asked := v.waiters[at]
 		if !asked {
-			c.toLook = append(c.toLook, at)
+			v.toLook = append(v.toLook, at)
 		}
-		c.waiters[at] = append(waiting, waiter{p, own})
+		v.waiters[at] = append(waiting, waiter{p, own})
 		p.missing++
 	}
 	return filled
 }
 
 // flushLookUps batches the scheduled lookups into LookUp effects.
-func (c *Core) flushLookUps() {
+func (v *previousValues) flushLookUps() {
 	var look LookUp
 	bytes := 0
-	for i, at := range c.toLook {
+	for i, at := range v.toLook {
 		look.Keys = append(look.Keys, &consensusv1.KeyAt{Key: []byte(at.key), ModRevision: at.revision})
 		bytes += len(at.key)
-		if next := i + 1; next == len(c.toLook) || len(look.Keys) == c.limits.LookUpKeys || bytes+len(c.toLook[next].key) > c.limits.RequestBytes {
-			c.effects = append(c.effects, look)
+		if next := i + 1; next == len(v.toLook) || len(look.Keys) == v.limits.LookUpKeys || bytes+len(v.toLook[next].key) > v.limits.RequestBytes {
+			*v.effects = append(*v.effects, look)
 			look, bytes = LookUp{}, 0
 		}
 	}
-	c.toLook = nil // release the array, which a large deletion can make huge
+	v.toLook = nil // release the array, which a large deletion can make huge
 }
 
 // wanted reports whether any registration still needs the value. Once false, it stays false.
@@ -165,7 +178,7 @@ func (w waiter) wanted() bool {
 func (c *Core) Wanted(keys []*consensusv1.KeyAt) []*consensusv1.KeyAt {
 	var wanted, others []*consensusv1.KeyAt
 	for _, k := range keys {
-		if slices.ContainsFunc(c.waiters[keyAt{string(k.GetKey()), k.GetModRevision()}], waiter.wanted) {
+		if slices.ContainsFunc(c.previous.waiters[keyAt{string(k.GetKey()), k.GetModRevision()}], waiter.wanted) {
 			wanted = append(wanted, k)
 		} else {
 			others = append(others, k)
@@ -192,7 +205,7 @@ func (c *Core) give(w waiter, kv []byte) {
 	p.answers++
 	p.fromNodes += len(kv)
 	for _, d := range p.waiting {
-		if !c.grow(d) {
+		if !d.grow(c.limits.excessMax()) {
 			c.drop(d)
 		} else if p.missing == 0 && !d.live {
 			c.resume(d)
@@ -213,13 +226,13 @@ func (c *Core) Values(keys []*consensusv1.KeyAt, kvs [][]byte) {
 		if i < len(kvs) {
 			kv = kvs[i]
 		}
-		for _, w := range c.waiters[at] {
+		for _, w := range c.previous.waiters[at] {
 			c.give(w, kv)
 		}
-		delete(c.waiters, at)
+		delete(c.previous.waiters, at)
 	}
-	if len(c.waiters) == 0 {
-		c.waiters = map[keyAt][]waiter{} // maps do not shrink
+	if len(c.previous.waiters) == 0 {
+		c.previous.waiters = map[keyAt][]waiter{} // maps do not shrink
 	}
 	for _, st := range c.streams {
 		c.release(st)
