@@ -31,10 +31,7 @@ type Core struct {
 	// out is set during an outage: no keepalive could be acknowledged since outSince.
 	out      bool
 	outSince time.Duration
-	// renewalBlocks holds the renewal blocks of client revokes that may be in flight, oldest first. All
-	// blocks of an ID belong to its current lease. stopping is their total number.
-	renewalBlocks map[int64][]stop
-	stopping      int
+	blocks   renewalBlocks
 	// clears holds the leases whose checkpoint must be cleared before a keepalive is acknowledged.
 	clears   map[int64]bool
 	handover handover
@@ -45,9 +42,10 @@ type Core struct {
 // drift.
 func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift) *Core {
 	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
+	clocks := expiry.New(checkpoint)
 	return &Core{
-		self: identity, history: assignment.NewHistory(identity, RemovalDefault), ownership: assignment.NewOwnershipLease(drift), clocks: expiry.New(checkpoint),
-		renewalBlocks: map[int64][]stop{}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
+		self: identity, history: assignment.NewHistory(identity, RemovalDefault), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
+		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
 
@@ -144,7 +142,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 		c.loadLimit(now, entry)
 	}
 	c.clocks.Sweep()
-	c.loadedRenewalBlocks()
+	c.blocks.dropStale()
 	clear(c.clears)
 	if contiguous {
 		c.handOver(now)
@@ -221,7 +219,7 @@ func (c *Core) granted(now time.Duration, id, ttlS int64, span []byte, events []
 	c.clocks.Put(id, c.sequence, ttlS, 0)
 	event := Event{Kind: leasev1.Kind_KIND_GRANTED, Lease: id, Sequence: c.sequence, TTLS: ttlS, RemainingS: ttlS, Span: span}
 	if !c.history.Mine(id) {
-		c.remember(now, event)
+		c.recent.remember(c.history, now, event)
 		return events
 	}
 	// Another instance may have acknowledged a keepalive for this lease, mistaking it for an
@@ -236,7 +234,7 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 		kind = leasev1.Kind_KIND_EXPIRED
 	}
 	for _, id := range revoked.GetIds() {
-		c.keep(id, nil)
+		c.blocks.keep(id, nil)
 		delete(c.clears, id)
 		lease, ok := c.clocks.Remove(id)
 		if !ok {
@@ -246,7 +244,7 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 			Kind: kind, Lease: id, Sequence: c.sequence, TTLS: lease.TTLS, Revision: revoked.GetRevision(), Span: span,
 		}
 		if lease.State == expiry.Foreign {
-			c.remember(now, event)
+			c.recent.remember(c.history, now, event)
 			continue
 		}
 		event.RemainingS = remainingS(now, lease.Deadline)
@@ -280,7 +278,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 		c.retake(now)
 	}
 	c.planCheckpoints(now)
-	return c.inherited(now, view, events)
+	return c.recent.inherited(c.history, now, view, events)
 }
 
 // handOver updates ownership for a view that is the known one or its successor. Leases that stay
@@ -304,7 +302,7 @@ func (c *Core) fence() {
 	c.clocks.Recorded()
 	c.clocks.Each(func(lease expiry.Lease) {
 		if lease.State == expiry.Deciding && c.clocks.Undecide(lease.ID) {
-			c.stopAgain(lease.ID)
+			c.blocks.reapply(lease.ID)
 		}
 	})
 }
@@ -347,7 +345,7 @@ func (c *Core) retake(now time.Duration) {
 func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
 	c.clocks.Start(lease.ID, c.takeOverDeadline(now, lease))
 	c.clocks.Raise(now, lease.ID, expiry.Moved)
-	c.stopAgain(lease.ID)
+	c.blocks.reapply(lease.ID)
 }
 
 // base returns the time from which to count the TTL of a lease whose last keepalive is unknown:

@@ -39,7 +39,7 @@ func (c *Core) Tick(now time.Duration) (late bool) {
 // or while the table is behind the last confirmed heartbeat: an overdue ID may have been granted
 // again, and the decision would be rejected.
 func (c *Core) Decide(now time.Duration, limit int) Decision {
-	if !c.loaded || !c.Holds(now) || c.behind() {
+	if !c.loaded || !c.Current(now) {
 		return Decision{}
 	}
 	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: c.clocks.Due(now, limit)}
@@ -71,7 +71,7 @@ func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.Exp
 			// The epoch may have changed, so nothing more may be acknowledged in this one.
 			c.ownership.Void(now)
 			if same && c.clocks.Undecide(id) {
-				c.stopAgain(id)
+				c.blocks.reapply(id)
 			}
 		case consensusv1.ExpireOutcome_EXPIRE_OUTCOME_UNSPECIFIED:
 		}

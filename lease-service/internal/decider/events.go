@@ -65,20 +65,20 @@ func (r *recent) all() iter.Seq[*recentEvent] {
 }
 
 // remember stores an event that another instance should publish.
-func (c *Core) remember(now time.Duration, event Event) {
-	if who, ok := c.history.Owner(event.Lease); ok {
-		c.recent.add(recentEvent{event, now, who})
+func (r *recent) remember(history *assignment.History, now time.Duration, event Event) {
+	if owner, ok := history.Owner(event.Lease); ok {
+		r.add(recentEvent{event, now, owner})
 	}
 }
 
 // inherited appends the recent events of departed owners for leases that this instance now owns.
 // They may not have been published.
-func (c *Core) inherited(now time.Duration, view *feedv1.View, events []Event) []Event {
-	for recent := range c.recent.all() {
+func (r *recent) inherited(history *assignment.History, now time.Duration, view *feedv1.View, events []Event) []Event {
+	for recent := range r.all() {
 		departed := slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool {
 			return d.GetName() == recent.owner.Name && d.GetIncarnation() == recent.owner.Incarnation
 		})
-		if departed && now-recent.at <= recentFor && c.history.Mine(recent.Lease) {
+		if departed && now-recent.at <= recentFor && history.Mine(recent.Lease) {
 			events = append(events, recent.Event)
 		}
 	}

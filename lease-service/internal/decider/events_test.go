@@ -14,7 +14,7 @@ import (
 func TestEventsOfOthersAreRememberedCheaply(t *testing.T) {
 	c := New(&feedv1.Instance{Name: "self", Incarnation: 1}, 0, 0)
 	c.history.Adopt(0, &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "other", Incarnation: 2}}})
-	remember := func(id int) { c.remember(time.Second, Event{Lease: int64(id)}) }
+	remember := func(id int) { c.recent.remember(c.history, time.Second, Event{Lease: int64(id)}) }
 	const many = 100 * recentMax
 	for id := range recentMax {
 		remember(id + 1)

@@ -79,10 +79,9 @@ func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 	return lease, Known
 }
 
-// behind reports whether the table is older than the last confirmed heartbeat. Because of this
-// check, a lease revoked without the owner's knowledge is acknowledged only until the ownership
-// lease from a heartbeat before the revoke ends.
-func (c *Core) behind() bool { return c.sequence < c.ownership.Sequence() }
-
-// Current reports whether the ownership lease is valid and the table has caught up with it.
-func (c *Core) Current(now time.Duration) bool { return c.Holds(now) && !c.behind() }
+// Current reports whether the ownership lease is valid and the table has caught up with the last
+// confirmed heartbeat. Because of the second check, a lease revoked without the owner's knowledge is
+// acknowledged only until the ownership lease from a heartbeat before the revoke ends.
+func (c *Core) Current(now time.Duration) bool {
+	return c.Holds(now) && c.sequence >= c.ownership.Sequence()
+}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 )
 
 const (
@@ -46,33 +48,33 @@ func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Dura
 	case c.Epoch() > 1 && now < c.history.Settled(id):
 		return Wait, nil // a former owner may still acknowledge; epoch 1 has none
 	}
-	renewalBlocks, until := c.renewalBlocks[id], now+max(revoke, StoppedFor)
-	if i := slices.IndexFunc(renewalBlocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
-		renewalBlocks[i].until = until
+	blocks, until := c.blocks.byLease[id], now+max(revoke, StoppedFor)
+	if i := slices.IndexFunc(blocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
+		blocks[i].until = until
 		return Known, nil
 	}
-	if c.stopping >= renewalBlocksMax {
+	if c.blocks.count >= renewalBlocksMax {
 		return Wait, ErrTooManyRenewalBlocks
 	}
-	c.stopping++
-	c.renewalBlocks[id] = append(renewalBlocks, stop{ticket: ticket, granted: lease.Granted, until: until})
+	c.blocks.count++
+	c.blocks.byLease[id] = append(blocks, stop{ticket: ticket, granted: lease.Granted, until: until})
 	c.clocks.Stop(id)
 	return Known, nil
 }
 
 // Over records that the revoke with this ticket had no effect and is no longer in flight.
 func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
-	renewalBlocks := c.renewalBlocks[id]
-	if i := slices.IndexFunc(renewalBlocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
-		renewalBlocks[i].over = now
+	blocks := c.blocks.byLease[id]
+	if i := slices.IndexFunc(blocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
+		blocks[i].over = now
 	}
 }
 
 // Stopped returns up to limit leases with renewal blocks that a read starting now may end.
 func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	var ids []int64
-	for id, renewalBlocks := range c.renewalBlocks {
-		if len(ids) < limit && slices.ContainsFunc(renewalBlocks, func(s stop) bool { return s.due(now) }) {
+	for id, blocks := range c.blocks.byLease {
+		if len(ids) < limit && slices.ContainsFunc(blocks, func(s stop) bool { return s.due(now) }) {
 			ids = append(ids, id)
 		}
 	}
@@ -87,32 +89,41 @@ func (c *Core) Resume(began time.Duration, id int64, sequence uint64) {
 	if sequence > c.sequence {
 		return
 	}
-	c.keep(id, slices.DeleteFunc(slices.Clone(c.renewalBlocks[id]), func(s stop) bool { return s.due(began) }))
+	c.blocks.keep(id, slices.DeleteFunc(slices.Clone(c.blocks.byLease[id]), func(s stop) bool { return s.due(began) }))
+}
+
+// renewalBlocks holds the blocks of client revokes that may be in flight, and applies them to the
+// lease timers.
+type renewalBlocks struct {
+	clocks *expiry.Clocks
+	// byLease lists blocks oldest first. All blocks of an ID belong to its current lease.
+	byLease map[int64][]stop
+	count   int // total number of blocks
 }
 
 // keep replaces the renewal blocks of a lease with a subset of them.
-func (c *Core) keep(id int64, renewalBlocks []stop) {
-	c.stopping -= len(c.renewalBlocks[id]) - len(renewalBlocks)
-	if len(renewalBlocks) > 0 {
-		c.renewalBlocks[id] = renewalBlocks
+func (b *renewalBlocks) keep(id int64, blocks []stop) {
+	b.count -= len(b.byLease[id]) - len(blocks)
+	if len(blocks) > 0 {
+		b.byLease[id] = blocks
 		return
 	}
-	delete(c.renewalBlocks, id)
-	c.clocks.Resume(id)
+	delete(b.byLease, id)
+	b.clocks.Resume(id)
 }
 
-// loadedRenewalBlocks ends the renewal blocks of leases that a new table shows as gone or replaced.
-func (c *Core) loadedRenewalBlocks() {
-	for id, renewalBlocks := range c.renewalBlocks {
-		if lease, ok := c.clocks.Get(id); !ok || lease.Granted != renewalBlocks[0].granted {
-			c.keep(id, nil)
+// dropStale ends the renewal blocks of leases that a new table shows as gone or replaced.
+func (b *renewalBlocks) dropStale() {
+	for id, blocks := range b.byLease {
+		if lease, ok := b.clocks.Get(id); !ok || lease.Granted != blocks[0].granted {
+			b.keep(id, nil)
 		}
 	}
 }
 
-// stopAgain reapplies the renewal blocks of a lease whose timer has started or resumed.
-func (c *Core) stopAgain(id int64) {
-	if len(c.renewalBlocks[id]) > 0 {
-		c.clocks.Stop(id)
+// reapply stops the timer of a blocked lease again after it has started or resumed.
+func (b *renewalBlocks) reapply(id int64) {
+	if len(b.byLease[id]) > 0 {
+		b.clocks.Stop(id)
 	}
 }
