@@ -105,30 +105,30 @@ func NewConfig() *Config {
 // DeclareMember declares the flags of a cluster member, which the standalone server has too.
 func (c *Config) DeclareMember(set *config.Set) {
 	set.Group("Member", func(f *pflag.FlagSet) {
-		f.StringVar(&c.Name, "name", bootstrap.DefaultName, "human-readable name of this member")
-		f.StringVar(&c.DataDir, "data-dir", "", "path to the data directory (default \"${name}.holdfast\")")
-		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for the other members and services")
-		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "interval in milliseconds between the leader's heartbeats")
-		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "time in milliseconds without a heartbeat before an election starts")
-		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "maximum number of applied entries between truncations of the Raft log")
-		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "entries kept for lagging members; entries that all members have are dropped sooner")
+		f.StringVar(&c.Name, "name", bootstrap.DefaultName, "Human-readable name of this member.")
+		f.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default \"${name}.holdfast\").")
+		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for the other members and services.")
+		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "Interval in milliseconds between the leader's heartbeats.")
+		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "Time in milliseconds without a heartbeat before an election starts.")
+		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "Maximum number of applied entries between truncations of the Raft log.")
+		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "Entries kept for lagging members; entries that all members have are dropped sooner.")
 		f.Uint64Var(&c.SnapshotBytesPerSecond, "snapshot-send-bytes-per-second", defaultSnapshotRate,
-			"rate limit for sending database snapshots to lagging members, at least 1 MiB (0: no limit)")
-		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "maximum number of operations in a transaction")
-		f.UintVar(&c.RequestBytesMax, "max-request-bytes", 1_572_864, "maximum size of a write request in bytes")
+			"Rate limit for sending database snapshots to lagging members, at least 1 MiB (0: no limit).")
+		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "Maximum number of operations in a transaction.")
+		f.UintVar(&c.RequestBytesMax, "max-request-bytes", 1_572_864, "Maximum size of a write request in bytes.")
 	})
 	set.Group("Clustering", func(f *pflag.FlagSet) {
-		f.Var(c.AdvertisePeerURLs, "initial-advertise-peer-urls", "peer URLs to advertise to the other members")
-		f.StringVar(&c.InitialCluster, "initial-cluster", "", "initial members, name=url,... (default \"${name}=${initial-advertise-peer-urls}\")")
-		f.Var(c.InitialState, "initial-cluster-state", "\"new\" to start a cluster, \"existing\" to join one")
-		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "token that keeps the members of different clusters apart")
-		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "reject membership changes that would risk the quorum")
-		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "start a one-member cluster from this member's data, permanently removing all other members")
-		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "client URLs to advertise to clients")
+		f.Var(c.AdvertisePeerURLs, "initial-advertise-peer-urls", "Peer URLs to advertise to the other members.")
+		f.StringVar(&c.InitialCluster, "initial-cluster", "", "Initial members, name=url,... (default \"${name}=${initial-advertise-peer-urls}\").")
+		f.Var(c.InitialState, "initial-cluster-state", "\"new\" to start a cluster, \"existing\" to join one.")
+		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "Token that keeps the members of different clusters apart.")
+		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "Reject membership changes that would risk the quorum.")
+		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
+		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "Client URLs to advertise to clients.")
 	})
 	c.Space.declare(set)
 	set.Group("Feed", func(f *pflag.FlagSet) {
-		f.UintVar(&c.FeedBufferBytes, "feed-buffer-bytes", c.FeedBufferBytes, "bytes of recent changes kept in memory for watch-hubs")
+		f.UintVar(&c.FeedBufferBytes, "feed-buffer-bytes", c.FeedBufferBytes, "Bytes of recent changes kept in memory for watch-hubs.")
 	})
 	c.Consistency.declare(set)
 }
@@ -136,7 +136,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 // DeclareProcess declares the flags of a node that runs as its own process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Services", func(f *pflag.FlagSet) {
-		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster and Maintenance for this one member")
+		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster and Maintenance for this one member.")
 	})
 	c.processFlags().Declare(set)
 }

@@ -33,9 +33,9 @@ func newConsistency() Consistency {
 
 func (c *Consistency) declare(set *config.Set) {
 	set.Group("Features", func(f *pflag.FlagSet) {
-		f.DurationVar(&c.CheckTime, "corrupt-check-time", 0, "interval between comparisons of all members' key spaces (0: off)")
-		f.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", time.Minute, "interval between checks that compare members' compaction hashes")
-		f.Var(c.Gates, "feature-gates", "InitialCorruptCheck=true|false,CompactHashCheck=true|false (default false)")
+		f.DurationVar(&c.CheckTime, "corrupt-check-time", 0, "Interval between comparisons of all members' key spaces (0: off).")
+		f.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", time.Minute, "Interval between checks that compare members' compaction hashes.")
+		f.Var(c.Gates, "feature-gates", "Corruption checks to enable: InitialCorruptCheck at start, CompactHashCheck after compactions.")
 	})
 }
 

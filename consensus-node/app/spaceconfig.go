@@ -36,11 +36,11 @@ func newSpaceConfig() SpaceConfig {
 
 func (c *SpaceConfig) declare(set *config.Set) {
 	set.Group("Space", func(f *pflag.FlagSet) {
-		f.Int64Var(&c.QuotaBytes, "quota-backend-bytes", 0, "database size in use at which writes are rejected (0: 2 GiB, negative: no limit)")
-		f.Var(c.CompactMode, "auto-compaction-mode", "unit of --auto-compaction-retention: \"periodic\" for time or \"revision\" for revisions")
-		f.StringVar(&c.CompactRetention, "auto-compaction-retention", "0", "history to keep, as hours, a duration such as 30m, or revisions (0: all)")
-		f.UintVar(&c.CompactBatch, "compaction-batch-limit", node.DefaultCompactBatch, "maximum number of revisions dropped in one compaction step")
-		f.DurationVar(&c.CompactSleep, "compaction-sleep-interval", node.DefaultCompactSleep, "pause between compaction steps")
+		f.Int64Var(&c.QuotaBytes, "quota-backend-bytes", 0, "Database size in use at which writes are rejected (0: 2 GiB, negative: no limit).")
+		f.Var(c.CompactMode, "auto-compaction-mode", "Unit of --auto-compaction-retention: \"periodic\" for time or \"revision\" for revisions.")
+		f.StringVar(&c.CompactRetention, "auto-compaction-retention", "0", "History to keep, as hours, a duration such as 30m, or revisions (0: all).")
+		f.UintVar(&c.CompactBatch, "compaction-batch-limit", node.DefaultCompactBatch, "Maximum number of revisions dropped in one compaction step.")
+		f.DurationVar(&c.CompactSleep, "compaction-sleep-interval", node.DefaultCompactSleep, "Pause between compaction steps.")
 	})
 }
 

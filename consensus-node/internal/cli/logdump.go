@@ -34,7 +34,7 @@ type DumpLine struct {
 func DumpLog(src config.Source, stdout io.Writer) error { return runDump("log dump", src, stdout) }
 
 func declareDataDir(f *pflag.FlagSet, dir *string) {
-	f.StringVar(dir, "data-dir", "", "data directory of a stopped node")
+	f.StringVar(dir, "data-dir", "", "Data directory of a stopped node.")
 }
 
 // runDump is DumpLog with the command name to show in the help text.

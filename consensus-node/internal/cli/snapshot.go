@@ -66,17 +66,17 @@ type restoreFlags struct {
 
 func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	r.peers = config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)
-	f.StringVar(&r.name, "name", bootstrap.DefaultName, "human-readable name of this member")
-	f.StringVar(&r.dataDir, "data-dir", "", "path to the data directory to create (default \"${name}.holdfast\")")
-	f.StringVar(&r.walDir, "wal-dir", "", "not supported: the Raft log is always in the data directory")
-	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "members of the new cluster, name=url,...")
-	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "token of the new cluster")
-	f.Var(r.peers, "initial-advertise-peer-urls", "peer URLs to advertise to the other members")
+	f.StringVar(&r.name, "name", bootstrap.DefaultName, "Human-readable name of this member.")
+	f.StringVar(&r.dataDir, "data-dir", "", "Path to the data directory to create (default \"${name}.holdfast\").")
+	f.StringVar(&r.walDir, "wal-dir", "", "Not supported: the Raft log is always in the data directory.")
+	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "Members of the new cluster, name=url,....")
+	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "Token of the new cluster.")
+	f.Var(r.peers, "initial-advertise-peer-urls", "Peer URLs to advertise to the other members.")
 	f.BoolVar(&r.skipHash, "skip-hash-check", false,
-		"accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost")
-	f.Uint64Var(&r.bump, "bump-revision", 0, "amount to add to the latest revision, so that it exceeds any that clients have seen")
-	f.BoolVar(&r.markCompacted, "mark-compacted", false, "mark all revisions up to the bumped one as compacted; required with --bump-revision")
-	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "address space in bytes to map for the new database (default: as needed)")
+		"Accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost.")
+	f.Uint64Var(&r.bump, "bump-revision", 0, "Amount to add to the latest revision, so that it exceeds any that clients have seen.")
+	f.BoolVar(&r.markCompacted, "mark-compacted", false, "Mark all revisions up to the bumped one as compacted; required with --bump-revision.")
+	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
 }
 
 // plan validates the flags as etcdutl does, by the rules for a server's first start.
@@ -136,7 +136,7 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 }
 
 func declareFormat(f *pflag.FlagSet, format *string) {
-	f.StringVarP(format, "write-out", "w", "simple", "output format: simple, json, fields or table")
+	f.StringVarP(format, "write-out", "w", "simple", "Output format: simple, json, fields or table.")
 }
 
 func snapshotStatus(program string, args []string, stdout io.Writer) error {

@@ -50,7 +50,7 @@ type compaction struct {
 	dropped int
 }
 
-// step records one step.
+// step reports a compaction step's duration and, when done, the totals.
 func (c *compaction) step(observer Observer, began time.Time, dropped int, done bool) {
 	now := time.Now()
 	observer.CompactStep(now.Sub(began))

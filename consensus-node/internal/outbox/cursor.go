@@ -26,7 +26,7 @@ type Origin struct {
 	MemberID  uint64
 	// Run changes at each start of the process.
 	Run uint64
-	// Leadership is called for every message.
+	// Leadership returns the current term and leader. It is called for every message.
 	Leadership func() Leadership
 }
 

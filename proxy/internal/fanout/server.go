@@ -196,8 +196,8 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// fence takes fences while watch creations are waiting for one. If none succeeds within the request
-// timeout, for example because no member responds, it ends the stream; see the package comment. It
+// fence gets start revisions by linearizable reads while watch creations wait. If none succeeds within
+// the request timeout, for example because no member responds, it ends the stream; see the package comment. It
 // may outlive the handler only briefly, because the context is then cancelled.
 func (cs *clientStream) fence(ctx context.Context) {
 	for {

@@ -96,7 +96,7 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 	if r.granted != 0 {
 		request, err := proto.Marshal(&consensusv1.LeaseRevoke{Id: r.lease, GrantedSequence: r.granted})
 		if err != nil {
-			return nil, status.Error(codes.Internal, "proxy: "+err.Error())
+			return nil, status.Error(codes.Internal, "proxy: cannot encode the lease revocation: "+err.Error())
 		}
 		call.Request = request
 	}

@@ -34,7 +34,7 @@ type Limits struct {
 	RequestTimeout time.Duration
 	// StrictReconfig rejects member changes that would put the quorum at risk.
 	StrictReconfig bool
-	// HealthInterval is how long a member must have been connected to count for that check.
+	// HealthInterval is how long a member must have been connected to count in the StrictReconfig check.
 	HealthInterval time.Duration
 	// CatchUpTimeout is how long a request about this member waits for acknowledged writes.
 	CatchUpTimeout time.Duration
