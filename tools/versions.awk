@@ -1,6 +1,6 @@
-# Reads go.mod files; fails where two of them require different versions of one module.
+# Reads go.mod files and fails if two of them require different versions of a module.
 # A workspace builds all modules with the highest version, so a difference would mean
-# that a module alone is not what was tested.
+# that a module built on its own differs from what was tested.
 
 { sub(/\/\/.*/, "") }
 /^require[ \t]*\(/ { inside = 1; next }
@@ -9,7 +9,7 @@
 inside && NF >= 2  { note($1, $2) }
 
 function note(module, version) {
-	if (version == "v0.0.0") return # our own, from the folder beside
+	if (version == "v0.0.0") return # a Holdfast module, replaced by a sibling directory
 	if (!(module in first)) {
 		first[module] = version
 		where[module] = FILENAME

@@ -9,31 +9,36 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// addressEvery is how often is looked whether this process is reached elsewhere.
+// addressEvery is the interval between checks for a change of this process's address.
 const addressEvery = 2 * time.Second
 
-// address is where proxies of other processes reach this one. The member list may say so before it is true, since an operator tells the cluster of a
-// move before it, or never: what counts is where this process answers itself.
+// address is where proxies in other processes reach this process. The member list is not
+// authoritative: an operator may update it before a move, or not at all. What counts is the address
+// at which this process answers.
 type address struct {
 	current atomic.Pointer[string]
-	// started is what the member list said at the start.
+	// started holds the addresses in the member list at startup.
 	started []string
 }
 
-// start sets the addresses that the member list has at the start; the first counts until follow knows better.
+// start records the addresses in the member list at startup. The first is used until follow
+// replaces it.
 func (a *address) start(listed []string) {
 	a.started = listed
 	a.set(listed[0])
 }
 
-// get gives it as host:port.
+// get returns the current address as host:port.
 func (a *address) get() string { return *a.current.Load() }
 
 func (a *address) set(to string) { a.current.Store(&to) }
 
-// follow keeps it true until the context ends. candidates are the addresses that it may have, the likeliest first, and reached tells whether this
-// process answers at one. Among those that the list had at the start it changes to the first alone: that the process does not reach itself at one of them,
-// or not in time, does not say that others do not, and the next may be one that they cannot reach.
+// follow keeps the address current until ctx is done. candidates returns the possible addresses,
+// most likely first, and reached reports whether this process answers at one.
+//
+// Among the addresses listed at startup, follow only ever switches to the first candidate. A failed
+// or slow probe does not mean that others cannot reach an address, and they may be unable to reach
+// the next one.
 func (a *address) follow(ctx context.Context, candidates func() []string, reached func(context.Context, string) bool) error {
 	ticker := clock.Boottime{}.NewTicker(addressEvery)
 	defer ticker.Stop()

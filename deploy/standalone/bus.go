@@ -16,15 +16,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// processBus is the bus of one standalone process: in memory, or an embedded NATS server where outside subscribers are wanted.
+// processBus is the bus of a standalone process. It is in memory, or an embedded NATS server if
+// external subscribers are enabled.
 type processBus struct {
 	memory *bus.Memory
 	nats   *server.Server
-	url    string // of the embedded server, with the right to publish
+	url    string // URL of the embedded server, with credentials that allow publishing
 	logger *slog.Logger
 }
 
-// newProcessBus starts the bus; without an address it stays in memory and nothing listens.
+// newProcessBus starts the bus. If listen is empty, the bus is in memory and opens no port.
 func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 	if listen == "" {
 		return &processBus{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
@@ -37,7 +38,8 @@ func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 	if port == 0 {
 		port = server.RANDOM_PORT
 	}
-	// The parts of this process speak. Who connects from outside says no password and only listens: the parts believe what they hear.
+	// Only this process may publish, because its services trust the messages they receive. External
+	// clients connect without a password and can only subscribe.
 	speaker := &server.User{Username: program, Password: rand.Text()}
 	listener := &server.User{
 		Username: "outsider", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{">"}}},
@@ -45,7 +47,7 @@ func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 	nats, err := server.NewServer(&server.Options{
 		ServerName: program, Host: host, Port: port, NoSigs: true, NoLog: true,
 		Users: []*server.User{speaker, listener}, NoAuthUser: listener.Username,
-		// A slow subscriber loses messages of its own; it must not stall the node that publishes.
+		// A slow subscriber loses messages instead of stalling the publishing node.
 		NoFastProducerStall: true,
 	})
 	if err != nil {
@@ -61,7 +63,7 @@ func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 	return &processBus{nats: nats, url: address.String(), logger: logger}, nil
 }
 
-// connect gives a part its connection.
+// connect returns a bus connection for the named service.
 func (l *processBus) connect(name string) (bus.Bus, error) {
 	if l.memory != nil {
 		return l.memory.Connect(), nil
@@ -69,7 +71,7 @@ func (l *processBus) connect(name string) (bus.Bus, error) {
 	return bus.NewNATS(bus.NATSConfig{URL: l.url, Name: name, Logger: l.logger, InProcess: l.nats})
 }
 
-// close ends the server after its users.
+// close shuts down the embedded server. Call it after its users have stopped.
 func (l *processBus) close() error {
 	if l.nats != nil {
 		l.nats.Shutdown()

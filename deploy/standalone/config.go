@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// settings are the configurations of the parts, filled from one set of flags.
+// settings holds the services' configurations, filled from one set of flags.
 type settings struct {
 	node  *consensus.Config
 	proxy *proxy.Config
@@ -22,9 +22,9 @@ type settings struct {
 	busListen string
 }
 
-// feedBuffer is a quarter of what a node of the split system keeps by default: the watch-hub of the same process misses nothing while a
-// network is away, and what is kept makes each collection of garbage longer, for which puts wait. Watches that are further behind read the
-// database.
+// feedBuffer is a quarter of the default for a node in the split system. An in-process watch-hub
+// misses no changes during a network outage, and retained changes lengthen garbage collections,
+// which delays puts. Watches that are further behind read from the database.
 const feedBuffer = 8 << 20
 
 func newSettings() *settings {
@@ -52,7 +52,7 @@ func (s *settings) declare(set *config.Set) {
 	s.processFlags().Declare(set)
 }
 
-// finish makes one whole of the parts' configurations and checks it.
+// finish propagates shared settings between the services' configurations and validates them.
 func (s *settings) finish(outcome config.Outcome) error {
 	if !outcome.File && outcome.Has("listen-client-urls") && !outcome.Has("advertise-client-urls") { // as in etcd, a file is exempt
 		return failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: set it to the URLs that clients use")
@@ -73,7 +73,7 @@ func (s *settings) finish(outcome config.Outcome) error {
 	return s.lease.Finish()
 }
 
-// introduce tells the other parts where the node and its peers are.
+// introduce gives the other services the addresses of the node and its peers.
 func (s *settings) introduce() error {
 	endpoints, err := s.node.PeerURLs()
 	if err != nil {

@@ -1,8 +1,8 @@
-// Command holdfast is all four services in one process, in etcd's place: it takes etcd's flags and variables, and three of
-// them form a cluster.
+// Command holdfast runs all four services in one process as a replacement for etcd. It accepts
+// etcd's flags and environment variables, and three instances form a cluster.
 //
-// It holds no logic of its own. The services are the same code as in the split system, joined by the direct bindings of
-// the same contracts: what another process would reach over the peer URL, this one reaches by function calls. Each
-// standalone feeds its own watch-hub from its own applied changes over a bus in memory; between nodes everything goes over
-// the peer URLs, and no other port opens.
+// The command only wires the services together. They are the same code as in the split system,
+// connected by in-process bindings of the same contracts: function calls replace requests to the
+// peer URL. Each process feeds its own watch-hub with its own applied changes over an in-memory
+// bus. All traffic between members uses the peer URLs and needs no other port.
 package main

@@ -7,9 +7,10 @@ import (
 	"os"
 )
 
-// notifySystemd tells systemd that the process is ready, if a unit of Type=notify started it; etcd's own unit is one. See sd_notify(3).
+// notifySystemd reports readiness to systemd if the process was started by a unit of Type=notify,
+// such as etcd's. See sd_notify(3).
 func notifySystemd(ctx context.Context) error {
-	socket := os.Getenv("NOTIFY_SOCKET") // one that begins with @ is abstract, which net knows
+	socket := os.Getenv("NOTIFY_SOCKET") // package net treats a leading @ as an abstract socket
 	if socket == "" {
 		return nil
 	}

@@ -28,13 +28,13 @@ import (
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
-// run is the server: all four services in one group, the durable one first and the client side last.
+// run runs all four services as one group, starting the node first and the proxy last.
 func (s *settings) run(ctx context.Context, p *process.Process) error {
 	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network}
 	if err := consensus.JoinWith(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}
-	if err := s.introduce(); err != nil { // again: Join may have learned other addresses
+	if err := s.introduce(); err != nil { // repeated because JoinWith may have found other addresses
 		return err
 	}
 	a := &assembly{Process: p, settings: s, inProcess: direct.New(program), buffers: &buffers.Pool{}}
@@ -45,7 +45,7 @@ func (s *settings) run(ctx context.Context, p *process.Process) error {
 	return p.Run(ctx, 0, parts...)
 }
 
-// assembly is the four services joined.
+// assembly holds the four connected services.
 type assembly struct {
 	*process.Process
 	node  *consensus.Node
@@ -56,15 +56,15 @@ type assembly struct {
 	settings  *settings
 	changes   *processBus
 	inProcess *direct.Conn
-	buffers   *buffers.Pool // of the node's long answers, from the proxy back to it
+	buffers   *buffers.Pool // for the node's large responses; the proxy returns them to the pool
 	address   address
 }
 
-// assemble builds the services from the durable one outwards and returns their parts. They reach
-// each other through the direct binding, and other processes reach them on the peer URLs.
+// assemble builds the services, starting with the node, and returns their parts. The services call
+// each other through the direct binding; other processes reach them on the peer URLs.
 func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error) {
 	s := a.settings
-	// Bind before the data directory is touched, so that a port in use leaves nothing written.
+	// Bind before touching the data directory, so that nothing is written if a port is in use.
 	clientListeners, clientErr := a.Network.Listen(ctx, s.proxy.ListenClientURLs)
 	peerListeners, peerErr := a.Network.ListenPeers(ctx, s.node.ListenPeerURLs)
 	metricsListeners, metricsErr := a.Network.Listen(ctx, s.proxy.ListenMetricsURLs)
@@ -102,7 +102,7 @@ func (a *assembly) buildNode(ctx context.Context, peers grpc.ServiceRegistrar) e
 	if err != nil {
 		return err
 	}
-	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // closing at a failure must not be cut short
+	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // cleanup after a failure must not be canceled
 		Logger: component(a.Logger, consensus.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
 		Network: a.Network,
 	})
@@ -122,7 +122,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 		return err
 	}
 	cfg := hub.NewConfig()
-	cfg.WatchBufferBytes = max(a.settings.node.FeedBufferBytes, hub.WatchBufferBytesMin) // the very changes that the node keeps
+	cfg.WatchBufferBytes = max(a.settings.node.FeedBufferBytes, hub.WatchBufferBytesMin) // the same changes that the node retains
 	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.HostPorts()[0], a.settings.proxy.ConsensusEndpoints
 	a.hub, err = hub.New(cfg, hub.Dependencies{
 		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address,
@@ -169,7 +169,7 @@ func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error
 	return err
 }
 
-// common is what a part on the bus needs.
+// common returns the tracer provider and bus connection for the named service.
 func (a *assembly) common(ctx context.Context, name string) (trace.TracerProvider, bus.Bus, error) {
 	tracers, err := a.Tracers(ctx, name)
 	if err != nil {
@@ -179,7 +179,7 @@ func (a *assembly) common(ctx context.Context, name string) (trace.TracerProvide
 	return tracers, connection, err
 }
 
-// connect gives a part its connection to the bus, which ends with the process.
+// connect returns a bus connection for the named service. It is closed at shutdown.
 func (a *assembly) connect(name string) (bus.Bus, error) {
 	connection, err := a.changes.connect(name)
 	if err == nil {
@@ -188,11 +188,11 @@ func (a *assembly) connect(name string) (bus.Bus, error) {
 	return connection, err
 }
 
-// component is the logger of one of the services.
+// component returns the logger for the named service.
 func component(logger *slog.Logger, name string) *slog.Logger { return logger.With("component", name) }
 
-// shared is the direct binding as a connection that one of its users may close without ending it for the others. The node takes the proxy's
-// calls over it one by one.
+// shared wraps the direct binding so that one user can close it without affecting the others. It
+// passes the proxy's calls to the node individually.
 type shared struct {
 	*direct.Conn
 	node *consensus.Node
@@ -204,16 +204,17 @@ func (s shared) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *con
 
 func (s shared) Cancel(id uint64) { s.node.Cancel(id) }
 
-// Close does nothing: the process closes the binding at its end.
+// Close does nothing. The process closes the binding at shutdown.
 func (shared) Close() error { return nil }
 
-// connection is what dial gives: each of the services names such a type of its own.
+// connection is the result of dial. Each service declares its own equivalent type.
 type connection interface {
 	grpc.ClientConnInterface
 	Close() error
 }
 
-// dial reaches this process's own services by function calls and all others over the network.
+// dial connects to this process's services through the direct binding, and to all others over the
+// network.
 func (a *assembly) dial(address string) (connection, error) {
 	if slices.Contains(a.own(), address) {
 		return shared{a.inProcess, a.node}, nil
@@ -221,10 +222,10 @@ func (a *assembly) dial(address string) (connection, error) {
 	return a.Network.Dial(grpcclient.Config{Payloads: a.buffers}, address)
 }
 
-// own are the addresses under which others know this process.
+// own returns the addresses by which other members know this process.
 func (a *assembly) own() []string { return a.node.PeerAddresses() }
 
-// announceReady prints the ready line, and tells systemd, once every part answers.
+// announceReady prints the ready line and notifies systemd once every service is ready.
 func (a *assembly) announceReady(ctx context.Context) error {
 	select {
 	case <-a.proxy.Ready():

@@ -17,23 +17,23 @@ import (
 
 const (
 	dialTimeout = 10 * time.Second
-	// answerTimeout is more than the 7 s for which /readyz itself waits.
+	// answerTimeout exceeds the 7 s that /readyz itself may wait.
 	answerTimeout = 30 * time.Second
 )
 
-// Client is a clientv3 over all client URLs. It is closed with the test.
+// Client returns a client for all client URLs. It is closed when the test ends.
 func (c *Cluster) Client(tb testing.TB) *clientv3.Client {
 	tb.Helper()
 	return c.ClientAt(tb, c.Endpoints()...)
 }
 
-// ClientAt is a clientv3 over the given URLs alone.
+// ClientAt returns a client for the given URLs only.
 func (c *Cluster) ClientAt(tb testing.TB, endpoints ...string) *clientv3.Client {
 	tb.Helper()
 	return c.ClientWith(tb, nil, endpoints...)
 }
 
-// ClientWith is a clientv3 over the given URLs with further options for its connections. It is closed with the test.
+// ClientWith is like ClientAt, with additional dial options.
 func (c *Cluster) ClientWith(tb testing.TB, options []grpc.DialOption, endpoints ...string) *clientv3.Client {
 	tb.Helper()
 	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: dialTimeout, DialOptions: options, Logger: zap.NewNop()})
@@ -44,13 +44,14 @@ func (c *Cluster) ClientWith(tb testing.TB, options []grpc.DialOption, endpoints
 	return client
 }
 
-// Conn is a bare gRPC connection to one client URL: no retries, nothing hidden. It is closed with the test.
+// Conn returns a plain gRPC connection to one client URL, without clientv3's retries. It is closed
+// when the test ends.
 func (c *Cluster) Conn(tb testing.TB, endpoint string) *grpc.ClientConn {
 	tb.Helper()
 	return Dial(tb, HostPort(tb, endpoint))
 }
 
-// Dial is a bare gRPC connection to host:port. It is closed with the test.
+// Dial returns a plain gRPC connection to host:port. It is closed when the test ends.
 func Dial(tb testing.TB, hostPort string) *grpc.ClientConn {
 	tb.Helper()
 	const responseBytesMax = 64 << 20
@@ -63,7 +64,8 @@ func Dial(tb testing.TB, hostPort string) *grpc.ClientConn {
 	return conn
 }
 
-// Etcdctl runs the real etcdctl against all client URLs and gives what it wrote. The package's Main must name etcdctl.
+// Etcdctl runs etcdctl against all client URLs and returns its output. The package must pass
+// "etcdctl" to Main.
 func (c *Cluster) Etcdctl(tb testing.TB, args ...string) (stdout, stderr string, err error) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), time.Minute)
@@ -75,7 +77,7 @@ func (c *Cluster) Etcdctl(tb testing.TB, args ...string) (stdout, stderr string,
 	return out.String(), errs.String(), err
 }
 
-// Get is an HTTP GET: the status and the body.
+// Get sends an HTTP GET request and returns the status code and body.
 func Get(tb testing.TB, url string) (code int, body string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), answerTimeout)

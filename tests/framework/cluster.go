@@ -17,29 +17,31 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// Bounds of what a test waits for. They are generous: a machine with two cores runs several packages at once, with the
-// race detector.
+// The timeouts are generous because a two-core machine runs several packages at once under the race
+// detector.
 const (
 	startTimeout = 90 * time.Second
 	stopGrace    = 10 * time.Second
 )
 
-// Options are what a suite may change about a system.
+// Options configures a system under test.
 type Options struct {
-	// OTLPEndpoint is host:port of a receiver of traces; empty: none. Real etcd does not get it.
+	// OTLPEndpoint is the host:port of a trace receiver, or empty for none. It is not passed to
+	// etcd.
 	OTLPEndpoint string
-	// Args are flags added to every process that takes client calls: standalone, proxies, or etcd.
+	// Args are flags added to every process that serves clients: standalone, proxy or etcd.
 	Args []string
 	// Extra are flags added to one process, by name.
 	Extra map[string][]string
-	// Without are processes of the split system that are not started.
+	// Without names processes of the split system that are not started.
 	Without []string
-	// Before, if set, is called for each process before any of them starts: it may make the data directory that its flags name.
+	// Before, if set, is called for each process before any of them starts. It may create the data
+	// directory named in flags.
 	Before func(tb testing.TB, name string, flags []string)
-	// Via gives the port on 127.0.0.1 through which the other processes reach the named one, which listens on port: that
-	// of a relay. Nil: they reach it directly.
+	// Via returns the port of a relay on 127.0.0.1 through which other processes reach the named
+	// process, which listens on port. If Via is nil, they connect directly.
 	Via func(tb testing.TB, name string, port int) int
-	// Data is the folder that holds one folder per process; empty: one of the test's own.
+	// Data is the parent of the processes' data directories. The default is a temporary directory.
 	Data string
 	// Released starts the released programs instead of the current ones; see Cluster.UseBuild.
 	Released bool
@@ -60,16 +62,16 @@ func (o Options) prepare(tb testing.TB, layout runner.Layout) {
 	}
 }
 
-// Runtime is one way to run a system that speaks etcd's API.
+// Runtime is one way to run a system that serves etcd's API.
 type Runtime struct {
 	Name string
-	// Oracle tells that it is etcd itself.
+	// Oracle is true for etcd itself.
 	Oracle bool
-	// Start starts it and waits until it is ready. It ends with the test.
+	// Start starts the system and waits until it is ready. The system stops when the test ends.
 	Start func(tb testing.TB, options Options) *Cluster
 }
 
-// Runtimes are all of them.
+// Runtimes returns all runtimes.
 func Runtimes() []Runtime {
 	return []Runtime{
 		{Name: "etcd", Oracle: true, Start: Etcd},
@@ -95,24 +97,25 @@ func (o Options) via(tb testing.TB, name string, port int) int {
 	return o.Via(tb, name, port)
 }
 
-// Cluster is a system that runs. Its methods may be called at the same time.
+// Cluster is a running system. It is safe for concurrent use.
 type Cluster struct {
 	// Name is the runtime's name.
 	Name string
-	// Data is the folder that holds one folder per process.
+	// Data is the parent of the processes' data directories.
 	Data string
 	// Ports are the ports of its processes, by name.
 	Ports  runner.PortPlan
 	run    *runner.Runner
 	out    *output
 	layout runner.Layout
-	// saysReady: a process is ready when it says so, not as soon as it answers /health.
+	// saysReady is true if readiness requires the ready line, not just a response from /health.
 	saysReady bool
-	// via is Options.Via: where the others reach a member that comes later.
+	// via is Options.Via, kept for members that are added later.
 	via   func(tb testing.TB, name string, port int) int
 	mu    sync.Mutex
 	lives map[string]int
-	// reached are the peer ports at which the others reach members, where that is not the port that they listen on.
+	// reached holds the peer port at which other processes reach each member. It may differ from
+	// the port that the member listens on.
 	reached map[string]int
 }
 
@@ -133,7 +136,8 @@ func start(tb testing.TB, c *Cluster) *Cluster {
 	return c
 }
 
-// begins forgets ready lines that nobody waited for: whoever was launched and killed may have said one.
+// begins discards unconsumed ready lines before a process starts. An earlier run that was launched
+// and killed may have printed one.
 func (c *Cluster) begins(name string) {
 	said := c.out.saidReady(name)
 	c.mu.Lock()
@@ -141,7 +145,7 @@ func (c *Cluster) begins(name string) {
 	c.lives[name] = said
 }
 
-// waitReady waits until the newest life of a process has said that it is ready, if it is one that does.
+// waitReady waits for the ready line of the process's latest run, if the runtime prints one.
 func (c *Cluster) waitReady(ctx context.Context, tb testing.TB, name string) {
 	tb.Helper()
 	c.mu.Lock()
@@ -156,7 +160,8 @@ func (c *Cluster) waitReady(ctx context.Context, tb testing.TB, name string) {
 	}
 }
 
-// Stop ends all processes with SIGTERM, and fails the test if one has to be killed. Called again it does nothing.
+// Stop stops all processes with SIGTERM and fails the test if one has to be killed. It is
+// idempotent.
 func (c *Cluster) Stop(tb testing.TB) {
 	tb.Helper()
 	if err := c.run.Stop(context.WithoutCancel(tb.Context())); err != nil {
@@ -164,10 +169,10 @@ func (c *Cluster) Stop(tb testing.TB) {
 	}
 }
 
-// Endpoints are the client URLs.
+// Endpoints returns the client URLs.
 func (c *Cluster) Endpoints() []string { return slices.Clone(c.layout.Clients) }
 
-// Processes are the names of all processes, in the order in which they start.
+// Processes returns the names of all processes in start order.
 func (c *Cluster) Processes() []string {
 	var names []string
 	for _, p := range c.run.Processes() {
@@ -176,7 +181,7 @@ func (c *Cluster) Processes() []string {
 	return names
 }
 
-// Running are the names of the processes that run.
+// Running returns the names of the running processes.
 func (c *Cluster) Running() []string {
 	var names []string
 	for _, p := range c.run.Processes() {
@@ -187,7 +192,7 @@ func (c *Cluster) Running() []string {
 	return names
 }
 
-// Kill sends the signal; after SIGKILL the process has ended when it returns.
+// Kill sends a signal to the process. For SIGKILL, it also waits for the process to exit.
 func (c *Cluster) Kill(tb testing.TB, name string, signal os.Signal) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), stopGrace)
@@ -197,7 +202,7 @@ func (c *Cluster) Kill(tb testing.TB, name string, signal os.Signal) {
 	}
 }
 
-// Wait returns when the process has ended.
+// Wait waits for the process to exit.
 func (c *Cluster) Wait(tb testing.TB, name string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), stopGrace)
@@ -207,7 +212,7 @@ func (c *Cluster) Wait(tb testing.TB, name string) {
 	}
 }
 
-// Start starts a process that has ended with the arguments and data it had, and waits until it is ready.
+// Start restarts an exited process with the same arguments and data, and waits until it is ready.
 func (c *Cluster) Start(tb testing.TB, name string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
@@ -219,7 +224,7 @@ func (c *Cluster) Start(tb testing.TB, name string) {
 	c.waitReady(ctx, tb, name)
 }
 
-// Launch starts a process that has ended and does not wait for it. AwaitReady waits, unless it is killed before.
+// Launch restarts an exited process without waiting. Follow it with AwaitReady or Kill.
 func (c *Cluster) Launch(tb testing.TB, name string) {
 	tb.Helper()
 	ended, cancel := context.WithCancel(tb.Context())
@@ -230,7 +235,8 @@ func (c *Cluster) Launch(tb testing.TB, name string) {
 	}
 }
 
-// AwaitReady waits until a process that was launched has said that it is ready. It is for processes that say so.
+// AwaitReady waits for the ready line of a launched process. It applies only to processes that
+// print one.
 func (c *Cluster) AwaitReady(tb testing.TB, name string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
@@ -238,7 +244,7 @@ func (c *Cluster) AwaitReady(tb testing.TB, name string) {
 	c.waitReady(ctx, tb, name)
 }
 
-// PID is the process's id in its newest life.
+// PID returns the process ID of the process's latest run.
 func (c *Cluster) PID(tb testing.TB, name string) int {
 	tb.Helper()
 	for _, p := range c.run.Processes() {
@@ -250,8 +256,8 @@ func (c *Cluster) PID(tb testing.TB, name string) int {
 	return 0
 }
 
-// StartAll starts processes that have ended, all at once, and waits until each is ready: nodes of which a majority has
-// ended wait for each other.
+// StartAll restarts exited processes concurrently and waits until all are ready. Use it when a
+// majority of the nodes is down, because they wait for each other.
 func (c *Cluster) StartAll(tb testing.TB, names ...string) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
@@ -272,13 +278,13 @@ func (c *Cluster) StartAll(tb testing.TB, names ...string) {
 	}
 }
 
-// Output is all that the processes said so far.
+// Output returns the output of all processes so far.
 func (c *Cluster) Output(tb testing.TB) string {
 	tb.Helper()
 	return c.out.text(tb)
 }
 
-// HostPort is the host:port of a URL of this package.
+// HostPort returns the host:port of a URL returned by this package.
 func HostPort(tb testing.TB, endpoint string) string {
 	tb.Helper()
 	u, err := url.Parse(endpoint)
@@ -288,7 +294,7 @@ func HostPort(tb testing.TB, endpoint string) string {
 	return u.Host
 }
 
-// without gives the layout less the named processes.
+// without returns the layout without the named processes.
 func without(layout runner.Layout, names []string) runner.Layout {
 	if len(names) == 0 {
 		return layout
@@ -303,8 +309,8 @@ func without(layout runner.Layout, names []string) runner.Layout {
 	return layout
 }
 
-// Exits runs a process that has ended once more, with further flags, until it ends by itself, and gives its exit code and what it said on
-// stderr.
+// Exits reruns an exited process with extra flags, waits for it to exit, and returns its exit code
+// and stderr.
 func (c *Cluster) Exits(tb testing.TB, name string, extra ...string) (code int, stderr string) {
 	tb.Helper()
 	for _, tier := range c.layout.Tiers {

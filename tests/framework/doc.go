@@ -1,13 +1,15 @@
-// Package framework runs the systems that the suites of this module speak to: Holdfast standalone, three standalones as a
-// cluster, the split system, and a real etcd as the oracle. All of them are processes with one face, Cluster, so that one
-// suite runs on each and a suite that fails on etcd is known to be wrong itself.
+// Package framework runs the systems that this module's suites test: one standalone member, a
+// cluster of three, the split system, and real etcd as the oracle. Each runs as processes behind
+// the Cluster type, so one suite runs on all of them, and a failure on etcd shows that the suite
+// itself is wrong.
 //
-// It knows how each system is started, where its clients connect and when it is ready. It knows nothing of what a suite
-// asks of it.
+// The package knows how to start each system, where clients connect and when it is ready. It is
+// independent of what a suite tests. It guarantees that:
 //
-// It promises that every process it started has ended when the test ends, by its own pid and nothing else; that everything
-// listens on free ports of 127.0.0.1 and stores below the test's own folder; that a Cluster is ready when it is returned;
-// and that what the processes said is printed when the test fails.
+//   - every process it starts has exited when the test ends, and is signaled only by its own PID;
+//   - processes listen on free ports of 127.0.0.1 and store data in the test's directory;
+//   - a Cluster is ready when it is returned;
+//   - process output is printed if the test fails.
 //
-// It asks its caller to hand the test's main to Main, which finds the programs or builds them.
+// The caller's TestMain must call Main, which finds or builds the programs.
 package framework

@@ -15,12 +15,13 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// Reserve gives a member that is to come its name and ports, and returns its peer URL. Add it to the cluster by that, then Join.
+// Reserve allocates ports for a future member and returns its peer URL. Add the member to the
+// cluster with that URL, then call Join.
 func (c *Cluster) Reserve(tb testing.TB, name string) (peerURL string) {
 	tb.Helper()
 	lent := freePorts(tb)["n1"]
 	ports := runner.Ports{Peer: lent.Peer, Admin: lent.Admin, Metrics: lent.Metrics}
-	if c.Name != "split" { // what a node of the split system has for its administrator, a standalone has for clients
+	if c.Name != "split" { // a standalone member uses the node's admin port for clients
 		ports = runner.Ports{Peer: lent.Peer, Client: lent.Admin}
 	}
 	via := c.via(tb, name, ports.Peer)
@@ -30,17 +31,17 @@ func (c *Cluster) Reserve(tb testing.TB, name string) (peerURL string) {
 	return localURL(via)
 }
 
-// ClientURL is where a process takes clients: a standalone, an etcd or a proxy.
+// ClientURL returns the client URL of a standalone member, etcd or proxy.
 func (c *Cluster) ClientURL(name string) string { return localURL(c.ports(name).Client) }
 
-// PeerURL is where other processes reach it.
+// PeerURL returns the URL at which other processes reach the named process.
 func (c *Cluster) PeerURL(name string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return localURL(c.reached[name])
 }
 
-// AdminURL is where a node of the split system answers for itself.
+// AdminURL returns the admin URL of a node in the split system.
 func (c *Cluster) AdminURL(name string) string { return localURL(c.ports(name).Admin) }
 
 func (c *Cluster) ports(name string) runner.Ports {
@@ -49,15 +50,15 @@ func (c *Cluster) ports(name string) runner.Ports {
 	return c.Ports[name]
 }
 
-// Join starts a member that was reserved and added, with an empty data directory, as the member list says that it is to be started, and waits
-// until it is ready.
+// Join starts a reserved and added member with an empty data directory and flags derived from the
+// member list, and waits until it is ready.
 func (c *Cluster) Join(tb testing.TB, name string, members []*pb.Member, args ...string) {
 	tb.Helper()
 	c.StartNew(tb, name, append(c.joining(name, members), args...)...)
 }
 
-// LaunchJoin starts a member that was added as Join does, and does not wait for it; AwaitReady does. It may be a new one, which was reserved, or
-// one of that name that was removed, has ended and comes again: whatever is in its data directory is removed.
+// LaunchJoin is like Join but does not wait; use AwaitReady. The member is either newly reserved,
+// or was removed, has exited and is rejoining, in which case its data directory is emptied.
 func (c *Cluster) LaunchJoin(tb testing.TB, name string, members []*pb.Member) {
 	tb.Helper()
 	flags := c.joining(name, members)
@@ -75,7 +76,7 @@ func (c *Cluster) LaunchJoin(tb testing.TB, name string, members []*pb.Member) {
 	}
 }
 
-// wipe removes what is in a member's data directory; the directory itself may be where a file system is mounted.
+// wipe empties a member's data directory. It keeps the directory, which may be a mount point.
 func (c *Cluster) wipe(tb testing.TB, name string) {
 	tb.Helper()
 	dir := filepath.Join(c.Data, name)
@@ -88,7 +89,7 @@ func (c *Cluster) wipe(tb testing.TB, name string) {
 	}
 }
 
-// joining are the flags by which a member joins those of the list.
+// joining returns the flags with which a member joins the listed members.
 func (c *Cluster) joining(name string, members []*pb.Member) []string {
 	var cluster []string
 	for _, m := range members {
@@ -103,8 +104,8 @@ func (c *Cluster) joining(name string, members []*pb.Member) []string {
 	return []string{"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "existing"}
 }
 
-// StartNew starts a process that was reserved, like the first member of the cluster but for its name, ports and data, and for the flags that are
-// given, and waits until it is ready.
+// StartNew starts a reserved process and waits until it is ready. The process is configured like
+// the first member, except for its name, ports, data directory and the given flags.
 func (c *Cluster) StartNew(tb testing.TB, name string, args ...string) {
 	tb.Helper()
 	process, tier := c.like(tb, name, args)
@@ -116,7 +117,7 @@ func (c *Cluster) StartNew(tb testing.TB, name string, args ...string) {
 	c.waitReady(ctx, tb, name)
 }
 
-// like makes a process in the image of the first member.
+// like returns a process modeled on the first member, and its tier.
 func (c *Cluster) like(tb testing.TB, name string, args []string) (runner.Process, int) {
 	tb.Helper()
 	first, tier := runner.Process{}, 0
@@ -145,8 +146,8 @@ func (c *Cluster) like(tb testing.TB, name string, args []string) (runner.Proces
 	}, tier
 }
 
-// replaceFlags gives the arguments with other values for flags that are there, and the others behind them. Both are --flag value, or
-// --flag=value for what has no value of its own.
+// replaceFlags returns args with the flags in with applied. A "--flag value" pair replaces the
+// existing value or is appended; "--flag=value" is always appended.
 func replaceFlags(args, with []string) []string {
 	out := slices.Clone(args)
 	for i := 0; i < len(with); i++ {
@@ -165,15 +166,16 @@ func replaceFlags(args, with []string) []string {
 	return out
 }
 
-// Restart starts a process that has ended with its data and arguments, but for the flags that are given, which hold for this life and those
-// after it, and waits until it is ready.
+// Restart restarts an exited process with its data and waits until it is ready. The given flags
+// override its arguments for this and later runs.
 func (c *Cluster) Restart(tb testing.TB, name string, args ...string) {
 	tb.Helper()
 	c.run.Replace(name, func(p *runner.Process) { p.Args = replaceFlags(p.Args, args) })
 	c.Start(tb, name)
 }
 
-// ExitCode waits until a process ends by itself and gives its exit code. A process that is ended by a signal fails the test.
+// ExitCode waits for a process to exit and returns its exit code. It fails the test if a signal
+// terminated the process.
 func (c *Cluster) ExitCode(tb testing.TB, name string) int {
 	tb.Helper()
 	const patience = 30 * time.Second
@@ -189,7 +191,7 @@ func (c *Cluster) ExitCode(tb testing.TB, name string) int {
 	return code
 }
 
-// ExitCodeOf starts a process that has ended and gives the code that it ends with, without ever being ready.
+// ExitCodeOf restarts an exited process that is expected to fail and returns its exit code.
 func (c *Cluster) ExitCodeOf(tb testing.TB, name string) int {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
@@ -200,7 +202,7 @@ func (c *Cluster) ExitCodeOf(tb testing.TB, name string) int {
 	return c.ExitCode(tb, name)
 }
 
-// EtcdCluster is three real etcds, named s1, s2 and s3.
+// EtcdCluster starts three etcd members, named s1, s2 and s3.
 func EtcdCluster(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
 	return members(tb, "etcd-cluster", "etcd", 3, append([]string{"--log-level", "error"}, options.Args...), options)

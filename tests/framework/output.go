@@ -11,21 +11,21 @@ import (
 	"testing"
 )
 
-// printedBytesMax bounds what a failed test prints of the processes' output; all of it stays in the file.
+// printedBytesMax limits the process output that a failed test prints. The file keeps all of it.
 const printedBytesMax = 24 << 10
 
-// output keeps what the processes of a cluster say in a file.
+// output stores the output of a cluster's processes in a file.
 type output struct {
 	mu    sync.Mutex
 	file  *os.File
-	ready map[string]int // ready lines, by process
-	told  chan struct{}  // closed and made anew at each
+	ready map[string]int // number of ready lines per process
+	told  chan struct{}  // closed and replaced on each ready line
 }
 
-// readyLine is what standalone says, with its clients' URLs, when all its parts answer.
+// readyLine is the text that a standalone member prints before its client URLs once it is ready.
 const readyLine = " | holdfast: ready, clients at "
 
-// Write appends; the Runner calls it once per line.
+// Write appends to the file. The Runner calls it once per line.
 func (o *output) Write(line []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -37,14 +37,14 @@ func (o *output) Write(line []byte) (int, error) {
 	return o.file.Write(line)
 }
 
-// saidReady is how often the process has said that it is ready.
+// saidReady returns the number of ready lines that the process has printed.
 func (o *output) saidReady(name string) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.ready[name]
 }
 
-// waitReady waits until the process has said count times in all that it is ready.
+// waitReady waits until the process has printed count ready lines in total.
 func (o *output) waitReady(ctx context.Context, name string, count int) error {
 	for {
 		o.mu.Lock()
@@ -61,7 +61,7 @@ func (o *output) waitReady(ctx context.Context, name string, count int) error {
 	}
 }
 
-// text is all that was said so far.
+// text returns all output so far.
 func (o *output) text(tb testing.TB) string {
 	tb.Helper()
 	data, err := os.ReadFile(o.file.Name())
@@ -71,11 +71,12 @@ func (o *output) text(tb testing.TB) string {
 	return string(data)
 }
 
-// newOutput opens the file. When the test has failed, the end of it is printed and the file kept.
+// newOutput creates the output file. If the test fails, the file's tail is printed and the file is
+// kept.
 func newOutput(tb testing.TB, name string) *output {
 	tb.Helper()
 	pattern := fmt.Sprintf("holdfast-%s-%s-*.log", strings.NewReplacer("/", "-", " ", "-").Replace(tb.Name()), name)
-	file, err := os.CreateTemp("", pattern) //nolint:usetesting // it outlives a test that fails
+	file, err := os.CreateTemp("", pattern) //nolint:usetesting // the file outlives a failed test
 	if err != nil {
 		tb.Fatal(err)
 	}

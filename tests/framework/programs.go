@@ -9,17 +9,18 @@ import (
 	"testing"
 )
 
-// binVariable names the folder of the programs. Main sets it, unless it is set already: that compares other builds.
+// binVariable is the environment variable that holds the programs' directory. Main keeps an
+// existing value, which allows testing other builds.
 const binVariable = "TESTS_BIN"
 
-// program says how a program is built when bin/ lacks it.
+// program describes how to build a program that is missing from bin/.
 type program struct {
-	module string // folder of the go.mod, below the repository
+	module string // directory of the go.mod, relative to the repository root
 	pkg    string
 	tool   bool // outside the workspace, with its own versions
 }
 
-// programs are all that the suites start.
+// programs returns every program that the suites start.
 func programs() map[string]program {
 	return map[string]program{
 		"holdfast":       {module: "deploy", pkg: "./standalone"},
@@ -35,13 +36,14 @@ func programs() map[string]program {
 	}
 }
 
-// SplitPrograms are what Split runs.
+// SplitPrograms returns the programs that Split runs.
 func SplitPrograms() []string {
 	return []string{"nats-server", "consensus-node", "watch-hub", "lease-service", "proxy"}
 }
 
-// Main runs the tests of a package with the named programs at hand: the ones in bin/, which `make test` has built, and
-// the missing ones built into a folder of its own. It gives the exit code. Use it as
+// Main runs a package's tests with the named programs available and returns the exit code. It uses
+// the programs in bin/, which `make test` builds, and builds missing ones in a temporary directory.
+// For example:
 //
 //	func TestMain(m *testing.M) { os.Exit(framework.Main(m, "holdfast", "etcd")) }
 func Main(m *testing.M, names ...string) int {
@@ -57,7 +59,7 @@ func Main(m *testing.M, names ...string) int {
 	return m.Run()
 }
 
-// Root is the repository's folder.
+// Root returns the repository's root directory.
 func Root() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -73,7 +75,8 @@ func Root() (string, error) {
 	}
 }
 
-// Program is the path of a program that Main was asked for. The test fails if it could not be built.
+// Program returns the path of a program that was passed to Main. It fails the test if the program
+// could not be built.
 func Program(tb testing.TB, name string) string {
 	tb.Helper()
 	bin := os.Getenv(binVariable)
@@ -90,11 +93,11 @@ func Program(tb testing.TB, name string) string {
 	return path
 }
 
-// failedSuffix names the file that says why a program could not be built: the tests that need it fail with that, the
-// others run.
+// failedSuffix marks the file that holds a program's build error. Tests that need the program fail
+// with that error; the others still run.
 const failedSuffix = ".failed"
 
-// collect gives a folder that holds the named programs.
+// collect returns a directory that contains the named programs.
 func collect(names []string) (bin string, cleanup func(), err error) {
 	cleanup = func() {}
 	if given := os.Getenv(binVariable); given != "" {

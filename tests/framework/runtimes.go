@@ -26,7 +26,8 @@ func freePorts(tb testing.TB) runner.PortPlan {
 	return ports
 }
 
-// Split is the split system: NATS, three nodes, two watch-hubs, two lease-services and two proxies.
+// Split starts the split system: NATS, three nodes, two watch-hubs, two lease-services and two
+// proxies.
 func Split(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
 	ports, data := freePorts(tb), options.data(tb)
@@ -59,19 +60,19 @@ func Split(tb testing.TB, options Options) *Cluster {
 	return start(tb, &Cluster{Name: "split", Data: data, Ports: ports, layout: layout, via: options.via, reached: via})
 }
 
-// Standalone is one bin/holdfast, named s1.
+// Standalone starts one bin/holdfast, named s1.
 func Standalone(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
 	return members(tb, "standalone", standaloneProgram, 1, ours(options), options)
 }
 
-// StandaloneCluster is three bin/holdfast, named s1, s2 and s3.
+// StandaloneCluster starts three bin/holdfast processes, named s1, s2 and s3.
 func StandaloneCluster(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
 	return members(tb, "standalone-cluster", standaloneProgram, 3, ours(options), options)
 }
 
-// Etcd is one real etcd, named s1.
+// Etcd starts one etcd member, named s1.
 func Etcd(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
 	return members(tb, "etcd", "etcd", 1, append([]string{"--log-level", "error"}, options.Args...), options)
@@ -85,10 +86,10 @@ func ours(options Options) []string {
 	return args
 }
 
-// members runs count processes of a program that takes etcd's flags, as one cluster.
+// members starts a cluster of count processes of a program that accepts etcd's flags.
 func members(tb testing.TB, runtime, program string, count int, args []string, options Options) *Cluster {
 	tb.Helper()
-	// The names in the plan of free ports that lend theirs: what they are called there does not matter here.
+	// Borrow the ports of these entries in the port plan. Their names are irrelevant here.
 	lenders := []string{"n1", "n2", "n3"}[:count]
 	path, plan, data := Program(tb, program), freePorts(tb), options.data(tb)
 	ports, via := runner.PortPlan{}, map[string]int{}
@@ -114,7 +115,7 @@ func members(tb testing.TB, runtime, program string, count int, args []string, o
 			"--initial-cluster-token", "holdfast-tests",
 		}, args...)
 		tier = append(tier, runner.Process{
-			Name: name, Path: path, Args: append(flags, options.Extra[name]...), Dir: dir, Ready: clients[i] + "/health?exclude=CORRUPT&exclude=NOSPACE", // an alarm is no reason to take a member for down
+			Name: name, Path: path, Args: append(flags, options.Extra[name]...), Dir: dir, Ready: clients[i] + "/health?exclude=CORRUPT&exclude=NOSPACE", // an alarm does not mean that the member is down
 		})
 	}
 	layout := runner.Layout{Tiers: [][]runner.Process{tier}, Clients: clients}

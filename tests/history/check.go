@@ -2,8 +2,8 @@ package history
 
 import "time"
 
-// Check holds the whole record against all promises. Times of day play no part in it but for within, which bounds the
-// search for an order of the operations.
+// Check runs the checks on the whole record. It does not depend on wall-clock time, except that
+// within limits the search for a linearization.
 func Check(r *Record, within time.Duration) (*Joined, []Violation) {
 	ops := r.Ops()
 	j, violations := Join(r.Watches())

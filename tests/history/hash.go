@@ -1,6 +1,7 @@
 package history
 
-// CheckHashes says where nodes gave different hashes for the same revision and compact revision.
+// CheckHashes reports nodes that returned different hashes for the same revision and compact
+// revision.
 func CheckHashes(hashes []Hash) []Violation {
 	f := &findings{check: "hash"}
 	type point struct{ revision, compact int64 }

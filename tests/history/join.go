@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Change is all that happened at one revision.
+// Change holds all events of one revision.
 type Change struct {
 	Revision int64
-	Events   []Event       // by key, without Prev
-	First    time.Duration // when a watch delivered it first
+	Events   []Event       // sorted by key, without Prev
+	First    time.Duration // earliest delivery by any watch
 }
 
-// Joined is what all watches saw together.
+// Joined is the merged history of all watches.
 type Joined struct {
 	changes []Change // from revision 2 on
 	// states[i] is the key space at revision i+1.
 	states []*State
 }
 
-// Head is the last revision.
+// Head returns the last revision.
 func (j *Joined) Head() int64 { return int64(len(j.states)) }
 
-// At is the key space at a revision.
+// At returns the key space at a revision, or false if the revision is out of range.
 func (j *Joined) At(revision int64) (*State, bool) {
 	if revision < 1 || revision > j.Head() {
 		return nil, false
@@ -31,7 +31,7 @@ func (j *Joined) At(revision int64) (*State, bool) {
 	return j.states[revision-1], true
 }
 
-// Change is what happened at a revision.
+// Change returns the change at a revision, or false if the revision is out of range.
 func (j *Joined) Change(revision int64) (*Change, bool) {
 	if revision < 2 || revision > j.Head() {
 		return nil, false
@@ -39,15 +39,15 @@ func (j *Joined) Change(revision int64) (*Change, bool) {
 	return &j.changes[revision-2], true
 }
 
-// joining is one revision while the watches are read.
+// joining accumulates one revision while the watches are read.
 type joining struct {
 	events map[string]Event
-	from   map[string]string // which watch said so first
+	from   map[string]string // first watch to report each key
 	first  time.Duration
 }
 
-// Join puts together what the watches saw, and replays it. Where they contradict each other, a revision is missing, or an
-// event does not follow from those before it, it says so and ends there.
+// Join merges the watches' events and replays them. It reports watches that contradict each other,
+// missing revisions, and events that do not follow from earlier ones.
 func Join(watches []*Watch) (*Joined, []Violation) {
 	f := &findings{check: "join"}
 	at := map[int64]*joining{}

@@ -8,9 +8,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// CheckOrder says where the revisions of operations contradict real time: what was asked for after another operation had
-// returned has at least its revision, and a higher one if it changed something. It is part of what CheckLinearizable
-// checks, but says which two operations are at odds.
+// CheckOrder reports revisions that contradict real time. An operation called after another
+// returned must have at least the same revision, and a higher one if it changed something.
+// CheckLinearizable implies this check, but CheckOrder identifies the conflicting pair.
 func CheckOrder(r *Resolved) []Violation {
 	f := &findings{check: "real time"}
 	byReturn, byCall := make([]*Resolution, len(r.Ops)), make([]*Resolution, len(r.Ops))
@@ -37,7 +37,8 @@ func CheckOrder(r *Resolved) []Violation {
 	return f.all
 }
 
-// CheckFuture says which operations were told a revision that was asked for only after they had returned.
+// CheckFuture reports operations that returned the revision of a write called only after they
+// returned.
 func CheckFuture(ops []Op, r *Resolved) []Violation {
 	f := &findings{check: "future"}
 	for i := range ops {
@@ -50,8 +51,8 @@ func CheckFuture(ops []Op, r *Resolved) []Violation {
 	return f.all
 }
 
-// CheckLinearizable holds the operations against a model of the key space. Within the time given it finds an order or
-// that there is none; else it says so as a violation of its own, for then nobody knows.
+// CheckLinearizable checks the operations against a model of the key space. A search that is
+// inconclusive within the time limit is also reported as a violation.
 func CheckLinearizable(r *Resolved, within time.Duration) []Violation {
 	f := &findings{check: "linearizability"}
 	clients := map[string]int{}
@@ -75,7 +76,7 @@ func CheckLinearizable(r *Resolved, within time.Duration) []Violation {
 	return f.all
 }
 
-// model is the key space as porcupine wants it.
+// model returns the porcupine model of the key space.
 func model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return Empty() },
@@ -88,18 +89,18 @@ func model() porcupine.Model {
 			return step(s, o)
 		},
 		Equal: func(a, b any) bool {
-			x, y := a.(*State), b.(*State) //nolint:forcetypeassert // Init and Step give nothing else
+			x, y := a.(*State), b.(*State) //nolint:forcetypeassert // Init and Step return only *State
 			return x == y || (x.Revision == y.Revision && slices.Equal(x.kvs, y.kvs))
 		},
 		Hash: func(state any) uint64 {
-			s := state.(*State) //nolint:forcetypeassert // Init and Step give nothing else
+			s := state.(*State) //nolint:forcetypeassert // Init and Step return only *State
 			return s.hash*31 + uint64(s.Revision)
 		},
 	}
 }
 
 func step(s *State, o *Resolution) (bool, *State) {
-	// The revision tells most that cannot be next without applying them.
+	// The revision rules out most candidates without applying them.
 	want := o.Response.Revision
 	if o.Change != nil {
 		want--
@@ -107,7 +108,7 @@ func step(s *State, o *Resolution) (bool, *State) {
 	if s.Revision != want {
 		return false, s
 	}
-	if o.Request.Revision != 0 { // a read of the past: of the present it says the revision alone
+	if o.Request.Revision != 0 { // a historical read reveals only the revision of the current state
 		return true, s
 	}
 	next, response := s.Apply(&o.Request)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// Target is what of a key a Compare looks at.
+// Target is the field of a key that a Compare tests.
 type Target int
 
 // The targets. Each is compared for equality.
@@ -28,7 +28,7 @@ type Compare struct {
 	Number int64
 }
 
-// ActionKind is what an Action does.
+// ActionKind is the type of an Action.
 type ActionKind int
 
 // The kinds.
@@ -42,33 +42,33 @@ const (
 type Action struct {
 	Kind ActionKind
 	Key  string
-	End  string // of the range [Key, End); empty: Key alone
-	// Value and Lease are of a Put.
+	End  string // end of the range [Key, End); empty for a single key
+	// Value and Lease apply to a Put.
 	Value string
 	Lease int64
-	// Prev asks a Put or a Delete for what was there before.
+	// Prev requests the previous values from a Put or Delete.
 	Prev bool
 }
 
-// Request is an operation as it was asked for: Then if all Compares hold, else Else. What is no transaction has one
-// action in Then and no Compares.
+// Request is an operation as submitted: Then runs if all Compares hold, otherwise Else. A
+// non-transactional request has one action in Then and no Compares.
 type Request struct {
 	Txn      bool
 	Compares []Compare
 	Then     []Action
 	Else     []Action
-	// Serializable and Revision (0: the newest) are of a single Range.
+	// Serializable and Revision (0 for the latest) apply to a single Range.
 	Serializable bool
 	Revision     int64
 }
 
-// Writes tells whether the request may change something.
+// Writes reports whether the request may modify the key space.
 func (r *Request) Writes() bool {
 	writes := func(a Action) bool { return a.Kind != Range }
 	return slices.ContainsFunc(r.Then, writes) || slices.ContainsFunc(r.Else, writes)
 }
 
-// values are the values that the request may put.
+// values returns the values that the request may put.
 func (r *Request) values() (out []string) {
 	for _, a := range slices.Concat(r.Then, r.Else) {
 		if a.Kind == Put {
@@ -78,7 +78,7 @@ func (r *Request) values() (out []string) {
 	return out
 }
 
-// String is the request in short.
+// String returns a short description of the request.
 func (r *Request) String() string {
 	var b strings.Builder
 	if r.Serializable {
@@ -95,7 +95,7 @@ func (r *Request) String() string {
 	return b.String()
 }
 
-// String is the action in short.
+// String returns a short description of the action.
 func (a Action) String() string {
 	keys := a.Key
 	if a.End != "" {
@@ -111,7 +111,7 @@ func (a Action) String() string {
 	}
 }
 
-// String is the condition in short.
+// String returns a short description of the condition.
 func (c Compare) String() string {
 	if c.Target == CompareValue {
 		return fmt.Sprintf("%s is %q", c.Key, brief(c.Value))
@@ -119,7 +119,7 @@ func (c Compare) String() string {
 	return fmt.Sprintf("%s of %s is %d", [...]string{"", "mod", "create", "version"}[c.Target], c.Key, c.Number)
 }
 
-// brief cuts what is too long to print.
+// brief truncates a long value for printing.
 func brief(value string) string {
 	const most = 40
 	if len(value) > most {
@@ -128,26 +128,27 @@ func brief(value string) string {
 	return value
 }
 
-// KV is one key with all that the store says of it.
+// KV is a key with its value and metadata.
 type KV struct {
 	Key, Value                    string
 	Create, Mod, Version, LeaseID int64
 }
 
-// String is the key in short.
+// String returns a short description of the key.
 func (kv KV) String() string {
 	return fmt.Sprintf("%s=%s(create %d mod %d version %d lease %x)", kv.Key, brief(kv.Value), kv.Create, kv.Mod, kv.Version, kv.LeaseID)
 }
 
-// Result is the answer to one Action: the keys of a Range, or what was there before a Put or a Delete that asked for it.
+// Result is the result of one Action: the keys of a Range, or the previous values of a Put or
+// Delete that requested them.
 type Result struct {
 	KVs   []KV
 	Count int64 // keys in the range, or deleted
 }
 
-// Response is the answer to a Request.
+// Response is the response to a Request.
 type Response struct {
-	Revision  int64 // of the header
+	Revision  int64 // header revision
 	Succeeded bool  // all Compares held
 	Results   []Result
 }
@@ -157,31 +158,32 @@ func (r Response) equal(other Response) bool {
 		slices.EqualFunc(r.Results, other.Results, func(a, b Result) bool { return a.Count == b.Count && slices.Equal(a.KVs, b.KVs) })
 }
 
-// Outcome is what is known of an operation's end.
+// Outcome says whether an operation took effect, as far as the client knows.
 type Outcome int
 
 // The outcomes.
 const (
 	Done    Outcome = iota
-	NotDone         // the error says so
+	NotDone         // the error guarantees that it had no effect
 	Unknown
 )
 
 // Op is one operation of one client.
 type Op struct {
-	Client  string // its operations follow each other
+	Client  string // one client's operations are sequential
 	Request Request
-	// Call and Return are times since the beginning, the same for all clients of the record.
+	// Call and Return are offsets from a start time shared by all clients of the record.
 	Call, Return time.Duration
 	Outcome      Outcome
 	Response     Response // if Done
 	Err          string   // if not
 	Code         codes.Code
-	// Conn is the connection that carried all of it, counted per client from 1; 0: not known.
+	// Conn identifies the connection that carried the whole operation. Connections are numbered per
+	// client from 1; 0 means unknown.
 	Conn int64
 }
 
-// String is the operation on one line.
+// String returns a one-line description of the operation.
 func (o *Op) String() string {
 	end := fmt.Sprintf("%d %t %v", o.Response.Revision, o.Response.Succeeded, o.Response.Results)
 	if o.Outcome != Done {

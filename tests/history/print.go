@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// Print writes the record as text: operations by their calls, then what each watch delivered, then the leases.
+// Print writes the record as text: operations in call order, then each watch's responses, then the
+// leases.
 func (r *Record) Print(to io.Writer) error {
 	w := bufio.NewWriter(to)
 	ops := r.Ops()

@@ -1,7 +1,7 @@
 package history
 
-// CheckReads says which reads answered something else than what their revision holds, whatever their consistency, and
-// where serializable reads went back on one connection.
+// CheckReads reports reads, at any consistency level, that do not match the state at their
+// revision, and serializable reads whose revision decreased on one connection.
 func CheckReads(ops []Op, j *Joined) []Violation {
 	f := &findings{check: "read"}
 	type connection struct {

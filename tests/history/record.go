@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Record is what all clients of a cluster wrote down. Its methods may be called at the same time.
+// Record holds the observations of all clients of a cluster. It is safe for concurrent use.
 type Record struct {
 	mu          sync.Mutex
 	ops         []Op
@@ -15,16 +15,16 @@ type Record struct {
 	compactions []Compaction
 	hashes      []Hash
 	changed     chan struct{}
-	done        int // writes that were acknowledged
+	done        int // number of acknowledged writes
 }
 
-// Compaction is one that was asked for, whatever came of it.
+// Compaction is a requested compaction, regardless of its outcome.
 type Compaction struct {
 	Revision int64
 	Call     time.Duration
 }
 
-// Hash is what one node answered to a HashKV.
+// Hash is one node's response to HashKV.
 type Hash struct {
 	Node              string
 	Revision, Compact int64
@@ -45,7 +45,7 @@ func (r *Record) Add(op Op) {
 	}
 }
 
-// AddWatch adds a watch that is being filled.
+// AddWatch adds a watch that is still receiving responses.
 func (r *Record) AddWatch(w *Watch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,21 +59,22 @@ func (r *Record) AddLease(l *Lease) {
 	r.leases = append(r.leases, l)
 }
 
-// AddCompaction adds one before it is asked for.
+// AddCompaction adds a compaction before it is requested.
 func (r *Record) AddCompaction(c Compaction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.compactions = append(r.compactions, c)
 }
 
-// AddHash adds a node's answer.
+// AddHash adds a node's hash.
 func (r *Record) AddHash(h Hash) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.hashes = append(r.hashes, h)
 }
 
-// Acknowledged counts the writes that were, and gives what is closed when there is one more.
+// Acknowledged returns the number of acknowledged writes and a channel that is closed on the next
+// one.
 func (r *Record) Acknowledged() (int, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,14 +84,14 @@ func (r *Record) Acknowledged() (int, <-chan struct{}) {
 	return r.done, r.changed
 }
 
-// Ops are the operations so far.
+// Ops returns the operations so far.
 func (r *Record) Ops() []Op {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.ops)
 }
 
-// Newest is the highest revision that any operation was told.
+// Newest returns the highest revision that any operation returned.
 func (r *Record) Newest() (newest int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,28 +101,28 @@ func (r *Record) Newest() (newest int64) {
 	return newest
 }
 
-// Watches are all watches.
+// Watches returns all watches.
 func (r *Record) Watches() []*Watch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.watches)
 }
 
-// Leases are all leases.
+// Leases returns all leases.
 func (r *Record) Leases() []*Lease {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.leases)
 }
 
-// Hashes are all hashes.
+// Hashes returns all hashes.
 func (r *Record) Hashes() []Hash {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.hashes)
 }
 
-// compacted is the highest revision to which a compaction was asked for by a time.
+// compacted returns the highest compaction revision requested by the given time.
 func (r *Record) compacted(by time.Duration) (revision int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

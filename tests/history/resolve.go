@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// Resolved is the operations with what became of those whose outcome was unknown.
+// Resolved holds the operations after unknown outcomes have been resolved.
 type Resolved struct {
-	// Ops are those that happened: the acknowledged ones, those of unknown outcome that are in the history, and the ends
-	// of leases. Serializable reads are not among them.
+	// Ops are the operations that took effect: acknowledged ones, those of unknown outcome that
+	// appear in the history, and ends of leases. Serializable reads are excluded.
 	Ops []Resolution
 	// Expired are the changes that ended a lease.
 	Expired []*Change
 	owner   map[int64]int // revision to index in Ops
 }
 
-// Resolution is one operation that happened.
+// Resolution is an operation that took effect.
 type Resolution struct {
 	Op
-	// Change is what a write changed; nil for what changed nothing.
+	// Change is the operation's effect, or nil if it changed nothing.
 	Change *Change
-	// Guessed: the client was not told, only the revision is known.
+	// Guessed is true if no response was received and only the revision is known.
 	Guessed bool
 }
 
-// resolver is Resolve at work.
+// resolver holds the state of Resolve.
 type resolver struct {
 	j      *Joined
 	values map[string]int64 // each value's revision
@@ -35,8 +35,8 @@ type resolver struct {
 	lost   []*Op // deletes of unknown outcome
 }
 
-// Resolve finds the cause of each revision. What is acknowledged and missing, done twice, done although refused, or done
-// and asked for by nobody is a violation.
+// Resolve finds the cause of each revision. It reports writes that were acknowledged but are
+// missing, were applied twice, were applied although rejected, or were never requested.
 func Resolve(ops []Op, leases []*Lease, j *Joined) (*Resolved, []Violation) {
 	r := &resolver{j: j, leases: map[int64]*Lease{}, values: map[string]int64{}, out: Resolved{owner: map[int64]int{}}, f: findings{check: "cause"}}
 	for _, l := range leases {
@@ -50,7 +50,8 @@ func Resolve(ops []Op, leases []*Lease, j *Joined) (*Resolved, []Violation) {
 	return &r.out, r.f.all
 }
 
-// indexValues finds each value's revision; one that was put twice was carried out twice.
+// indexValues finds each value's revision. A value that appears twice means that its request was
+// applied twice.
 func (r *resolver) indexValues() {
 	for _, c := range r.j.changes {
 		for _, e := range c.Events {
@@ -65,7 +66,7 @@ func (r *resolver) indexValues() {
 	}
 }
 
-// found is the revision at which one of the request's values was put.
+// found returns the revision at which one of the request's values was put.
 func (r *resolver) found(q *Request) (int64, bool) {
 	for _, value := range q.values() {
 		if revision, ok := r.values[value]; ok {
@@ -101,7 +102,7 @@ func (r *resolver) take(op *Op) {
 	}
 }
 
-// changed tells whether the answer says that something changed.
+// changed reports whether the response indicates a change.
 func changed(op *Op) bool {
 	actions := op.Request.Then
 	if !op.Response.Succeeded {
@@ -115,7 +116,8 @@ func changed(op *Op) bool {
 	return false
 }
 
-// own makes the operation the cause of the revision. It happened before its client was told, by, and before anybody saw it.
+// own records o as the cause of the revision. The operation took effect no later than by, and no
+// later than its first delivery to a watch.
 func (r *resolver) own(revision int64, o Resolution, by time.Duration) {
 	c, ok := r.j.Change(revision)
 	if !ok {
@@ -139,7 +141,7 @@ func (r *resolver) own(revision int64, o Resolution, by time.Duration) {
 	r.out.Ops = append(r.out.Ops, o)
 }
 
-// caused tells whether the request, applied to the state before, makes exactly the change.
+// caused reports whether applying the request to before produces exactly c.
 func caused(before *State, o *Resolution, c *Change) bool {
 	after, response := before.Apply(&o.Request)
 	if after == before || (!o.Guessed && response.Succeeded != o.Response.Succeeded) {
@@ -149,7 +151,7 @@ func caused(before *State, o *Resolution, c *Change) bool {
 	return slices.EqualFunc(events, c.Events, func(a, b Event) bool { return a == b })
 }
 
-// difference is the events that lead from one state to the next, by key.
+// difference returns the events that lead from one state to the next, sorted by key.
 func difference(before, after *State) (events []Event) {
 	for _, kv := range after.kvs {
 		if kv.Mod == after.Revision {
@@ -170,8 +172,8 @@ func difference(before, after *State) (events []Event) {
 	return events
 }
 
-// unowned finds what caused the revisions that no operation with a value or an answer did: a delete of unknown outcome, or
-// the end of a lease.
+// unowned attributes each revision that no value or response explains to a delete of unknown
+// outcome or to the end of a lease.
 func (r *resolver) unowned() {
 	for i := range r.j.changes {
 		c := &r.j.changes[i]
@@ -200,7 +202,8 @@ func (r *resolver) unowned() {
 	}
 }
 
-// putAt is when the newest of the keys that a change deletes was asked for: the change came later.
+// putAt returns the latest call time of the puts whose keys c deletes, which is a lower bound on
+// the time of c.
 func (r *resolver) putAt(before *State, c *Change) (call time.Duration) {
 	for _, e := range c.Events {
 		kv, _ := before.Get(e.Key)

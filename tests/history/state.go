@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// State is the key space at a revision. It never changes.
+// State is the key space at a revision. It is immutable.
 type State struct {
 	Revision int64
-	kvs      []KV // by key
+	kvs      []KV // sorted by key
 	hash     uint64
 }
 
-// Empty is the key space of a new cluster.
+// Empty returns the key space of a new cluster.
 func Empty() *State { return &State{Revision: 1} }
 
-// Get is one key.
+// Get returns a key and whether it exists.
 func (s *State) Get(key string) (KV, bool) {
 	i, ok := s.find(key)
 	if !ok {
@@ -29,7 +29,8 @@ func (s *State) find(key string) (int, bool) {
 	return slices.BinarySearchFunc(s.kvs, key, func(kv KV, key string) int { return strings.Compare(kv.Key, key) })
 }
 
-// Range is the keys of [key, end), or key alone. The caller must not change them.
+// Range returns the keys in [key, end), or only key if end is empty. The caller must not modify the
+// result.
 func (s *State) Range(key, end string) []KV {
 	from, found := s.find(key)
 	if end == "" {
@@ -45,7 +46,7 @@ func (s *State) Range(key, end string) []KV {
 	return s.kvs[from:max(from, to)]
 }
 
-// OfLease is the keys that hang on a lease.
+// OfLease returns the keys attached to a lease.
 func (s *State) OfLease(id int64) (out []string) {
 	for _, kv := range s.kvs {
 		if kv.LeaseID == id {
@@ -55,14 +56,15 @@ func (s *State) OfLease(id int64) (out []string) {
 	return out
 }
 
-// hashOf makes the state's hash the sum of its keys', so that a change costs what it changes.
+// hashOf returns the hash of one key. A state's hash is the sum over its keys, so it can be updated
+// incrementally.
 func hashOf(kv KV) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(kv.Key))
 	return h.Sum64()*31 + uint64(kv.Mod)*1099511628211
 }
 
-// edit is a state in the making.
+// edit is a copy-on-write state under construction.
 type edit struct {
 	State
 	owned bool
@@ -113,8 +115,8 @@ func (c Compare) holds(s *State) bool {
 	}
 }
 
-// Apply carries out a request as etcd's API says: the next state, and the answer. A request that changes nothing gives the
-// state itself.
+// Apply executes a request with etcd's semantics and returns the next state and the response. It
+// returns s itself if nothing changes.
 func (s *State) Apply(r *Request) (*State, Response) {
 	out := Response{Succeeded: true}
 	for _, c := range r.Compares {
@@ -130,7 +132,7 @@ func (s *State) Apply(r *Request) (*State, Response) {
 		switch a.Kind {
 		case Range:
 			result.KVs = e.Range(a.Key, a.End)
-			if e.owned { // the next action may write here
+			if e.owned { // a later action may modify this slice
 				result.KVs = slices.Clone(result.KVs)
 			}
 			result.Count = int64(len(result.KVs))

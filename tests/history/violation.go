@@ -2,20 +2,20 @@ package history
 
 import "fmt"
 
-// Violation is a promise that the record shows broken.
+// Violation is a guarantee that the record shows to be broken.
 type Violation struct {
-	// Check is the check that says so, for example "watch" or "lease".
+	// Check names the check that failed, for example "watch" or "lease".
 	Check string
 	Text  string
 }
 
-// String is the violation on one line.
+// String returns a one-line description of the violation.
 func (v Violation) String() string { return v.Check + ": " + v.Text }
 
-// violationsMax bounds what one check reports.
+// violationsMax limits the violations that one check reports.
 const violationsMax = 8
 
-// findings gathers what one check finds.
+// findings collects the violations of one check.
 type findings struct {
 	check string
 	all   []Violation

@@ -9,12 +9,12 @@ import (
 
 // Event is one change as a watch delivers it.
 type Event struct {
-	KV      // of a delete: Key and Mod alone
+	KV      // for a delete, only Key and Mod are set
 	Deleted bool
-	Prev    *KV // nil: there was nothing, or it was not asked for
+	Prev    *KV // nil if the key did not exist or Prev was not requested
 }
 
-// String is the event in short.
+// String returns a short description of the event.
 func (e Event) String() string {
 	if e.Deleted {
 		return fmt.Sprintf("%d: %s deleted", e.Mod, e.Key)
@@ -25,26 +25,26 @@ func (e Event) String() string {
 // Delivery is one response of a watch.
 type Delivery struct {
 	At       time.Duration
-	Revision int64 // of the header
+	Revision int64 // header revision
 	Events   []Event
-	Bookmark bool // a progress notice
+	Bookmark bool // true for a progress notification
 }
 
-// Watch is one watch with all that came of it. It may be filled and read at the same time.
+// Watch records one watch and its responses. It is safe for concurrent use.
 type Watch struct {
 	Name string
-	// Key and End are the range, as of an Action. Start is the first revision asked for, or for a watch that asked for
-	// none the one after that of its created response.
+	// Key and End are the range, as in Action. Start is the requested start revision or, if there
+	// was none, the revision after that of the created response.
 	Key, End  string
 	Start     int64
 	WantsPrev bool
-	// NoPut and NoDelete are filters: such events are not wanted.
+	// NoPut and NoDelete filter out puts and deletes.
 	NoPut, NoDelete bool
 
 	mu         sync.Mutex
 	deliveries []Delivery
 	ended      error
-	compacted  int64 // the compact revision that the end named
+	compacted  int64 // compact revision of the final response
 	changed    chan struct{}
 }
 
@@ -56,7 +56,8 @@ func (w *Watch) Add(d Delivery) {
 	w.tell()
 }
 
-// Finish says that nothing more comes, and why; compacted is the revision that the server named, or 0.
+// Finish records that the watch ended with err. compacted is the compact revision that the server
+// returned, or 0.
 func (w *Watch) Finish(err error, compacted int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -71,22 +72,22 @@ func (w *Watch) tell() {
 	}
 }
 
-// Ended is why the watch ended, nil while it goes on.
+// Ended returns the error that ended the watch, or nil if it is active.
 func (w *Watch) Ended() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.ended
 }
 
-// Deliveries is what came so far.
+// Deliveries returns the responses so far.
 func (w *Watch) Deliveries() []Delivery {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clip(w.deliveries)
 }
 
-// Seen is the revision up to which the watch has delivered all, by its events and bookmarks, and what is closed when there
-// is more.
+// Seen returns the revision up to which the watch is complete, according to its events and
+// bookmarks, and a channel that is closed on the next update.
 func (w *Watch) Seen() (int64, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -96,7 +97,7 @@ func (w *Watch) Seen() (int64, <-chan struct{}) {
 	return seen(w.Start, w.deliveries), w.changed
 }
 
-// Next is where a new watch has to start to go on where this one ended.
+// Next returns the revision from which a new watch resumes this one.
 func (w *Watch) Next() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -114,7 +115,7 @@ func seen(start int64, deliveries []Delivery) int64 {
 	return d.Events[len(d.Events)-1].Mod
 }
 
-// wants tells whether the watch is to deliver an event.
+// wants reports whether the watch should deliver e.
 func (w *Watch) wants(e Event) bool {
 	if e.Deleted && w.NoDelete || !e.Deleted && w.NoPut {
 		return false

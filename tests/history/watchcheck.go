@@ -2,7 +2,7 @@ package history
 
 import "slices"
 
-// CheckWatches holds each watch against what all saw together.
+// CheckWatches checks each watch against the joined history.
 func CheckWatches(r *Record, j *Joined) []Violation {
 	f := &findings{check: "watch"}
 	for _, w := range r.Watches() {
@@ -15,13 +15,14 @@ func CheckWatches(r *Record, j *Joined) []Violation {
 	return f.all
 }
 
-// watchCheck is one watch read from its beginning.
+// watchCheck holds the state for checking one watch from its start.
 type watchCheck struct {
 	f *findings
 	w *Watch
 	j *Joined
 	r *Record
-	// next is the first revision not covered yet; bookmark the last one that a progress notice promised.
+	// next is the first revision not yet covered. bookmark is the revision of the last progress
+	// notification.
 	next     int64
 	bookmark int64
 }
@@ -67,7 +68,8 @@ func (c *watchCheck) events(d Delivery, number int) {
 	}
 }
 
-// revision checks the events of one revision: the next that the range has, all of them, each once.
+// revision checks the events of one revision: it must be the next one that affects the range, and
+// each event must appear exactly once.
 func (c *watchCheck) revision(revision int64, events []Event, number int) {
 	if revision <= c.bookmark && revision >= c.w.Start {
 		c.f.add("%s, response %d: %v came after a progress notice at %d", c.w.Name, number, events[0], c.bookmark)
@@ -83,7 +85,8 @@ func (c *watchCheck) revision(revision int64, events []Event, number int) {
 	c.next = revision + 1
 }
 
-// sameKeys tells whether both hold the same keys, each once. Join has compared the rest.
+// sameKeys reports whether both slices have the same keys, each once. Join has already compared the
+// other fields.
 func sameKeys(events, want []Event) bool {
 	keys := make([]string, 0, len(events))
 	for _, e := range events {
@@ -93,7 +96,7 @@ func sameKeys(events, want []Event) bool {
 	return slices.EqualFunc(keys, want, func(key string, e Event) bool { return key == e.Key })
 }
 
-// expected is the events of a revision that the watch is to deliver.
+// expected returns the events of a revision that the watch should deliver.
 func (c *watchCheck) expected(revision int64) (out []Event) {
 	change, ok := c.j.Change(revision)
 	if !ok {
@@ -107,7 +110,7 @@ func (c *watchCheck) expected(revision int64) (out []Event) {
 	return out
 }
 
-// covered says that the watch claims to have delivered all up to the revision.
+// covered checks the watch's claim to have delivered everything up to the revision.
 func (c *watchCheck) covered(revision int64, number int) {
 	for ; c.next <= min(revision, c.j.Head()); c.next++ {
 		if missing := c.expected(c.next); len(missing) > 0 {
@@ -117,7 +120,8 @@ func (c *watchCheck) covered(revision int64, number int) {
 	c.next = max(c.next, revision+1)
 }
 
-// previous checks what an event says was there before. It may be missing only where a compaction can have taken it.
+// previous checks an event's previous value, which may be missing only if a compaction could have
+// removed it.
 func (c *watchCheck) previous(e Event, d Delivery, number int) {
 	if !c.w.WantsPrev {
 		if e.Prev != nil {

@@ -1,12 +1,12 @@
-// Package relay stands between the processes of a cluster and loses what they say to each other. Each process listens on
-// its real address and tells the others that of a relay; the relay finds out which process is at the other end of a
-// connection, so that a single link can be cut, in one direction alone if need be.
+// Package relay injects network faults between the processes of a cluster. Each process listens on
+// its real address and advertises that of a relay. The relay identifies the process at the other
+// end of each connection, so that a single link can be cut, even in one direction only.
 //
-// A link is the way from one process to another. What it carries is whatever the first sends to the second, on
-// connections of either's making. A link that is Held passes nothing on and closes nothing, as a network does that drops
-// all packets: what was sent waits, and arrives when the link is mended, if both ends still want it. A link that is Refused
-// breaks: connections that use it end, and new ones end at once.
+// A link carries everything that one process sends to another, regardless of which opened the
+// connection. A Held link forwards nothing and closes nothing, like a network that drops all
+// packets: data is delayed, and arrives after the link is restored if both ends are still
+// connected. A Refused link closes its existing connections, and new ones immediately.
 //
-// It knows addresses and names of processes, and nothing of what they say. It asks for processes that were started by this
-// one with the flag --name; what comes from elsewhere is from "".
+// The relay does not interpret the traffic. It identifies child processes of the current process by
+// their --name flag; all other connections come from "".
 package relay

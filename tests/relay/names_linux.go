@@ -11,19 +11,19 @@ import (
 	"sync"
 )
 
-// names finds the child of this process that is at the other end of a connection, and what it is called. The kernel lists
-// each connection with its socket's number, and each process's sockets.
+// names identifies the child process at the other end of a connection. It uses /proc, which lists
+// each connection's socket inode and each process's sockets.
 type names struct {
 	mu    sync.Mutex
-	known map[int]string // by process id; a name or "" for what is none of ours
+	known map[int]string // name by PID; "" for a process that is not a child
 }
 
 func newNames() *names { return &names{known: map[int]string{}} }
 
-// Identifies tells whether the machine can tell processes apart by their connections.
+// Identifies reports whether connections can be attributed to processes on this platform.
 func Identifies() bool { return true }
 
-// of is the name of the process at the far end, or "".
+// of returns the name of the process at the remote end, or "".
 func (s *names) of(remote net.Addr) string {
 	address, ok := remote.(*net.TCPAddr)
 	if !ok {
@@ -49,7 +49,7 @@ func (s *names) of(remote net.Addr) string {
 	return ""
 }
 
-// socketOf is the number of the socket that is bound to the address, as /proc names it.
+// socketOf returns the /proc name of the socket bound to the address.
 func socketOf(address *net.TCPAddr) string {
 	ip := address.IP.To4()
 	if ip == nil {
@@ -69,7 +69,7 @@ func socketOf(address *net.TCPAddr) string {
 	return ""
 }
 
-// child is what a process calls itself, if this one started it.
+// child returns the --name of a child process, or "" for any other process.
 func (s *names) child(pid int) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,13 +83,14 @@ func (s *names) child(pid int) string {
 	return name
 }
 
-// childName is the name, and whether it stays: a child has its parent's arguments until it runs its own program.
+// childName returns the name and whether it is final. A child has its parent's arguments until it
+// calls exec.
 func childName(pid int) (name string, final bool) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return "", false
 	}
-	// pid (program) state parent ...; the program may hold blanks.
+	// The format is "pid (program) state parent ...", and program may contain spaces.
 	_, after, ok := strings.Cut(string(status), ") ")
 	fields := strings.Fields(after)
 	if !ok || len(fields) < 2 || fields[1] != strconv.Itoa(os.Getpid()) {
@@ -108,7 +109,7 @@ func childName(pid int) (name string, final bool) {
 	return "", false
 }
 
-// holds tells whether the process has the socket open.
+// holds reports whether the process has the socket open.
 func holds(dir, socket string) bool {
 	files, err := os.ReadDir(dir + "/fd")
 	if err != nil {

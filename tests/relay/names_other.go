@@ -8,7 +8,8 @@ type names struct{}
 
 func newNames() *names { return &names{} }
 
-// Identifies tells whether the machine can tell processes apart by their connections. Here all come from "".
+// Identifies reports whether connections can be attributed to processes. On this platform they all
+// come from "".
 func Identifies() bool { return false }
 
 func (s *names) of(net.Addr) string { return "" }

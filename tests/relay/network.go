@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// Mode is what becomes of what is sent over a link.
+// Mode determines how a link treats traffic.
 type Mode int
 
 // The modes.
@@ -19,30 +19,31 @@ const (
 	Refused
 )
 
-// Link is the way from one process to another, by name.
+// Link is the direction from one named process to another.
 type Link struct{ From, To string }
 
-// Network is the relays of one cluster. Its methods may be called at the same time.
+// Network holds the relays of one cluster. It is safe for concurrent use.
 type Network struct {
-	name func(remote net.Addr) string // which process is at the other end of a connection
+	name func(remote net.Addr) string // identifies the process at the other end of a connection
 
 	mu        sync.Mutex
 	links     map[Link]Mode
-	changed   chan struct{} // closed and made anew when links change
+	changed   chan struct{} // closed and replaced when links change
 	listeners []net.Listener
 	conns     map[*pair]bool
 	closed    bool
 	wg        sync.WaitGroup
 }
 
-// New makes a network without relays.
+// New returns a network without relays.
 func New() *Network { return newNetwork(newNames().of) }
 
 func newNetwork(name func(net.Addr) string) *Network {
 	return &Network{name: name, links: map[Link]Mode{}, changed: make(chan struct{}), conns: map[*pair]bool{}}
 }
 
-// Listen starts a relay to the process of that name, which listens on target, and gives the relay's port on 127.0.0.1.
+// Listen starts a relay to the named process, which listens on target, and returns the relay's port
+// on 127.0.0.1.
 func (n *Network) Listen(ctx context.Context, name, target string) (port int, err error) {
 	var config net.ListenConfig
 	l, err := config.Listen(ctx, "tcp", "127.0.0.1:0")
@@ -60,7 +61,7 @@ func (n *Network) Listen(ctx context.Context, name, target string) (port int, er
 	return address.Port, nil
 }
 
-// Set changes links, all of them at once.
+// Set atomically changes the mode of the given links.
 func (n *Network) Set(mode Mode, links ...Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -70,7 +71,7 @@ func (n *Network) Set(mode Mode, links ...Link) {
 	n.tell()
 }
 
-// Mend lets everything pass again.
+// Mend restores all links to Passed.
 func (n *Network) Mend() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -78,7 +79,7 @@ func (n *Network) Mend() {
 	n.tell()
 }
 
-// tell wakes what waits and breaks the connections that use a refused link.
+// tell wakes waiting goroutines and closes the connections that use a refused link.
 func (n *Network) tell() {
 	close(n.changed)
 	n.changed = make(chan struct{})
@@ -93,7 +94,7 @@ func (n *Network) refused(a, b string) bool {
 	return n.links[Link{a, b}] == Refused || n.links[Link{b, a}] == Refused
 }
 
-// Close ends all relays.
+// Close stops all relays.
 func (n *Network) Close() {
 	n.mu.Lock()
 	n.closed = true
@@ -118,7 +119,7 @@ func (n *Network) accept(l net.Listener, name, target string) {
 	}
 }
 
-// pair is a connection from a process to the relay and the one from there to the other process.
+// pair is an incoming connection and the relay's matching connection to the target.
 type pair struct {
 	from, to         string
 	incoming, onward net.Conn
@@ -132,7 +133,7 @@ func (p *pair) close() {
 func (n *Network) serve(incoming net.Conn, to, target string) {
 	defer incoming.Close()
 	from := n.name(incoming.RemoteAddr())
-	// A link that is held also holds up the beginning of a connection.
+	// A held link also delays connection setup.
 	if n.wait(from, to) != nil || n.wait(to, from) != nil {
 		return
 	}
@@ -164,7 +165,8 @@ func (n *Network) serve(incoming net.Conn, to, target string) {
 
 var errBroken = errors.New("the link is broken")
 
-// wait returns when the link passes.
+// wait blocks while the link is held. It returns errBroken if the link is refused or the network is
+// closed.
 func (n *Network) wait(from, to string) error {
 	for {
 		n.mu.Lock()
@@ -180,7 +182,8 @@ func (n *Network) wait(from, to string) error {
 	}
 }
 
-// carry passes on what one end sends until either ends or the link breaks. The end of what is sent travels the link too.
+// carry copies from source to sink until either closes or the link breaks. A held link also delays
+// EOF.
 func (n *Network) carry(source, sink net.Conn, from, to string) {
 	const chunkBytes = 64 << 10
 	buffer := make([]byte, chunkBytes)
