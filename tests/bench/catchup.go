@@ -14,24 +14,25 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The logs of the row about a member that catches up reach back a little only, on both sides alike.
+// The catch-up row uses equally short Raft logs on all systems.
 const (
 	snapshotCount  = 200
 	catchUpEntries = 100
-	// lineTimeout is how long the line of a process may take to come here.
+	// lineTimeout is how long to wait for a process's log line.
 	lineTimeout   = 2 * time.Second
-	missedEntries = 1000 // what the member misses at least: far more than any log holds
+	missedEntries = 1000 // minimum that the member misses; far more than any log retains
 )
 
-// shortLogs are the flags of such members.
+// shortLogs returns the flags that shorten a member's log.
 func shortLogs() []string {
 	return []string{
 		"--snapshot-count", strconv.Itoa(snapshotCount), "--snapshot-catchup-entries", strconv.Itoa(catchUpEntries),
 	}
 }
 
-// catchUp kills a follower, lets it miss more than the log holds, and opens the meter from its start until it is level again. Once a
-// run: etcd keeps its log for half a minute after it has sent a snapshot, so that the next member to come would not need one.
+// catchUp kills a follower, lets it miss more entries than the log retains, and measures from its
+// restart until it has caught up. It does so once per run, because etcd retains its log for 30 s
+// after sending a snapshot and the next follower would not need one.
 func catchUp(ctx context.Context, st *stage) error {
 	if err := pause(ctx, st.warmup); err != nil {
 		return err
@@ -57,7 +58,7 @@ func catchUp(ctx context.Context, st *stage) error {
 	if err := st.open(); err != nil {
 		return err
 	}
-	// How soon a program says that it is ready is its own affair: what counts is that it is level.
+	// Programs differ in when they report readiness, so measure until the node has caught up.
 	group, starting := errgroup.WithContext(ctx)
 	group.Go(func() error { return st.nodes.start(starting, st.away) })
 	group.Go(func() error {
@@ -79,7 +80,7 @@ func catchUp(ctx context.Context, st *stage) error {
 	})
 }
 
-// counter passes lines on and counts those with a phrase, by the process that wrote them.
+// counter forwards log lines and counts, per process, those that contain a phrase.
 type counter struct {
 	to     io.Writer
 	phrase string
@@ -92,7 +93,7 @@ func newCounter(to io.Writer, phrase string) *counter {
 	return &counter{to: to, phrase: phrase, lines: map[string]int{}}
 }
 
-// Write takes one line of a process, which begins with its name.
+// Write accepts one log line, prefixed with the process name.
 func (c *counter) Write(line []byte) (int, error) {
 	if name, text, ok := bytes.Cut(line, []byte(" | ")); ok && bytes.Contains(text, []byte(c.phrase)) {
 		c.mu.Lock()
@@ -108,8 +109,8 @@ func (c *counter) of(name string) int {
 	return c.lines[name]
 }
 
-// saveAll takes a snapshot from one endpoint after the other, each on a connection of its own, as `etcdctl snapshot save` does;
-// what comes is thrown away.
+// saveAll streams and discards a snapshot from each endpoint in turn. Like `etcdctl snapshot save`,
+// it uses a new connection for each.
 func saveAll(ctx context.Context, t *target) error {
 	for _, endpoint := range t.endpoints {
 		if err := save(ctx, endpoint); err != nil {

@@ -7,11 +7,13 @@ import (
 	"time"
 )
 
-// commitPoll is how often the databases are looked at: their commits are at least tens of milliseconds apart.
+// commitPoll is the polling interval for the database files. Commits are at least tens of
+// milliseconds apart.
 const commitPoll = time.Millisecond
 
-// watchCommits tells the meter of each moment at which a node's database file was written, until ctx is done. Both sides keep their
-// state in bbolt, which writes the file when it commits and only then; looking at its time of change takes nothing from the servers.
+// watchCommits notifies the meter of each write to a node's database file until ctx is done. All
+// systems use bbolt, which writes the file only on commit, and polling the modification time costs
+// the servers nothing.
 func watchCommits(ctx context.Context, databases []string, m *meter) {
 	ticker := time.NewTicker(commitPoll)
 	defer ticker.Stop()
@@ -23,7 +25,7 @@ func watchCommits(ctx context.Context, databases []string, m *meter) {
 		case now := <-ticker.C:
 			for i, path := range databases {
 				info, err := os.Stat(path)
-				if err != nil || info.ModTime().Equal(changed[i]) { // a node that is down, or one that is defragmented, has none for a moment
+				if err != nil || info.ModTime().Equal(changed[i]) { // the file may be missing briefly while a node is down or defragmenting
 					continue
 				}
 				if !changed[i].IsZero() {
@@ -35,7 +37,7 @@ func watchCommits(ctx context.Context, databases []string, m *meter) {
 	}
 }
 
-// databases are the files of the nodes' states, on all systems at the same place.
+// databases returns the paths of the nodes' database files, which are the same on all systems.
 func (r *running) databases() (paths []string) {
 	for _, name := range r.names {
 		paths = append(paths, filepath.Join(r.data, name, "member", "snap", "db"))

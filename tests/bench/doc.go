@@ -1,44 +1,66 @@
-// Command bench compares Holdfast with a real etcd: the same load, on the same machine and file system, in one run.
+// Command bench compares Holdfast with etcd under the same load, on the same machine and file
+// system, in one session.
 //
-// For each row it starts the systems one after the other, each with fresh data, pinned to one processor while the load runs
-// on another, and goes round as often as -runs says (etcd, standalone, split, etcd, standalone, ...), so that a machine that
-// grows slower grows slower for all. Only one system runs at a time. Five runs are the default: the table gives medians.
-// A row that asks what something costs a load beside it has a base, the row of that load alone: where both are chosen they take turns on each
-// system, and the table has their ratios too.
+// For each row (workload), it starts one system at a time with fresh data, pinned to one CPU while
+// the load generator runs on another. The systems alternate (etcd, standalone, split, etcd, ...)
+// for -runs rounds, five by default, so that changes in machine speed affect all of them. A row
+// that measures the cost of background activity has a base row with the load alone. If both are
+// selected, they alternate on each system and the table includes their ratios.
 //
 //	go run ./bench                              all rows
-//	go run ./bench -row='put-.*' -runs=7        the rows whose whole name matches
-//	go run ./bench -list                        the rows there are
+//	go run ./bench -row='put-.*' -runs=7        rows whose whole name matches
+//	go run ./bench -list                        list the rows
 //
-// The systems are etcd, standalone (bin/holdfast) and split (NATS, consensus nodes, watch-hubs, lease-services, two
-// proxies). Rows have three nodes on all sides; those that end in -one have one. Both sides run with their defaults, or with
-// the same flags: every acknowledged write has been synced. Clients are spread evenly over the endpoints. A row with a single
-// client has nothing to spread: its client asks the leader, which is looked for first. Behind the split system's proxies it
-// makes no difference.
+// # Systems
 //
-// Some rows do not measure a fixed time. put-catchup kills a follower that no client uses, lets it miss more than the logs
-// hold, and measures from its start until it has applied what the leader had applied a moment before; a follower that comes
-// without a snapshot makes the run an error. failover kills the leader five times a run, and starts it again in between, while
-// one client writes: it stays with an endpoint that answers, each call gets 100 ms, and one that fails is followed at once by
-// a call of the next endpoint. What is measured begins with the kill and ends a second after the first write through the next
-// leader, or with the end of a gap that began within that second. Before that, and before a
-// follower is killed, all nodes agree on a leader. -seconds does not matter there, and -warmup is the quiet time before a
-// kill. memory-million kills a node that holds a million keys and measures from its start to its first answer. The rows put-compact-million,
-// put-defragment-million and put-snapshot-million measure the load by itself for -seconds, and then from the begin to the end of the
-// work. Rows whose data lies on a tmpfs are left out, and say so, where -tmpfs names none.
+// The systems are etcd, standalone (bin/holdfast) and split (NATS, consensus nodes, watch-hubs,
+// lease-services and two proxies). Rows use three nodes, or one if their name ends in -one. All
+// systems run with their defaults or with the same flags, and sync every write before acknowledging
+// it. Clients are spread evenly over the endpoints. The single client of put-1 connects to the
+// leader, or to a proxy in the split system. Rows that need a tmpfs are skipped with a message if
+// -tmpfs does not name one.
 //
-// With -profile DIR each server's processor profile and what it allocated over the measured time lie in DIR, for go tool pprof;
-// such runs are for finding out why, their figures are no comparison.
+// # Rows without a fixed duration
 //
-// Each measurement is a JSON line in the results file: row, system, run, ops_per_s, p50_ms, p99_ms, cpu_us_per_op (of all
-// processes of the system, user and kernel time together), rss_mb (the sum of their peaks), for failover gap_ms (the longest
-// time between two acknowledged writes around any kill of the run) and gap_median_ms (the median of the kills' longest), for rows with an
-// operator's work quiet_p99_ms and x_quiet (how many times that the p99 became), for memory-million loaded_mb (what all processes hold
-// with the data), start_ms and started_mb (the peak of the node that was started), and
-// commit_p99_ms (the p99 of those operations during which a node's bbolt file was written, seen by its time of change), endpoint_p50_ms and
-// endpoint_p99_ms (by endpoint, where clients stay with one), and
-// what helps to judge it: server_cpu and load_cpu are the share of one processor that the system and the load took. Where
-// load_cpu is near 1 the load was the limit, and the line and the table say so: then ops_per_s and the latencies say little
-// about the system, while cpu_us_per_op still counts. others_cpu is the share of the servers' processor that other programs
-// took: a quiet machine gives quiet figures. A table with the medians, their spread and the ratios to etcd closes the run.
+// put-catchup kills a follower that no client uses and lets it miss more entries than the logs
+// retain. It measures from the restart until the follower has applied what the leader had applied a
+// moment earlier. The run fails if the follower catches up without a snapshot.
+//
+// failover kills and restarts the leader five times per run while one client writes. The client
+// stays with a responding endpoint, allows 100 ms per call, and moves to the next endpoint
+// immediately after a failure. Measurement runs from the kill until one second after the first
+// write through the new leader, or until the end of a gap that began within that second.
+//
+// In both rows, all nodes agree on a leader before each kill, -seconds has no effect, and -warmup
+// is the delay before a kill.
+//
+// memory-million kills a node that holds a million keys and measures from its restart to its first
+// response. put-compact-million, put-defragment-million and put-snapshot-million measure the load
+// alone for -seconds, and then for the duration of the maintenance operation.
+//
+// # Results
+//
+// Each measurement is a JSON line in the results file, with these fields:
+//
+//   - row, system, run, ops_per_s, p50_ms and p99_ms.
+//   - cpu_us_per_op: user and kernel time of all the system's processes.
+//   - rss_mb: the sum of their peak resident memory.
+//   - gap_ms and gap_median_ms (failover): the longest time between two acknowledged writes around
+//     each kill, as the maximum and the median over the kills.
+//   - quiet_p99_ms and x_quiet (maintenance rows): the p99 before the operation, and the factor by
+//     which it grew.
+//   - loaded_mb, start_ms and started_mb (memory-million): the memory of all processes with the
+//     data loaded, the restart time, and the peak memory of the restarted node.
+//   - commit_p99_ms: the p99 of operations that overlapped a write to a node's bbolt file, detected
+//     by its modification time.
+//   - endpoint_p50_ms and endpoint_p99_ms: latency per endpoint, if clients stay with one.
+//   - server_cpu and load_cpu: the share of one CPU used by the system and by the load generator.
+//     If load_cpu is near 1, the generator was the bottleneck and the output says so. In that case
+//     ops_per_s and the latencies say little about the system, but cpu_us_per_op remains valid.
+//   - others_cpu: the share of the servers' CPU used by other programs, which adds noise.
+//
+// The output ends with a table of the medians, their spread and the ratios to etcd.
+//
+// With -profile DIR, each server's CPU and allocation profiles for the measured interval are
+// written to DIR for go tool pprof. Use such runs for diagnosis, not for comparison.
 package main

@@ -11,18 +11,19 @@ import (
 )
 
 const (
-	// leaderKills is how often a run kills the leader.
+	// leaderKills is the number of times that a run kills the leader.
 	leaderKills = 5
-	// retryTimeout is for one call of the client that writes through failovers: after it, or an error, the next endpoint is asked
-	// at once.
+	// retryTimeout limits one call of the failover client. After a timeout or an error, the client
+	// immediately tries the next endpoint.
 	retryTimeout = 100 * time.Millisecond
-	// afterwards is how long a window goes on once there is a new leader and a write through it: writes may stop once more.
+	// afterwards is how long measurement continues after the first write through the new leader,
+	// since writes may stall again.
 	afterwards = time.Second
 )
 
-// retrying is a load of one client that writes without pause: each call has little time, and one that fails is followed by the
-// next endpoint's at once. What may have happened is not asked: every call is a new put. Errors end nothing; the steps beside
-// the load notice when no write comes through any more.
+// retrying is a load of one client that writes continuously with a short timeout and moves to the
+// next endpoint after a failure. Every call is a new put, whatever the outcome of the last. Errors
+// do not end the load; the row's steps detect when writes stop succeeding.
 func retrying(ctx context.Context, t *target, _ int, m *meter) error {
 	v := value(rand.New(rand.NewPCG(4, 0)), valueBytes)
 	for at := 0; ctx.Err() == nil; {
@@ -42,14 +43,14 @@ func retrying(ctx context.Context, t *target, _ int, m *meter) error {
 	return nil
 }
 
-// gaps is how long nothing was acknowledged. The zero value has seen nothing.
+// gaps tracks the time between acknowledged writes. The zero value is ready to use.
 type gaps struct {
 	mu          sync.Mutex
 	began, last time.Time // of the latest acknowledged write
 	longest     time.Duration
 }
 
-// acknowledged takes a write that was sent and acknowledged at these times. Only one goroutine calls it.
+// acknowledged records a write's send and acknowledgement times. Only one goroutine calls it.
 func (g *gaps) acknowledged(began, at time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -59,7 +60,8 @@ func (g *gaps) acknowledged(began, at time.Time) {
 	g.began, g.last = began, at
 }
 
-// take gives the longest time between two writes acknowledged one after the other, the later of them since the last take.
+// take returns and resets the longest gap between consecutive acknowledged writes that ended since
+// the previous call.
 func (g *gaps) take() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,14 +70,15 @@ func (g *gaps) take() time.Duration {
 	return longest
 }
 
-// sentSince says whether a write was acknowledged that was sent at the time or later.
+// sentSince reports whether a write sent at or after the given time has been acknowledged.
 func (g *gaps) sentSince(at time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return !g.last.IsZero() && !g.began.Before(at)
 }
 
-// failovers kills the leader some times and notes the longest gap around each. It is started again, and level, before the next.
+// failovers kills the leader repeatedly and records the longest gap around each kill. The killed
+// node restarts and catches up before the next kill.
 func failovers(ctx context.Context, st *stage) error {
 	for n := range leaderKills {
 		if err := failover(ctx, st); err != nil {
@@ -99,7 +102,7 @@ func failover(ctx context.Context, st *stage) error {
 	if err := st.open(); err != nil {
 		return err
 	}
-	st.meter.gaps.take() // what was before
+	st.meter.gaps.take() // discard earlier gaps
 	if err := st.nodes.kill(ctx, leader); err != nil {
 		return err
 	}
@@ -113,7 +116,7 @@ func failover(ctx context.Context, st *stage) error {
 	if err := pause(ctx, afterwards); err != nil {
 		return err
 	}
-	if err := st.writing(ctx); err != nil { // a gap that has begun counts whole
+	if err := st.writing(ctx); err != nil { // count a gap in progress in full
 		return err
 	}
 	st.gaps = append(st.gaps, st.meter.gaps.take())
@@ -126,7 +129,7 @@ func failover(ctx context.Context, st *stage) error {
 	return st.nodes.level(ctx, leader, next)
 }
 
-// writing waits until a write is acknowledged that is sent from now on.
+// writing waits for the acknowledgement of a write sent after the call.
 func (st *stage) writing(ctx context.Context) error {
 	now := time.Now()
 	return await(ctx, func() error {

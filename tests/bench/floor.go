@@ -18,11 +18,11 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// floor is the system that no system for watches can undercut: a bare grpc-go server that sends one shared message to all streams
-// for each put. It keeps nothing.
+// floor is the baseline for watch cost: a bare grpc-go server that sends one shared message to all
+// streams for each put and stores nothing.
 const floor = "floor"
 
-// floorCommand makes this program the floor's server: `bench floor HOST:PORT`.
+// floorCommand runs this program as the floor server: `bench floor HOST:PORT`.
 const floorCommand = "floor"
 
 func floorSystem(self string) system {
@@ -35,7 +35,7 @@ func floorSystem(self string) system {
 	}}
 }
 
-// floorServer answers puts and watches, whatever their keys.
+// floorServer serves puts and watches. It delivers every put to every watch, regardless of key.
 type floorServer struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
@@ -45,10 +45,10 @@ type floorServer struct {
 	streams  map[chan *shared]bool
 }
 
-// floorWaiting is how many messages may wait for one stream; the load waits for all streams before it puts again.
+// floorWaiting is the queue length per stream. The load waits for all streams before its next put.
 const floorWaiting = 16
 
-// Put is of KVServer.
+// Put implements pb.KVServer.
 func (f *floorServer) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -70,7 +70,7 @@ func (f *floorServer) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	return &pb.PutResponse{Header: header}, nil
 }
 
-// Watch is of WatchServer: one watch for each stream.
+// Watch implements pb.WatchServer, with one watch per stream.
 func (f *floorServer) Watch(stream pb.Watch_WatchServer) error {
 	if _, err := stream.Recv(); err != nil {
 		return err
@@ -99,13 +99,13 @@ func (f *floorServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
-// shared is a message whose bytes go to many streams as they are.
+// shared is a message that is encoded once and sent to many streams.
 type shared struct{ data []byte }
 
-// sharing is a codec that passes shared messages on.
+// sharing is a codec that passes shared messages through unchanged.
 type sharing struct{ encoding.CodecV2 }
 
-// Marshal is of encoding.CodecV2.
+// Marshal implements encoding.CodecV2.
 func (c sharing) Marshal(v any) (mem.BufferSlice, error) {
 	if s, ok := v.(*shared); ok {
 		return mem.BufferSlice{mem.SliceBuffer(s.data)}, nil
@@ -113,7 +113,7 @@ func (c sharing) Marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// serveFloor serves until the process is ended.
+// serveFloor serves until the process is terminated.
 func serveFloor(ctx context.Context, args []string) error {
 	if len(args) != 1 {
 		return errors.New("floor wants an address")

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// subBuckets is how finely a histogram divides each power of two: a quantile is at most 1/subBuckets above the truth.
+// subBuckets is the number of buckets per power of two. A quantile overestimates by a fraction of
+// at most 1/subBuckets.
 const subBuckets = 64
 
 // histogram counts durations in buckets that grow with the duration. The zero value is empty.
@@ -14,7 +15,8 @@ type histogram struct {
 	total  uint64
 }
 
-// bucketOf is the bucket of a duration in nanoseconds: the first subBuckets hold one value each.
+// bucketOf returns the bucket for a duration in nanoseconds. The first subBuckets buckets hold one
+// value each.
 func bucketOf(ns uint64) int {
 	if ns < subBuckets {
 		return int(ns)
@@ -23,7 +25,7 @@ func bucketOf(ns uint64) int {
 	return shift*subBuckets + int(ns>>shift)
 }
 
-// topOf is the largest duration that falls in the bucket.
+// topOf returns the largest duration in the bucket.
 func topOf(bucket int) uint64 {
 	if bucket < 2*subBuckets {
 		return uint64(bucket)
@@ -37,7 +39,7 @@ func (h *histogram) add(d time.Duration) {
 	h.total++
 }
 
-// quantile is the duration that a share q of all, above 0 and at most 1, does not exceed; 0 if there are none.
+// quantile returns the q-quantile for 0 < q <= 1, or 0 if the histogram is empty.
 func (h *histogram) quantile(q float64) time.Duration {
 	if h.total == 0 {
 		return 0

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// The data: as many keys as rows read and write, and the size of each value.
+// The size of the data set that rows read and write.
 const (
 	keys        = 10_000
 	valueBytes  = 256
@@ -20,7 +20,7 @@ const (
 	loadClients = 64
 )
 
-// keyAt is the name of a key: 16 bytes.
+// keyAt returns the 16-byte name of key n.
 func keyAt(n int) []byte {
 	const digits = "0123456789abcdef"
 	key := []byte("bench/key-000000")
@@ -31,7 +31,7 @@ func keyAt(n int) []byte {
 	return key
 }
 
-// value is random, so that nothing along the way can make it smaller.
+// value returns random bytes, so that the value is incompressible.
 func value(random *rand.Rand, size int) []byte {
 	out := make([]byte, (size+7)/8*8)
 	for i := 0; i < len(out); i += 8 {
@@ -62,7 +62,7 @@ func rangeAnyKey(serializable bool) func(*grpc.ClientConn, *rand.Rand) call {
 	}
 }
 
-// comparePut is a transaction whose compare always holds, so that its work is always the same.
+// comparePut is a transaction whose comparison always succeeds, so that its cost is constant.
 func comparePut(conn *grpc.ClientConn, random *rand.Rand) call {
 	kv, v := pb.NewKVClient(conn), value(random, valueBytes)
 	return func(ctx context.Context) error {
@@ -80,8 +80,8 @@ func comparePut(conn *grpc.ClientConn, random *rand.Rand) call {
 	}
 }
 
-// mixed is what etcd's benchmark calls txn-mixed, with its defaults: transactions, half of which put one small value under
-// one key and half range over all keys up to a limit.
+// mixed is txn-mixed from etcd's benchmark tool, with its defaults. Half of the transactions put a
+// small value under one key; the others range over all keys up to a limit.
 func mixed(conn *grpc.ClientConn, random *rand.Rand) call {
 	kv, v := pb.NewKVClient(conn), value(random, mixedBytes)
 	all := []byte{0}

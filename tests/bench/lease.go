@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// leaseSeconds is long enough that no lease ends during a run.
+// leaseSeconds is long enough that no lease expires during a run.
 const leaseSeconds = 300
 
 // grantRevoke grants a lease and revokes it: two calls, recorded as one operation.
@@ -28,7 +28,8 @@ func grantRevoke(conn *grpc.ClientConn, _ *rand.Rand) call {
 	}
 }
 
-// keepAlives is a load in which each client has a lease and a stream of its own, and renews again as soon as it is answered.
+// keepAlives is a load in which each client has its own lease and stream, and renews as soon as it
+// gets a response.
 func keepAlives(ctx context.Context, t *target, clients int, m *meter) error {
 	group, calling := errgroup.WithContext(context.WithoutCancel(ctx))
 	for client := range clients {

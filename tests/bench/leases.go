@@ -16,34 +16,38 @@ import (
 )
 
 const (
-	// manyLeases are those of lease-million, each of manySeconds and renewed by clientv3's rule, every third of that.
+	// lease-million has manyLeases leases with a TTL of manySeconds. As in clientv3, each is
+	// renewed every third of its TTL.
 	manyLeases  = 1_000_000
 	manySeconds = 60
 	manyEvery   = manySeconds * time.Second / 3
-	// manyPause is between two looks at which leases are due, clientv3's too.
+	// manyPause is the interval between checks for due renewals, as in clientv3.
 	manyPause = 500 * time.Millisecond
-	// grantingClients grant their share at a time, so that no lease waits long for its first renewal.
+	// grantingClients limits the clients that grant at once, so that no lease waits long for its
+	// first renewal.
 	grantingClients = 50
 
-	// idleLeases are those of lease-memory, which nobody renews.
+	// idleLeases is the number of leases in lease-memory. They are never renewed.
 	idleLeases = 200_000
 
-	// endingLeases end in the same second in lease-expiry.
+	// endingLeases is the number of leases that expire in the same second in lease-expiry.
 	endingLeases = 100_000
-	// endingAfter is when: longer than the grants take. quietTime of it, before the end, measures puts in peace.
+	// endingAfter is the time until they expire, which must exceed the time to grant them. Baseline
+	// put latency is measured during the quietTime before the expiry.
 	endingAfter = 45 * time.Second
 	quietTime   = 5 * time.Second
-	// sampled are those of them that are looked at.
+	// sampled is the number of those leases that are polled.
 	sampled = 500
-	// endingBound is how long the row waits for them all to be gone.
+	// endingBound is the timeout for all of them to be revoked.
 	endingBound = 2 * time.Minute
 
-	// keptEvery is the time between two keepalives of a lease in lease-takeover, and keptTimeout how long one of them waits.
+	// keptEvery is the interval between a lease's keepalives in lease-takeover, and keptTimeout is
+	// the timeout of each.
 	keptEvery   = 20 * time.Millisecond
 	keptTimeout = 5 * time.Second
 )
 
-// leaseRows are the rows with many leases.
+// leaseRows returns the rows with many leases.
 func leaseRows() []row {
 	many, ending, takeover := &manyRenewed{}, &ending{}, &takeover{}
 	return []row{
@@ -96,7 +100,7 @@ func (a *manyRenewed) load(ctx context.Context, t *target, clients int, m *meter
 	return group.Wait()
 }
 
-// steps measure when all leases are there and each is renewed.
+// steps starts measuring once all leases are granted and being renewed.
 func (a *manyRenewed) steps(ctx context.Context, st *stage) error {
 	for a.granted.Load() < 1000 {
 		if err := pause(ctx, 100*time.Millisecond); err != nil {
@@ -106,14 +110,14 @@ func (a *manyRenewed) steps(ctx context.Context, st *stage) error {
 	return once(ctx, st)
 }
 
-// share is what one client has of many leases.
+// share is one client's share of the leases.
 type share struct {
 	first int64
-	sent  []atomic.Int64 // when each was renewed last, Unix nanoseconds
+	sent  []atomic.Int64 // time of each lease's last renewal, in Unix nanoseconds
 	meter *meter
 }
 
-// grant grants all of them, some at a time.
+// grant grants the share's leases with limited concurrency.
 func (s *share) grant(ctx context.Context, conn *grpc.ClientConn) error {
 	const inFlight = 20
 	lease := pb.NewLeaseClient(conn)
@@ -128,7 +132,7 @@ func (s *share) grant(ctx context.Context, conn *grpc.ClientConn) error {
 	return group.Wait()
 }
 
-// renew renews each of them once in manyEvery, evenly, over one stream.
+// renew renews each lease once per manyEvery, evenly spaced, over one stream.
 func (s *share) renew(ctx, calling context.Context, conn *grpc.ClientConn) error {
 	calling, cancel := context.WithCancel(calling)
 	defer cancel()
@@ -169,7 +173,7 @@ func (s *share) receive(stream pb.Lease_LeaseKeepAliveClient) error {
 	}
 }
 
-// idleLeasesOf grants leases that stay, and records each grant.
+// idleLeasesOf grants long-lived leases and records each grant.
 func idleLeasesOf(ctx context.Context, t *target, clients int, m *meter) error {
 	err := grantMany(ctx, t, clients, idleLeases, func() int64 { return 24 * 3600 }, m)
 	if err == nil {
@@ -178,10 +182,10 @@ func idleLeasesOf(ctx context.Context, t *target, clients int, m *meter) error {
 	return err
 }
 
-// errAllDone ends a load that has no more to do, and the steps that wait for that.
+// errAllDone ends a load that has finished its work, and the steps that wait for it.
 var errAllDone = errors.New("all is done")
 
-// untilDone measures until the load has no more to do, and by how much the processes have grown then for each of so many things.
+// untilDone measures until the load finishes, then records the memory growth per item created.
 func untilDone(things int) steps {
 	return func(ctx context.Context, st *stage) error {
 		before, err := st.held("")
@@ -203,7 +207,7 @@ func untilDone(things int) steps {
 	}
 }
 
-// grantMany grants leases of the ids 1 to count; ttl is asked for each when it is its turn.
+// grantMany grants leases with IDs 1 to count. It calls ttl just before each grant.
 func grantMany(ctx context.Context, t *target, clients, count int, ttl func() int64, m *meter) error {
 	group, granting := errgroup.WithContext(ctx)
 	var last atomic.Int64
@@ -223,7 +227,8 @@ func grantMany(ctx context.Context, t *target, clients, count int, ttl func() in
 	return group.Wait()
 }
 
-// patientPuts are puts by clients that come again when they are turned away, as etcd does to them under this load.
+// patientPuts is a load of puts that retry after "too many requests", which etcd returns under this
+// load.
 func patientPuts(ctx context.Context, t *target, clients int, m *meter) error {
 	const rest = 10 * time.Millisecond
 	return closedLoop(func(conn *grpc.ClientConn, random *rand.Rand) call {
@@ -236,7 +241,7 @@ func patientPuts(ctx context.Context, t *target, clients int, m *meter) error {
 				}
 				m.failed(err)
 				if pause(ctx, rest) != nil {
-					return nil //nolint:nilerr // the end of the load is no error
+					return nil //nolint:nilerr // the end of the load is not an error
 				}
 			}
 		}
@@ -246,12 +251,12 @@ func patientPuts(ctx context.Context, t *target, clients int, m *meter) error {
 // ending is the state of one run of lease-expiry.
 type ending struct {
 	lease pb.LeaseClient
-	at    time.Time // when all of them end
-	// sample has those of some of the leases that are not known to be gone.
+	at    time.Time // expiry time of all leases
+	// sample holds the IDs of sampled leases that may still exist.
 	sample []int64
 }
 
-// grant gives each lease what is left until one moment.
+// grant grants all leases with TTLs that end at the same time.
 func (e *ending) grant(ctx context.Context, t *target) error {
 	const clients = 1000
 	e.sample = e.sample[:0]
@@ -306,8 +311,9 @@ func (e *ending) steps(ctx context.Context, st *stage) error {
 	return fmt.Errorf("not all leases are gone %v after their end", endingBound)
 }
 
-// gone looks at some of the leases, a few at a time, until it has seen one that is still there: a list of all would be work that disturbs
-// what is measured. Those are looked at last the next time. When none of them is left it asks for the list.
+// gone reports whether all leases are gone. Listing them would disturb the measurement, so it polls
+// the sample in small batches and stops at the first batch with a live lease. Live leases move to
+// the end of the sample. It lists all leases only once the sample is empty.
 func (e *ending) gone(ctx context.Context) (bool, error) {
 	const few = 25
 	for len(e.sample) > 0 {
@@ -348,7 +354,7 @@ func (k *takeover) reset(context.Context, *target) error {
 	return nil
 }
 
-// load renews each lease again and again, over the next endpoint where a stream breaks.
+// load renews each lease continuously and moves to the next endpoint when a stream breaks.
 func (k *takeover) load(ctx context.Context, t *target, clients int, m *meter) error {
 	group, calling := errgroup.WithContext(context.WithoutCancel(ctx))
 	for client := range clients {
@@ -373,7 +379,7 @@ func (k *takeover) load(ctx context.Context, t *target, clients int, m *meter) e
 
 var errLost = errors.New("a lease is lost")
 
-// keep renews a lease over one stream until that breaks.
+// keep renews a lease over one stream until the stream breaks.
 func (k *takeover) keep(ctx, calling context.Context, conn *grpc.ClientConn, id int64, last *time.Time, m *meter) error {
 	calling, cancel := context.WithCancel(calling)
 	defer cancel()
@@ -406,9 +412,9 @@ func (k *takeover) keep(ctx, calling context.Context, conn *grpc.ClientConn, id 
 	return err
 }
 
-// steps kill an owner: a lease-service, where it is a process of its own.
+// steps kills a lease owner: a lease-service in the split system, otherwise the leader.
 func (k *takeover) steps(ctx context.Context, st *stage) error {
-	if err := pause(ctx, st.warmup+3*time.Second); err != nil { // what a start leaves behind is over
+	if err := pause(ctx, st.warmup+3*time.Second); err != nil { // let startup effects settle
 		return err
 	}
 	victim := st.owner

@@ -25,7 +25,7 @@ func main() {
 		os.Exit(1)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C ends us at once, and the kernel our servers
+	context.AfterFunc(ctx, stop) // a second Ctrl-C exits immediately, and the kernel kills the servers
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
 	if err != nil && !errors.Is(err, flag.ErrHelp) {
@@ -34,16 +34,16 @@ func main() {
 	}
 }
 
-// settings are what a run is told.
+// settings holds the parsed flags.
 type settings struct {
 	row         *regexp.Regexp
 	systems     []string
 	without     []string
-	against     []string // folders with other builds of Holdfast
+	against     []string // directories with other builds of Holdfast
 	runs        int
 	measured    time.Duration
 	warmup      time.Duration
-	connections int // 0: what the row says
+	connections int // 0: use the row's value
 	bin         string
 	data        string
 	tmpfs       string
@@ -90,7 +90,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	if set.NArg() > 0 {
 		return s, fmt.Errorf("unexpected argument %q", set.Arg(0))
 	}
-	// A row's whole name: put-1 is not put-1000.
+	// Match the whole name, so that put-1 does not select put-1000.
 	if s.row, err = regexp.Compile("^(?:" + orAll(*row) + ")$"); err != nil {
 		return s, fmt.Errorf("-row: %w", err)
 	}
@@ -129,7 +129,7 @@ func fields(list string) []string {
 
 func inSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// root is the repository's folder: the nearest above with a go.work.
+// root returns the repository root: the nearest enclosing directory with a go.work.
 func root() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -145,7 +145,7 @@ func root() (string, error) {
 	}
 }
 
-// run measures the chosen rows one after the other and prints the comparison.
+// run measures the selected rows in sequence and prints the comparison.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	s, err := parse(args, stderr)
 	if err != nil {
@@ -172,7 +172,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return compare(ctx, s, chosen, stdout, stderr)
 }
 
-// compare takes the measurements; what was measured before an error is printed all the same.
+// compare takes the measurements. After an error, it still prints the results so far.
 func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Writer) (err error) {
 	file, err := os.OpenFile(s.out, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {

@@ -12,39 +12,39 @@ import (
 	"google.golang.org/grpc"
 )
 
-// steps are what happens while a row's load runs. They open the stage for what is to be measured, once or several times, and
-// shut it again.
+// steps runs alongside a row's load. It opens and shuts the stage around each interval to be
+// measured.
 type steps func(ctx context.Context, st *stage) error
 
-// stage is what steps have to work with, and where they leave what they saw.
+// stage holds the environment of a row's steps and collects their observations.
 type stage struct {
 	settings
 
 	meter     *meter
 	nodes     nodes
-	away      string // the follower that no client uses; empty where the row has none
+	away      string // the follower that no client uses; empty if there is none
 	installed func(name string) int
-	profiles  map[string]string // the address of each process whose profiles are wanted
-	databases []string          // the files of the nodes' states
-	title     string            // of this run, for file names
+	profiles  map[string]string // address of each process to profile
+	databases []string          // the nodes' database files
+	title     string            // name of this run, for file names
 	sample    func() (sample, error)
 	spans     []span
-	gaps      []time.Duration // of each failover
+	gaps      []time.Duration // one per failover
 
 	target    *target
-	fresh     func() error                       // makes the peaks of memory begin anew; nil where they count from the start
-	held      func(name string) (usage, error)   // of a node, or of all processes
-	admin     func(name string) *grpc.ClientConn // where a node answers for itself
-	quietP99  time.Duration                      // of the same load before what is measured
-	bytesEach float64                            // by how much the processes grew for each of what the load made
+	fresh     func() error                       // resets peak memory; nil if peaks count from startup
+	held      func(name string) (usage, error)   // memory of one node, or of all processes
+	admin     func(name string) *grpc.ClientConn // direct connection to a node
+	quietP99  time.Duration                      // baseline p99 of the same load
+	bytesEach float64                            // memory growth per item that the load created
 	restarted restarted
-	owner     string // a process that owns leases and is no node; empty where nodes own them
+	owner     string // a lease-service process; empty if the nodes own the leases
 }
 
-// span is what lies between two samples.
+// span is the interval between two samples.
 type span struct{ before, after sample }
 
-// open begins a time that is measured.
+// open starts a measured interval.
 func (st *stage) open() error {
 	if st.fresh != nil {
 		if err := st.fresh(); err != nil {
@@ -60,7 +60,8 @@ func (st *stage) open() error {
 	return nil
 }
 
-// nodesTime is what the consensus nodes took while the stage was open, in seconds: all of them, and all but the one that took most.
+// nodesTime returns the CPU seconds that the consensus nodes used in the measured intervals: in
+// total, and without the busiest node.
 func (st *stage) nodesTime() (all, followers float64) {
 	var most float64
 	for name := range st.spans[0].before.nodes {
@@ -73,7 +74,7 @@ func (st *stage) nodesTime() (all, followers float64) {
 	return all, all - most
 }
 
-// shut ends it.
+// shut ends the measured interval.
 func (st *stage) shut() error {
 	st.meter.setOpen(false)
 	after, err := st.sample()
@@ -81,10 +82,11 @@ func (st *stage) shut() error {
 	return err
 }
 
-// restTime is how long processes are left alone before it counts what they hold: garbage of the work before is not what the data takes.
+// restTime is how long processes idle before their memory is read, so that garbage from earlier
+// work is not counted as data.
 const restTime = 10 * time.Second
 
-// heldAtRest is what all processes hold a while after the last call.
+// heldAtRest returns the memory of all processes after restTime.
 func (st *stage) heldAtRest(ctx context.Context) (usage, error) {
 	if err := pause(ctx, restTime); err != nil {
 		return usage{}, err
@@ -92,7 +94,7 @@ func (st *stage) heldAtRest(ctx context.Context) (usage, error) {
 	return st.held("")
 }
 
-// once is the steps of most rows: the measured time follows the warm-up.
+// once is the default steps: a warm-up followed by one measured interval.
 func once(ctx context.Context, st *stage) error {
 	if st.meter.started != nil {
 		select {
@@ -113,7 +115,7 @@ func once(ctx context.Context, st *stage) error {
 	return errors.Join(err, st.shut(), <-profiled)
 }
 
-// measure runs a row once on one system that it starts and stops.
+// measure starts a system, runs a row on it once, and stops it.
 func measure(ctx context.Context, s settings, r row, name string, n int, stderr io.Writer) (got result, err error) {
 	output := io.Discard
 	if s.verbose {
@@ -171,7 +173,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	return got, err
 }
 
-// run puts the row's load on the system until the row's steps are done.
+// run applies the row's load until the row's steps finish.
 func (st *stage) run(ctx context.Context, r row, target *target) error {
 	loading, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
@@ -197,12 +199,12 @@ func (st *stage) run(ctx context.Context, r row, target *target) error {
 	return errors.Join(loaded, err)
 }
 
-// sample is how far everything came at one moment.
+// sample is a snapshot of resource usage.
 type sample struct {
 	at            time.Time
 	servers, load usage
-	nodes         map[string]float64 // processor seconds of each consensus node
-	busySeconds   float64            // of the servers' processor, whoever had it; 0 where they are not pinned
+	nodes         map[string]float64 // CPU seconds of each consensus node
+	busySeconds   float64            // total use of the servers' CPU by any program; 0 if not pinned
 }
 
 func takeSample(s settings, sys *running) (now sample, err error) {
@@ -222,7 +224,7 @@ func takeSample(s settings, sys *running) (now sample, err error) {
 	return now, err
 }
 
-// pause waits, and says why if it ended early.
+// pause sleeps for d. It returns the context's cause if ctx is done first.
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -234,7 +236,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// figures makes the result of all that was measured. Spans in which nothing completed are an error, not a figure.
+// figures computes the result from the measurements. It returns an error if no operation completed.
 func figures(m *meter, spans []span) (result, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -263,7 +265,7 @@ func figures(m *meter, spans []span) (result, error) {
 	return r, nil
 }
 
-// gapFigures are the longest gap and the median one; 0 if there was none.
+// gapFigures returns the longest and the median gap, or zeros if there are none.
 func gapFigures(gaps []time.Duration) (longest, median float64) {
 	if len(gaps) == 0 {
 		return 0, 0

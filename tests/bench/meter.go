@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// meter counts what completes while it is open.
+// meter records the operations that complete while it is open.
 type meter struct {
 	mu        sync.Mutex
 	open      bool
-	done      uint64        // completed, also while it is not open
-	started   chan struct{} // closed when the load has made what it needs; nil: it needs nothing
+	done      uint64        // completed operations, including while closed
+	started   chan struct{} // closed when the load's setup is done; nil if it has none
 	latencies histogram
-	// inCommits are the operations during which a node's database was written.
+	// inCommits holds the operations that overlapped a write to a node's database.
 	inCommits  histogram
 	lastCommit time.Time
-	// atEndpoint are the operations of each endpoint, in their order, where the load tells.
+	// atEndpoint holds the operations by endpoint index, if the load reports it.
 	atEndpoint []histogram
-	last       error // of a call after which the load goes on
-	gaps       gaps  // of a load that tells when its writes are acknowledged
+	last       error // last error that the load retried
+	gaps       gaps  // set by loads that report acknowledgement times
 }
 
-// record takes one operation that has just completed. It may be called by all clients at the same time.
+// record records an operation that has just completed. It is safe for concurrent use.
 func (m *meter) record(took time.Duration) {
 	now := time.Now()
 	m.mu.Lock()
@@ -31,7 +31,7 @@ func (m *meter) record(took time.Duration) {
 	m.add(now, took)
 }
 
-// recordAt is record with the number of the endpoint that was asked.
+// recordAt is like record, with the index of the endpoint used.
 func (m *meter) recordAt(endpoint int, took time.Duration) {
 	now := time.Now()
 	m.mu.Lock()
@@ -57,14 +57,14 @@ func (m *meter) add(now time.Time, took time.Duration) {
 	}
 }
 
-// committed takes the moment at which a node's database was seen to have been written.
+// committed records the time at which a write to a node's database was observed.
 func (m *meter) committed(at time.Time) {
 	m.mu.Lock()
 	m.lastCommit = at
 	m.mu.Unlock()
 }
 
-// nextEvery is how often next looks.
+// nextEvery is the polling interval of next.
 const nextEvery = time.Millisecond
 
 // next waits until an operation completes.
@@ -82,7 +82,7 @@ func (m *meter) next(ctx context.Context) error {
 	return nil
 }
 
-// forget gives a quantile of what was counted, and begins anew.
+// forget returns the q-quantile of the recorded latencies and resets them.
 func (m *meter) forget(q float64) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +91,7 @@ func (m *meter) forget(q float64) time.Duration {
 	return was
 }
 
-// start says that the load has made what it needs.
+// start signals that the load's setup is done.
 func (m *meter) start() { close(m.started) }
 
 func (m *meter) setOpen(open bool) {
@@ -100,14 +100,14 @@ func (m *meter) setOpen(open bool) {
 	m.mu.Unlock()
 }
 
-// failed takes the error of a call that is done again.
+// failed records the error of a call that will be retried.
 func (m *meter) failed(err error) {
 	m.mu.Lock()
 	m.last = err
 	m.mu.Unlock()
 }
 
-// lastError is the error of the latest call that failed and was done again.
+// lastError returns the last error passed to failed.
 func (m *meter) lastError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -14,14 +14,14 @@ import (
 	"google.golang.org/grpc"
 )
 
-// The rows about much data.
+// Parameters of the rows with large data sets.
 const (
 	million    = 1_000_000
-	txnPuts    = 100 // in one transaction, of the 128 that may be
+	txnPuts    = 100 // puts per transaction; the limit is 128
 	rangeLimit = keys
 )
 
-// fillMany writes so many revisions of 256 bytes, over so many keys, in transactions.
+// fillMany writes the given number of 256-byte values in transactions, spread across over keys.
 func fillMany(revisions, over int) func(ctx context.Context, t *target) error {
 	return func(ctx context.Context, t *target) error {
 		group, ctx := errgroup.WithContext(ctx)
@@ -45,7 +45,8 @@ func fillMany(revisions, over int) func(ctx context.Context, t *target) error {
 	}
 }
 
-// fillOneByOne writes a million values of 256 bytes over the small set of keys, each with a main revision of its own.
+// fillOneByOne writes a million 256-byte values to the small key set, each in its own main
+// revision.
 func fillOneByOne(ctx context.Context, t *target) error {
 	const clients = 1000
 	group, ctx := errgroup.WithContext(ctx)
@@ -99,8 +100,8 @@ func streamMillion(conn *grpc.ClientConn, _ *rand.Rand) call {
 	}
 }
 
-// patient is an operation that is tried again while the system says that it has too many requests, as etcd does of all that come while it
-// defragments, and after a time-out of one that pauses. The operation lasts until it is done.
+// patient wraps an operation to retry on "too many requests", which etcd returns while it
+// defragments, and on timeouts if t.pauses is set. The operation's latency includes the retries.
 func (t *target) patient(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
 	const every = 5 * time.Millisecond
 	return func(conn *grpc.ClientConn, random *rand.Rand) call {
@@ -119,7 +120,7 @@ func (t *target) patient(operation func(*grpc.ClientConn, *rand.Rand) call) func
 	}
 }
 
-// millionRows are the rows about much data.
+// millionRows returns the rows with large data sets.
 func millionRows() []row {
 	rows := []row{
 		{

@@ -11,28 +11,28 @@ import (
 )
 
 const (
-	// patience bounds each wait for a state of the nodes.
+	// patience is the timeout of each wait for a node state.
 	patience = 60 * time.Second
-	// statusTimeout is for one node's answer, and statusEvery how often the nodes are asked.
+	// statusTimeout limits one status request, and statusEvery is the polling interval.
 	statusTimeout = time.Second
 	statusEvery   = 20 * time.Millisecond
 )
 
-// nodes are the members of a running system, to be asked, killed and started again by name. The functions are the system's, or
-// a test's.
+// nodes queries, kills and restarts the members of a running system by name. Tests replace the
+// functions.
 type nodes struct {
 	names  []string
 	status func(ctx context.Context, name string) (*pb.StatusResponse, error)
-	kill   func(ctx context.Context, name string) error // kill -9; returns when the process has ended
-	start  func(ctx context.Context, name string) error // with the data it had; returns when it is ready
+	kill   func(ctx context.Context, name string) error // sends SIGKILL and waits for the exit
+	start  func(ctx context.Context, name string) error // restarts with the same data and waits until ready
 }
 
-// but are the names of all nodes without one.
+// but returns the names of all nodes except one.
 func (n nodes) but(name string) []string {
 	return slices.DeleteFunc(slices.Clone(n.names), func(other string) bool { return other == name })
 }
 
-// leader waits until the named nodes agree that one of them leads, and gives its name.
+// leader waits until the named nodes agree that one of them is the leader, and returns its name.
 func (n nodes) leader(ctx context.Context, among []string) (leader string, err error) {
 	err = await(ctx, func() error {
 		leader, err = n.agreed(ctx, among)
@@ -41,7 +41,7 @@ func (n nodes) leader(ctx context.Context, among []string) (leader string, err e
 	return leader, err
 }
 
-// agreed asks once.
+// agreed polls the nodes once and returns the leader if they agree on one.
 func (n nodes) agreed(ctx context.Context, among []string) (string, error) {
 	ids, leads := map[uint64]string{}, uint64(0)
 	for i, name := range among {
@@ -60,8 +60,8 @@ func (n nodes) agreed(ctx context.Context, among []string) (string, error) {
 	return ids[leads], nil
 }
 
-// level waits until a node has applied what the leader had applied when it was last asked before: it is no further behind than
-// the leader has come since.
+// level waits until a node has caught up, meaning that it has reached the leader's applied index of
+// the previous poll.
 func (n nodes) level(ctx context.Context, name, leader string) error {
 	goal := uint64(0)
 	return await(ctx, func() error {
@@ -82,7 +82,7 @@ func (n nodes) level(ctx context.Context, name, leader string) error {
 	})
 }
 
-// beyond waits until the leader has applied so many entries more than at the index.
+// beyond waits until the leader's applied index reaches index+more.
 func (n nodes) beyond(ctx context.Context, leader string, index, more uint64) error {
 	return await(ctx, func() error {
 		status, err := n.ask(ctx, leader)
@@ -106,7 +106,7 @@ func (n nodes) ask(ctx context.Context, name string) (*pb.StatusResponse, error)
 	return status, nil
 }
 
-// await asks again and again until there is no error; after its patience it returns the last one.
+// await polls ask until it succeeds. On timeout, the error wraps ask's last error.
 func await(ctx context.Context, ask func() error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("waited %v", patience))
 	defer cancel()

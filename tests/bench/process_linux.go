@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// execOnCommand makes this program a launcher: `bench exec-on CPU PROGRAM ARG...` pins itself and becomes PROGRAM under
-// the same pid.
+// execOnCommand runs this program as a launcher: `bench exec-on CPU PROGRAM ARG...` pins itself to
+// CPU and executes PROGRAM under the same PID.
 const execOnCommand = "exec-on"
 
-// pinnedVariable tells the program, started again by pinSelf, that it is pinned.
+// pinnedVariable is the environment variable that marks a process re-executed by pinSelf.
 const pinnedVariable = "HOLDFAST_BENCH_PINNED"
 
-// execOn returns only with an error.
+// execOn implements execOnCommand. It returns only on error.
 func execOn(args []string) error {
 	if len(args) < 2 {
 		return errors.New("exec-on wants a processor and a program")
@@ -36,8 +36,8 @@ func execOn(args []string) error {
 	return become(cpu, path, args[1:], os.Environ())
 }
 
-// become pins this thread and replaces the process by a program: all threads of the new one inherit the thread's
-// processor, which they would not if a running Go process pinned itself.
+// become pins this thread and executes a program. All threads of the new program inherit the CPU
+// affinity, which would not be the case if a running Go process pinned itself.
 func become(cpu int, path string, argv, env []string) error {
 	runtime.LockOSThread()
 	var set unix.CPUSet
@@ -48,7 +48,7 @@ func become(cpu int, path string, argv, env []string) error {
 	return fmt.Errorf("%s: %w", path, syscall.Exec(path, argv, env))
 }
 
-// pinSelf starts this program again on the processor, unless that has happened.
+// pinSelf re-executes this program pinned to the CPU, unless it is already pinned.
 func pinSelf(cpu int) error {
 	if os.Getenv(pinnedVariable) != "" {
 		return nil
@@ -60,7 +60,7 @@ func pinSelf(cpu int) error {
 	return become(cpu, self, os.Args, append(os.Environ(), pinnedVariable+"=1"))
 }
 
-// pinned wraps a program's command line so that it runs on the processor.
+// pinned wraps a command line so that the program runs on the given CPU.
 func pinned(cpu int, path string, args []string) (string, []string, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -69,28 +69,28 @@ func pinned(cpu int, path string, args []string) (string, []string, error) {
 	return self, append([]string{execOnCommand, strconv.Itoa(cpu), path}, args...), nil
 }
 
-// serverEnvironment is what servers must not inherit from us.
+// serverEnvironment returns overrides for variables that servers must not inherit.
 func serverEnvironment() []string { return []string{pinnedVariable + "="} }
 
-// usage is what one process has taken.
+// usage is the resource usage of a process.
 type usage struct {
 	cpuSeconds    float64
-	peakBytes     int64 // of resident memory
-	residentBytes int64 // now
+	peakBytes     int64 // peak resident memory
+	residentBytes int64 // current resident memory
 }
 
-// clockTicks is the unit of /proc: fixed at 100 a second on every Linux that Go runs on.
+// clockTicks is the number of /proc ticks per second, which is 100 on every Linux that Go supports.
 const clockTicks = 100
 
-// usageOf reads user and kernel time and the peak of resident memory.
+// usageOf returns a process's user plus kernel time and its resident memory.
 func usageOf(pid int) (usage, error) {
 	var u usage
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return u, err
 	}
-	// The program's name stands in brackets and may hold anything: count fields behind the last bracket, where
-	// the state is field 3.
+	// The program name is in parentheses and may contain any character, so count fields from the
+	// last closing parenthesis. The first one after it is field 3, the state.
 	_, after, ok := strings.Cut(string(stat[strings.LastIndexByte(string(stat), ')')+1:]), " ")
 	fields := strings.Fields(after)
 	const utime, stime = 14 - 3, 15 - 3
@@ -134,19 +134,19 @@ func memoryOf(pid int) (peak, resident int64, err error) {
 	return peak, resident, nil
 }
 
-// forgetPeak makes a process's peak of memory what it holds now.
+// forgetPeak resets a process's peak resident memory to its current value.
 func forgetPeak(pid int) error {
 	const peak = "5"
 	return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte(peak), 0o600)
 }
 
-// isTmpfs says whether a folder lies in memory.
+// isTmpfs reports whether dir is on a tmpfs.
 func isTmpfs(dir string) bool {
 	var fs unix.Statfs_t
 	return unix.Statfs(dir, &fs) == nil && fs.Type == unix.TMPFS_MAGIC
 }
 
-// busySeconds is how long a processor has worked for anyone at all since the machine started.
+// busySeconds returns a CPU's total busy time since boot.
 func busySeconds(cpu int) (float64, error) {
 	stat, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -154,7 +154,8 @@ func busySeconds(cpu int) (float64, error) {
 	}
 	for line := range strings.Lines(string(stat)) {
 		fields := strings.Fields(line)
-		// Name, user, nice, system, idle, iowait, irq, softirq, steal; what follows is part of user and nice.
+		// The fields are name, user, nice, system, idle, iowait, irq, softirq and steal. Later
+		// fields are included in user and nice.
 		const idle, iowait, last = 4, 5, 8
 		if len(fields) <= last || fields[0] != fmt.Sprintf("cpu%d", cpu) {
 			continue

@@ -6,7 +6,7 @@ import "errors"
 
 const execOnCommand = "exec-on"
 
-// errLinux ends a run: without /proc there is no processor time to compare.
+// errLinux is returned on other platforms, because measuring CPU time requires /proc.
 var errLinux = errors.New("the comparison needs Linux")
 
 type usage struct {

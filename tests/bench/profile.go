@@ -14,10 +14,10 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// profileFlag has a server show its profiles: etcd's name for it, and ours.
+// profileFlag enables the pprof endpoints in both etcd and Holdfast.
 const profileFlag = "--enable-pprof"
 
-// profiled are the profiles that are taken of each process over the measured time, by the end of their files' names.
+// profiled returns the URL paths of the profiles to take, keyed by file name suffix.
 func profiled(seconds int) map[string]string {
 	return map[string]string{
 		"cpu":    fmt.Sprintf("/debug/pprof/profile?seconds=%d", seconds),
@@ -25,7 +25,8 @@ func profiled(seconds int) map[string]string {
 	}
 }
 
-// profileLayout has all processes that can do so show their profiles, and tells the address of each by its name.
+// profileLayout enables pprof on every process that supports it and returns their addresses by
+// name.
 func profileLayout(layout runner.Layout) map[string]string {
 	addresses := map[string]string{}
 	for _, tier := range layout.Tiers {
@@ -39,7 +40,7 @@ func profileLayout(layout runner.Layout) map[string]string {
 	return addresses
 }
 
-// profile takes the profiles of all processes, side by side, and returns when the last is written.
+// profile downloads the profiles of all processes concurrently and waits for them.
 func (st *stage) profile(ctx context.Context) error {
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -60,7 +61,7 @@ func (st *stage) profile(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// download writes what a URL answers to a file.
+// download saves the response from url to a file.
 func download(ctx context.Context, url, file string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -70,7 +71,7 @@ func download(ctx context.Context, url, file string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = response.Body.Close() }() // read to its end, or of no more use
+	defer func() { _ = response.Body.Close() }() // a close error does not affect the result
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// besideQuiet is the steps of a row that measures the same load twice: as it is, and then from the begin to the end of an operator's work.
+// besideQuiet returns steps that measure the same load twice: alone, and then for the duration of a
+// maintenance operation.
 func besideQuiet(work upkeep) steps {
 	return func(ctx context.Context, st *stage) error {
 		if err := quiet(ctx, st); err != nil {
@@ -16,8 +17,9 @@ func besideQuiet(work upkeep) steps {
 	}
 }
 
-// besideQuietOften is besideQuiet for work that is soon done: it is done again, after a pause, until it has taken as long as the load was measured
-// without it. The slowest hundredth of what completes in half a second is one commit of the database.
+// besideQuietOften is besideQuiet for short operations. It repeats the operation, with pauses,
+// until the total time matches the baseline interval. Over only half a second, the p99 would
+// reflect a single database commit.
 func besideQuietOften(work upkeep) steps {
 	return func(ctx context.Context, st *stage) error {
 		if err := quiet(ctx, st); err != nil {
@@ -37,7 +39,7 @@ func besideQuietOften(work upkeep) steps {
 	}
 }
 
-// quiet measures the load as it is, and begins anew.
+// quiet measures the baseline p99 of the load and resets the measurements.
 func quiet(ctx context.Context, st *stage) error {
 	if err := once(ctx, st); err != nil {
 		return err
@@ -46,7 +48,7 @@ func quiet(ctx context.Context, st *stage) error {
 	return nil
 }
 
-// during measures the load while some work is done.
+// during measures the load while work runs.
 func during(ctx context.Context, st *stage, work upkeep) error {
 	if err := st.open(); err != nil {
 		return err
@@ -54,7 +56,8 @@ func during(ctx context.Context, st *stage, work upkeep) error {
 	return errors.Join(work(ctx, st.target), st.shut())
 }
 
-// whole is the steps of a row whose one client does few and long operations: what is measured begins and ends with one.
+// whole is the steps for one client with few, long operations. The measured interval starts and
+// ends at operation boundaries.
 func whole(ctx context.Context, st *stage) error {
 	if err := st.meter.next(ctx); err != nil {
 		return err

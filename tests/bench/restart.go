@@ -10,20 +10,20 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// idle is the load of a row that has none.
+// idle is a load that does nothing.
 func idle(ctx context.Context, _ *target, _ int, _ *meter) error {
 	<-ctx.Done()
 	return nil
 }
 
-// settled is how long the nodes have to write what they were given, before they are looked at.
+// settled is how long the nodes get to flush their data before they are inspected.
 const settled = 3 * time.Second
 
-// answerTimeout bounds one try to get the first answer.
+// answerTimeout limits one attempt to get the first response.
 const answerTimeout = 200 * time.Millisecond
 
-// restart measures what the nodes hold, kills one of them, a follower where there is one, and measures from its start to its first
-// answer: a serializable read at its own address.
+// restart measures the processes' memory, kills a node (a follower if there is one), and measures
+// from its restart until it first serves a serializable read at its own address.
 func restart(ctx context.Context, st *stage) error {
 	if err := pause(ctx, settled); err != nil {
 		return err
@@ -65,7 +65,7 @@ func restart(ctx context.Context, st *stage) error {
 	return st.shut()
 }
 
-// restarted is what restart saw.
+// restarted holds the measurements of restart.
 type restarted struct {
 	loadedBytes int64
 	start       time.Duration

@@ -10,7 +10,7 @@ import (
 // result is one measurement and one line of the results file.
 type result struct {
 	Row     string  `json:"row"`
-	Base    string  `json:"base,omitempty"` // the row that it is compared with on the same system
+	Base    string  `json:"base,omitempty"` // baseline row on the same system
 	System  string  `json:"system"`
 	Run     int     `json:"run"` // from 1
 	OpsPerS float64 `json:"ops_per_s"`
@@ -18,56 +18,61 @@ type result struct {
 	P99Ms   float64 `json:"p99_ms"`
 	// CommitP99Ms is the p99 of the operations during which a node's database was written.
 	CommitP99Ms float64 `json:"commit_p99_ms,omitempty"`
-	// EndpointP50Ms and EndpointP99Ms are the p50 and p99 at each endpoint, where the load tells.
+	// EndpointP50Ms and EndpointP99Ms are the p50 and p99 per endpoint, if the load reports
+	// endpoints.
 	EndpointP50Ms []float64 `json:"endpoint_p50_ms,omitempty"`
 	EndpointP99Ms []float64 `json:"endpoint_p99_ms,omitempty"`
 	CPUUsPerOp    float64   `json:"cpu_us_per_op"` // all processes of the system
 	RSSMB         float64   `json:"rss_mb"`        // the sum of their peaks
-	// ServerCPU and LoadCPU are the share of one processor that the system and the load took.
+	// ServerCPU and LoadCPU are the shares of one CPU used by the system and the load generator.
 	ServerCPU float64 `json:"server_cpu"`
 	LoadCPU   float64 `json:"load_cpu"`
-	// OthersCPU is the share of the servers' processor that anyone else took meanwhile.
+	// OthersCPU is the share of the servers' CPU used by other programs.
 	OthersCPU float64 `json:"others_cpu"`
-	// GapMs is the longest time between two acknowledged writes around any failover of the run, and GapMedianMs the median of
-	// the failovers' longest; rows without failovers have none.
+	// GapMs and GapMedianMs are the maximum and median, over a run's failovers, of the longest time
+	// between two acknowledged writes. They are zero for rows that measure no gaps.
 	GapMs       float64 `json:"gap_ms,omitempty"`
 	GapMedianMs float64 `json:"gap_median_ms,omitempty"`
-	// QuietP99Ms is the p99 of the same load before an operator's work, and XQuiet how many times that the p99 became.
+	// QuietP99Ms is the p99 of the same load before a maintenance operation, and XQuiet is the
+	// factor by which the p99 grew.
 	QuietP99Ms float64 `json:"quiet_p99_ms,omitempty"`
 	XQuiet     float64 `json:"x_quiet,omitempty"`
-	// WorkS is how long the work took, in seconds; the mean where it was done several times.
+	// WorkS is the duration of the operation in seconds, or the mean if it was repeated.
 	WorkS float64 `json:"work_s,omitempty"`
-	// BytesEach is by how much the peaks of all processes grew for each thing that the load made and left.
+	// BytesEach is the growth in resident memory of all processes per item that the load created.
 	BytesEach float64 `json:"bytes_each,omitempty"`
-	// LoadedMB is what all processes held when the data was loaded, StartMs the time from the start of a node that was killed to its
-	// first answer, and StartedMB its peak until then.
+	// LoadedMB is the memory of all processes with the data loaded. StartMs is the time from a
+	// killed node's restart to its first response, and StartedMB is its peak memory during startup.
 	LoadedMB  float64 `json:"loaded_mb,omitempty"`
 	StartMs   float64 `json:"start_ms,omitempty"`
 	StartedMB float64 `json:"started_mb,omitempty"`
-	// NodesUsPerOp is CPUUsPerOp of the consensus nodes alone, where others have processes of their own.
+	// NodesUsPerOp is CPUUsPerOp for the consensus nodes alone. It is set only for the split
+	// system.
 	NodesUsPerOp float64 `json:"nodes_cpu_us_per_op,omitempty"`
-	// FollowersUsPerOp leaves out the node that took most. Under puts the others get nothing but entries, whoever watches: what they take more
-	// in one row than in another is the price of sharing the machine.
+	// FollowersUsPerOp excludes the busiest node. Under puts, followers receive only log entries
+	// regardless of watches, so a difference between rows is the cost of sharing the machine.
 	FollowersUsPerOp float64   `json:"followers_cpu_us_per_op,omitempty"`
 	Connections      int       `json:"connections"`
 	Seconds          float64   `json:"seconds"`
 	Time             time.Time `json:"time"`
 }
 
-// loadLimit is the share of its processor from which on the load counts as the limit.
+// loadLimit is the CPU share at which the load generator counts as the bottleneck.
 const loadLimit = 0.9
 
-// loadLimited says that throughput and latency are those of the load, not of the system.
+// loadLimited reports whether throughput and latency reflect the load generator rather than the
+// system.
 func (r result) loadLimited() bool { return r.LoadCPU >= loadLimit }
 
-// othersLimit is the share of the servers' processor from which on others disturb a run: throughput and latency suffer, and
-// processor time per operation too, since batches become smaller and caches colder.
+// othersLimit is the share of the servers' CPU at which other programs disturb a run. They affect
+// throughput and latency, and also CPU time per operation, because batches get smaller and caches
+// colder.
 const othersLimit = 0.1
 
-// disturbed says that the machine was not the comparison's own.
+// disturbed reports whether other programs competed for the servers' CPU.
 func (r result) disturbed() bool { return r.OthersCPU >= othersLimit }
 
-// upkeepFigures takes what only some rows have.
+// upkeepFigures fills in the fields that only some rows have.
 func (r *result) upkeepFigures(st *stage) {
 	if st.quietP99 > 0 {
 		r.QuietP99Ms = milliseconds(st.quietP99)

@@ -8,31 +8,32 @@ import (
 	"strings"
 )
 
-// row is one comparison.
+// row is one benchmark workload.
 type row struct {
 	name, about string
-	base        string // the row with the same load and nothing beside it; empty: none
+	base        string // the row with the same load and no background activity, if any
 	nodes       int
 	clients     int
 	connections int
-	prepare     func(ctx context.Context, t *target) error // before the load; nil: nothing
+	prepare     func(ctx context.Context, t *target) error // runs before the load; may be nil
 	load        load
-	steps       steps     // beside the load; nil: once
-	place       placement // of the clients
-	args        []string  // flags of every node, on all systems alike
-	tmpfs       bool      // the data lies in memory
-	threeOnly   bool      // makes no sense with one node
-	freshPeak   bool      // peaks of memory count from when the measured time begins
-	starts      bool      // the load says when it has made what it needs
-	floor       bool      // a bare gRPC server does the like
-	oursOnly    bool      // beyond what an etcd can do
+	steps       steps     // runs alongside the load; nil means once
+	place       placement // which endpoints the clients use
+	args        []string  // flags for every node, the same on all systems
+	tmpfs       bool      // store the data on a tmpfs
+	threeOnly   bool      // has no single-node variant
+	freshPeak   bool      // reset peak memory when measurement starts
+	starts      bool      // the load signals when its setup is done
+	floor       bool      // also run on the bare gRPC server
+	oursOnly    bool      // exceeds etcd's capacity
 }
 
-// oneNode ends the names of rows with one node.
+// oneNode is the name suffix of single-node rows.
 const oneNode = "-one"
 
-// rows are all there are: each with three nodes, and most with one too. Puts have the connections of etcd's published figures; the other
-// rows put many clients on each, as programs do.
+// rows returns all rows. Each has a three-node variant, and most a single-node one. Puts use the
+// connection counts of etcd's published benchmarks; other rows put many clients on each connection,
+// as applications do.
 func rows() []row {
 	puts := closedLoop(putAnyKey)
 	three := []row{
@@ -100,20 +101,20 @@ func rows() []row {
 	return all
 }
 
-// chooseRows are the rows whose name matches.
+// chooseRows returns the rows whose names match.
 func chooseRows(name *regexp.Regexp) []row {
 	return slices.DeleteFunc(rows(), func(r row) bool { return !name.MatchString(r.name) })
 }
 
-// turn is one measurement to be taken.
+// turn is one scheduled measurement.
 type turn struct {
 	row    row
 	system string
 	run    int // from 1
 }
 
-// turns puts the measurements in their order. A machine's speed changes within minutes, so what is compared lies side by side: a row and its base
-// first, then the systems, then the runs.
+// turns orders the measurements. Machine speed drifts within minutes, so compared measurements are
+// adjacent: a row and its base alternate fastest, then the systems, then the runs.
 func turns(chosen []row, systems []string, runs int) []turn {
 	var all []turn
 	for _, family := range families(chosen) {
@@ -128,7 +129,8 @@ func turns(chosen []row, systems []string, runs int) []turn {
 	return all
 }
 
-// families puts each row with its base and the others of that base; they have the same systems.
+// families groups each base row with the rows that refer to it. Rows in a group run on the same
+// systems.
 func families(rows []row) [][]row {
 	var all [][]row
 	place := map[string]int{}
@@ -142,7 +144,7 @@ func families(rows []row) [][]row {
 	return all
 }
 
-// systems are those of the named that can have as many nodes as the row, in the order of systemNames.
+// systems returns those of the named systems that can run the row, in the order of systemNames.
 func (r row) systems(named []string) []string {
 	names := systemNames()
 	if r.floor {

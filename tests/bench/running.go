@@ -25,24 +25,24 @@ const (
 	stopGrace    = 10 * time.Second
 )
 
-// running is a system that serves.
+// running is a started system.
 type running struct {
 	system
 
 	cluster   *runner.Runner
 	endpoints []string // host:port of each
 	data      string
-	names     []string                    // of the nodes
-	admins    map[string]*grpc.ClientConn // to each node, where it answers for itself
+	names     []string                    // node names
+	admins    map[string]*grpc.ClientConn // direct connection to each node
 	installs  *counter
-	profiles  map[string]string // the address of each process that shows its profiles
+	profiles  map[string]string // address of each process that serves profiles
 
 	mu   sync.Mutex
-	down map[string]bool // killed by us
+	down map[string]bool // processes killed by the benchmark
 	past map[string]usage
 }
 
-// start starts a system with fresh data and waits until it is ready; the caller stops it.
+// start starts a system with fresh data and waits until it is ready. The caller must stop it.
 func start(ctx context.Context, s settings, r row, name string, output io.Writer) (*running, error) {
 	sys, err := systemNamed(name)
 	if err != nil {
@@ -84,7 +84,7 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	if err := up.cluster.Start(ctx); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(data))
 	}
-	for _, node := range up.names { // the members' clients come where a node of the split system has its administrator
+	for _, node := range up.names { // etcd and standalone members serve clients on the admin port
 		if up.admins[node], err = dial(net.JoinHostPort(host, strconv.Itoa(ports[node].Admin))); err != nil {
 			return nil, errors.Join(err, up.stop(ctx))
 		}
@@ -92,7 +92,7 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	return up, nil
 }
 
-// stop ends all processes and deletes their data.
+// stop stops all processes and deletes their data.
 func (r *running) stop(ctx context.Context) error {
 	var errs []error
 	for _, conn := range r.admins {
@@ -103,17 +103,17 @@ func (r *running) stop(ctx context.Context) error {
 	return errors.Join(append(errs, r.cluster.Stop(context.WithoutCancel(ctx)), os.RemoveAll(r.data))...)
 }
 
-// placement is which endpoints the clients of a row use.
+// placement selects the endpoints that a row's clients use.
 type placement int
 
 const (
 	everywhere    placement = iota // all, evenly
-	atLeader                       // the leader's alone
-	besideAMember                  // all but those of one follower, which may go away
+	atLeader                       // only the leader's
+	besideAMember                  // all except that of one follower, which may be killed
 )
 
-// place gives the endpoints for a row's clients, and the name of the follower that they leave out. Behind proxies the endpoints
-// are no node's, and all are used.
+// place returns the endpoints for a row's clients and the name of the follower that they avoid.
+// Proxy endpoints belong to no node, so all of them are used.
 func (r *running) place(ctx context.Context, row row) (endpoints []string, away string, err error) {
 	if row.place == everywhere {
 		return r.endpoints, "", nil
@@ -138,7 +138,7 @@ func placed(where placement, all, names []string, leader string, direct bool) (e
 	return endpoints, away
 }
 
-// nodes are the system's members, for steps.
+// nodes returns the system's members, for use by steps.
 func (r *running) nodes() nodes {
 	return nodes{
 		names: r.names, kill: r.kill, start: r.startAgain,
@@ -148,7 +148,7 @@ func (r *running) nodes() nodes {
 	}
 }
 
-// kill ends a process the hard way and remembers what it has taken.
+// kill saves a process's resource usage and sends it SIGKILL.
 func (r *running) kill(ctx context.Context, name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -167,7 +167,7 @@ func (r *running) kill(ctx context.Context, name string) error {
 	return r.cluster.Kill(ctx, name, syscall.SIGKILL)
 }
 
-// startAgain starts a process that was killed and returns when it says that it is ready.
+// startAgain restarts a killed process and waits until it is ready.
 func (r *running) startAgain(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -180,8 +180,8 @@ func (r *running) startAgain(ctx context.Context, name string) error {
 	return nil
 }
 
-// usage is what all processes have taken up to now, in all their lives. One that has ended by itself makes it an error: its
-// share would be missing.
+// usage returns the total usage of all processes, including runs before a restart. It returns an
+// error if a process exited unexpectedly, because its share would be missing.
 func (r *running) usage() (usage, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,7 +204,8 @@ func (r *running) usage() (usage, error) {
 	return sum, nil
 }
 
-// held is what a process holds and has held in its present life, or with no name the sum of all processes.
+// held returns the current and peak memory of a process since its last start, or the sum over all
+// processes if name is empty.
 func (r *running) held(name string) (sum usage, err error) {
 	for _, p := range r.cluster.Processes() {
 		if !p.Running || name != "" && p.Name != name {
@@ -220,7 +221,7 @@ func (r *running) held(name string) (sum usage, err error) {
 	return sum, nil
 }
 
-// forgetPeaks makes the peaks of all processes what they hold now.
+// forgetPeaks resets the peak memory of all processes to their current values.
 func (r *running) forgetPeaks() error {
 	for _, p := range r.cluster.Processes() {
 		if !p.Running {
@@ -233,7 +234,7 @@ func (r *running) forgetPeaks() error {
 	return nil
 }
 
-// nodesTime is the processor time of each consensus node, in all its lives.
+// nodesTime returns the CPU time of each consensus node, including runs before a restart.
 func (r *running) nodesTime() (map[string]float64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

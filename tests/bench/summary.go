@@ -9,10 +9,11 @@ import (
 	"text/tabwriter"
 )
 
-// spread is the middle of several measurements and how far they lie apart.
+// spread is the median, minimum and maximum of several measurements.
 type spread struct{ median, least, most float64 }
 
-// spreadOf is the spread of values that are not empty; of an even number the middle is the mean of the two.
+// spreadOf returns the spread of values, which must not be empty. For an even count, the median is
+// the mean of the two middle values.
 func spreadOf(values []float64) spread {
 	sorted := slices.Sorted(slices.Values(values))
 	middle := len(sorted) / 2
@@ -23,9 +24,9 @@ func spreadOf(values []float64) spread {
 	return spread{median, sorted[0], sorted[len(sorted)-1]}
 }
 
-// ratios compares two series of runs: the ratio of the medians, and the least and most of the ratios of runs that followed
-// each other, which say how far the machine moved meanwhile. Runs without a partner are left out of those; without any pair all
-// are not a number.
+// ratios compares two series of runs. It returns the ratio of the medians, and the minimum and
+// maximum ratio of paired runs, which show how much the machine's speed drifted. Unpaired runs
+// count only towards the medians. If there are no pairs, all values are NaN.
 func ratios(ours, theirs map[int]float64) spread {
 	var pairs, a, b []float64
 	for run, value := range ours {
@@ -45,14 +46,14 @@ func ratios(ours, theirs map[int]float64) spread {
 	return s
 }
 
-// column is one figure of the table.
+// column is one column of the table.
 type column struct {
 	head, form string
 	of         func(result) float64
-	some       bool // only some rows have it: 0 is none
+	some       bool // only some rows have a value; 0 means none
 }
 
-// columns are those that the results fill.
+// columns returns the columns for which the results have values.
 func columns(results []result) []column {
 	all := []column{
 		{"cpu us/op", "%.1f", func(r result) float64 { return r.CPUUsPerOp }, false},
@@ -76,12 +77,13 @@ func columns(results []result) []column {
 	return slices.DeleteFunc(all, func(c column) bool { return !c.filled(results) })
 }
 
-// filled says whether any of the results has the figure.
+// filled reports whether any result has a value in the column.
 func (c column) filled(results []result) bool {
 	return !c.some || slices.ContainsFunc(results, func(r result) bool { return c.of(r) != 0 })
 }
 
-// writeTable prints for each row and system the medians with their spread, and below each system the ratios to etcd and to the row's base.
+// writeTable prints the medians and their spread for each row and system, each followed by the
+// ratios to etcd and to the base row.
 func writeTable(w io.Writer, results []result) {
 	if len(results) == 0 {
 		return
@@ -108,13 +110,13 @@ func writeTable(w io.Writer, results []result) {
 	_, _ = fmt.Fprintln(w, "median [least..most] of the runs; x: the ratio of the medians [least..most of the ratios run by run]")
 }
 
-// group is all that was measured of one row on one system.
+// group holds the results of one row on one system.
 type group struct {
 	row, system string
 	results     []result
 }
 
-// grouped keeps the order in which rows and systems first come.
+// grouped groups results by row and system, in order of first appearance.
 func grouped(results []result) []group {
 	var out []group
 	for _, r := range results {
@@ -128,7 +130,7 @@ func grouped(results []result) []group {
 	return out
 }
 
-// resultsOf is what a system did on a row; empty if it was not measured.
+// resultsOf returns a system's results for a row, if any.
 func resultsOf(results []result, row, system string) []result {
 	return slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Row != row || r.System != system })
 }
@@ -141,7 +143,7 @@ func byRun(results []result, of func(result) float64) map[int]float64 {
 	return out
 }
 
-// note says what makes the figures less than they seem.
+// note returns caveats about the group's results.
 func (g group) note() string {
 	var notes []string
 	if n := g.count(result.loadLimited); n > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
-// The systems; etcd is the one that the others are compared with.
+// The systems. The others are compared with etcd.
 const (
 	etcd       = "etcd"
 	standalone = "standalone"
@@ -25,14 +25,14 @@ const host = "127.0.0.1"
 // system is one way to serve etcd's API.
 type system struct {
 	programs []string
-	// nodes is how many nodes it can have.
+	// nodes lists the supported node counts.
 	nodes  []int
 	layout func(s settings, r row, data string, ports runner.PortPlan) runner.Layout
-	// installed is in the line that a node writes when it has put a snapshot in its state's place.
+	// installed is part of the line that a node logs after installing a snapshot.
 	installed string
-	// owner is a process that owns leases and is no node; empty where the nodes own them.
+	// owner names a lease-service process. It is empty if the nodes own the leases.
 	owner string
-	// direct says that each node has an endpoint of its own, in the order of their names.
+	// direct is true if each node has its own endpoint, in the order of the node names.
 	direct bool
 }
 
@@ -59,7 +59,7 @@ func systemNamed(name string) (system, error) {
 	}
 }
 
-// checkPrograms says which programs are missing before anything is started.
+// checkPrograms returns an error that lists the missing programs. It runs before anything starts.
 func checkPrograms(s settings, chosen []row) error {
 	var errs []error
 	seen := map[string]bool{}
@@ -80,10 +80,10 @@ func checkPrograms(s settings, chosen []row) error {
 	return errors.Join(errs...)
 }
 
-// nodeNames are those of three nodes, on all systems; runner.Split has them too.
+// nodeNames returns the node names used on all systems. They match those of runner.Split.
 func nodeNames() []string { return []string{"n1", "n2", "n3"} }
 
-// splitLayout is the system of `make cluster`.
+// splitLayout returns the layout of `make cluster`.
 func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.Layout {
 	extra := map[string][]string{}
 	for _, name := range nodeNames() {
@@ -96,11 +96,12 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 	return layout
 }
 
-// members makes the layout of a program that takes etcd's flags, and gets no others than those a cluster needs and the row's.
+// members returns the layout function for a program that accepts etcd's flags. It passes only the
+// flags needed to form a cluster and those of the row.
 func members(program string) func(settings, row, string, runner.PortPlan) runner.Layout {
 	return func(s settings, r row, data string, ports runner.PortPlan) runner.Layout {
 		url := func(port int) string { return fmt.Sprintf("http://%s:%d", host, port) }
-		// The plan names the nodes of the split system; here their admin ports are for clients.
+		// The port plan is for the split system. Here the nodes' admin ports serve clients.
 		names := nodeNames()[:r.nodes]
 		var initial, clients []string
 		for _, name := range names {
@@ -125,7 +126,7 @@ func members(program string) func(settings, row, string, runner.PortPlan) runner
 	}
 }
 
-// pinLayout has all processes of the layout run on the servers' processor.
+// pinLayout pins all processes of the layout to the servers' CPU.
 func pinLayout(s settings, layout runner.Layout) error {
 	if !s.pin {
 		return nil

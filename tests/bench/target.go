@@ -12,24 +12,25 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// target is the system as the load sees it: connections, spread evenly over its endpoints.
+// target is the load's view of a system: connections spread evenly over its endpoints.
 type target struct {
 	endpoints []string
 	conns     []*grpc.ClientConn
-	// pauses: the system answers nothing while it defragments, as etcd. A time-out of any other is a failure.
+	// pauses is true if the system stops responding while it defragments, as etcd does. On other
+	// systems, a timeout is a failure.
 	pauses bool
 }
 
 const connectTimeout = 20 * time.Second
 
-// responseBytesMax lets large ranges through, as etcd's own client does.
+// responseBytesMax allows large range responses, as etcd's client does.
 const responseBytesMax = 1 << 30
 
-// reconnectEvery is how soon a connection that broke is tried again: one to a process that was killed and started again must not
-// stay away longer than the process.
+// reconnectEvery is the reconnect interval. It is short so that a connection recovers as soon as a
+// killed process has restarted.
 const reconnectEvery = 50 * time.Millisecond
 
-// dial makes a connection that stands later.
+// dial returns a connection that is established lazily.
 func dial(endpoint string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+endpoint, append(more,
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
@@ -40,7 +41,7 @@ func dial(endpoint string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))...)
 }
 
-// connect returns when all connections stand, so that no run pays for them.
+// connect waits until all connections are established, so that no run includes their setup.
 func connect(ctx context.Context, endpoints []string, connections int, more ...grpc.DialOption) (*target, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -63,10 +64,10 @@ func connect(ctx context.Context, endpoints []string, connections int, more ...g
 	return t, nil
 }
 
-// conn is the connection of the client with that number.
+// conn returns the given client's connection.
 func (t *target) conn(client int) *grpc.ClientConn { return t.conns[client%len(t.conns)] }
 
-// endpoint is the number of the endpoint of that client.
+// endpoint returns the index of the given client's endpoint.
 func (t *target) endpoint(client int) int { return client % len(t.conns) % len(t.endpoints) }
 
 func (t *target) close() error {

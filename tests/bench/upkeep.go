@@ -9,10 +9,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// historyRounds is how often each key is written before the rows about upkeep begin: 50,000 revisions.
+// historyRounds is the number of writes per key before a maintenance row starts, for 50,000
+// revisions in total.
 const historyRounds = 5
 
-// history writes every key some times, so that there is something to compact and to copy.
+// history writes every key several times, so that there is data to compact and copy.
 func history(ctx context.Context, t *target) error {
 	for range historyRounds {
 		if err := fill(ctx, t); err != nil {
@@ -22,10 +23,10 @@ func history(ctx context.Context, t *target) error {
 	return nil
 }
 
-// upkeep is work of an operator. It is done again and again while a load runs.
+// upkeep is a maintenance operation that runs alongside a load.
 type upkeep func(ctx context.Context, t *target) error
 
-// beside is a load with upkeep beside it.
+// beside returns a load that runs l while repeating work.
 func beside(l load, work upkeep) load {
 	return func(ctx context.Context, t *target, clients int, m *meter) error {
 		group, both := errgroup.WithContext(context.WithoutCancel(ctx))
@@ -40,14 +41,14 @@ func beside(l load, work upkeep) load {
 			return nil
 		})
 		group.Go(func() error {
-			defer cancel() // an operator does not wait any longer
+			defer cancel() // cancel the maintenance operation when the load ends
 			return l(ctx, t, clients, m)
 		})
 		return group.Wait()
 	}
 }
 
-// compactAll compacts everything up to now and waits until it is gone from the disk.
+// compactAll compacts up to the current revision and waits for physical compaction.
 func compactAll(ctx context.Context, t *target) error {
 	kv := pb.NewKVClient(t.conn(0))
 	now, err := kv.Range(ctx, &pb.RangeRequest{Key: keyAt(0), CountOnly: true})
@@ -55,13 +56,13 @@ func compactAll(ctx context.Context, t *target) error {
 		return err
 	}
 	_, err = kv.Compact(ctx, &pb.CompactionRequest{Revision: now.Header.Revision, Physical: true})
-	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // nothing was written since
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // no writes since the last compaction
 		return nil
 	}
 	return err
 }
 
-// defragmentAll has one endpoint after the other defragment.
+// defragmentAll defragments each endpoint in turn.
 func defragmentAll(ctx context.Context, t *target) error {
 	done := map[string]bool{}
 	for _, conn := range t.conns {

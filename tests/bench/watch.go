@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// watchTimeout is how long an event may take to reach all watchers before the run is given up.
+// watchTimeout is how long an event may take to reach all watchers before the run fails.
 const watchTimeout = 30 * time.Second
 
 // delivery is the arrival of one revision at one watcher.
@@ -20,9 +20,9 @@ type delivery struct {
 	at       time.Time
 }
 
-// watchers is a load in which each client watches the same key on a stream of its own. One put follows the other as soon as
-// all have got the event: every message carries one event, on every system. What is recorded is each delivery, from before
-// the put was sent to the watcher's receipt.
+// watchers is a load in which each client watches the same key on its own stream. The next put
+// starts once all clients have the event, so every message carries one event on every system. Each
+// delivery is recorded, from before the put is sent until the watcher receives it.
 func watchers(ctx context.Context, t *target, clients int, m *meter) error {
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -50,10 +50,10 @@ func watchers(ctx context.Context, t *target, clients int, m *meter) error {
 	return nil
 }
 
-// errWatchesDone ends the watchers when the last put has reached all.
+// errWatchesDone stops the watchers once the last put has reached all of them.
 var errWatchesDone = errors.New("all watches are done")
 
-// watchOne passes on all events of one watch until ctx is done.
+// watchOne forwards the events of one watch until ctx is done.
 func watchOne(ctx context.Context, client pb.WatchClient, created chan<- struct{}, arrived chan<- delivery) error {
 	stream, err := client.Watch(ctx)
 	if err != nil {
@@ -82,7 +82,8 @@ func watchOne(ctx context.Context, client pb.WatchClient, created chan<- struct{
 	}
 }
 
-// putToAll puts once and waits until every watcher has the event. One that comes twice or in another's place is an error.
+// putToAll puts once and waits until every watcher has the event. An event of any other revision is
+// an error.
 func putToAll(ctx context.Context, kv pb.KVClient, v []byte, clients int, arrived <-chan delivery, m *meter) error {
 	began := time.Now()
 	put, err := kv.Put(ctx, &pb.PutRequest{Key: keyAt(0), Value: v})
@@ -98,7 +99,7 @@ func putToAll(ctx context.Context, kv pb.KVClient, v []byte, clients int, arrive
 	})
 }
 
-// collect takes so many from a channel.
+// collect receives count values from a channel and passes each to take.
 func collect[T any](ctx context.Context, count int, from <-chan T, take func(T) error) error {
 	timer := time.NewTimer(watchTimeout)
 	defer timer.Stop()
@@ -117,11 +118,12 @@ func collect[T any](ctx context.Context, count int, from <-chan T, take func(T) 
 	return nil
 }
 
-// askForProgress is a load that waits for its watch to be as far as a write, as a Kubernetes API server does before it lists from its cache.
+// askForProgress is a load that waits for its watch to catch up with a write, as a Kubernetes API
+// server does before it lists from its cache.
 func askForProgress(ctx context.Context, t *target, _ int, m *meter) error {
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	context.AfterFunc(ctx, func() { time.AfterFunc(watchTimeout, cancel) }) // a notice that never comes is an error
+	context.AfterFunc(ctx, func() { time.AfterFunc(watchTimeout, cancel) }) // fail if the notification never arrives
 	stream, err := openWatches(watching, pb.NewWatchClient(t.conn(0)), 0, otherKeyAt(0))
 	if err != nil {
 		return err

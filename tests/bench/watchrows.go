@@ -12,12 +12,13 @@ import (
 	"google.golang.org/grpc"
 )
 
-// watchRows are about what watches cost, and what they cost others.
+// watchRows returns the rows that measure the cost of watches and their effect on other requests.
 func watchRows() []row {
 	puts := closedLoop(putAnyKey)
 	const perSecond = 500
 	steady := steadyLoop(perSecond, putAnyKey)
-	// The keys exist before: else a slower row would still create many of them while it is measured, which is more work than to change one.
+	// Create the keys first. Otherwise a slower row would still be creating keys during
+	// measurement, which costs more than updating them.
 	watched := func(name, base, about string, l load, watches int, key func(int) []byte) row {
 		return row{
 			name: name, base: base, about: about, clients: 100, connections: 20, prepare: fill, load: besideWatches(l, watches, key),
@@ -74,18 +75,18 @@ func watchRows() []row {
 	}
 }
 
-// idleStreams are those of idle-streams. manyWatched are those of idle-watches, and idleWatches the watches of each: so many that what the processes
-// grow by otherwise hardly counts.
+// idleStreams is the number of streams in idle-streams. idle-watches has manyWatched streams with
+// idleWatches watches each, enough to make other memory growth negligible.
 const (
 	idleStreams = 10_000
 	manyWatched = 100
 	idleWatches = 1000
 )
 
-// otherKeyAt is the name of a key that no row writes.
+// otherKeyAt returns the name of a key that no row writes.
 func otherKeyAt(n int) []byte { return append(keyAt(n), "/other"...) }
 
-// openWatches opens a stream with some watches and returns when all are created; keys are those of the watches.
+// openWatches opens a stream with one watch per key and waits until all are created.
 func openWatches(ctx context.Context, client pb.WatchClient, start int64, keys ...[]byte) (pb.Watch_WatchClient, error) {
 	stream, err := client.Watch(ctx)
 	if err != nil {
@@ -108,7 +109,8 @@ func openWatches(ctx context.Context, client pb.WatchClient, start int64, keys .
 	return stream, nil
 }
 
-// besideWatches is a load beside streams with a watch each, whose clients take what comes. A watch that ends is an error.
+// besideWatches runs l alongside streams that each have one watch and consume its events. It fails
+// if a watch ends.
 func besideWatches(l load, watches int, key func(int) []byte) load {
 	return func(ctx context.Context, t *target, clients int, m *meter) error {
 		watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -147,7 +149,7 @@ func besideWatches(l load, watches int, key func(int) []byte) load {
 	}
 }
 
-// drain takes what comes until ctx is done.
+// drain discards responses until ctx is done.
 func drain(ctx context.Context, stream pb.Watch_WatchClient) error {
 	for {
 		r, err := stream.Recv()
@@ -167,14 +169,16 @@ const (
 	largeEvery = 100 * time.Millisecond
 )
 
-// A client that has stopped reading still takes in what its stream's window holds: it is fixed, since gRPC lets it grow up to 16 MiB, so that
-// for many seconds the load would do nothing but fill windows. After so many large puts they are full.
+// A client that has stopped reading still receives up to its stream's flow-control window. The
+// window is fixed because gRPC would grow it to 16 MiB, and the load would spend many seconds only
+// filling windows. They are full after fillingPuts large puts.
 const (
 	stoppedWindow = 64 << 10
 	fillingPuts   = 5
 )
 
-// besideStopped is a load beside a key with large values, and watches on it whose clients read nothing after the beginning.
+// besideStopped runs l alongside large writes to one key, watched by clients that stop reading once
+// their watch is created.
 func besideStopped(l load, watches int) load {
 	return func(ctx context.Context, t *target, clients int, m *meter) error {
 		stopped, err := connect(ctx, t.endpoints, max(1, watches/50), grpc.WithStaticStreamWindowSize(stoppedWindow))
@@ -201,7 +205,7 @@ func besideStopped(l load, watches int) load {
 				if _, err := kv.Put(both, &pb.PutRequest{Key: key, Value: v}); err != nil {
 					return err
 				}
-				_ = pause(ctx, largeEvery) // the loop sees the end
+				_ = pause(ctx, largeEvery) // the loop condition checks ctx
 			}
 			return nil
 		})
@@ -209,7 +213,8 @@ func besideStopped(l load, watches int) load {
 	}
 }
 
-// eachSecond begins work once a second, or at once where it took longer: in a closed loop a system that is faster would have more to do.
+// eachSecond limits work to one run per second. In a closed loop, a faster system would be given
+// more work.
 func eachSecond(work upkeep) upkeep {
 	return func(ctx context.Context, t *target) error {
 		next := time.Now().Add(time.Second)
@@ -220,10 +225,11 @@ func eachSecond(work upkeep) upkeep {
 	}
 }
 
-// pastWatches is how many watches read the past at a time.
+// pastWatches is the number of watches that read history concurrently.
 const pastWatches = 100
 
-// watchThePast has watches, each of a key of its own, read everything from the first revision on, up to a last one that has a change for each.
+// watchThePast runs watches, each on its own key, from the first revision up to a final transaction
+// that changes all of those keys.
 func watchThePast(ctx context.Context, t *target) error {
 	last := &pb.TxnRequest{}
 	for i := range pastWatches {
@@ -256,7 +262,8 @@ func watchThePast(ctx context.Context, t *target) error {
 	return group.Wait()
 }
 
-// warmedUp opens some streams and lets the processes come to rest: what they take once, for the first of all watches, is no watch's share.
+// warmedUp opens some streams and lets the processes idle, so that one-time allocations for the
+// first watch are not counted per watch.
 func warmedUp(clients, watches int) func(context.Context, *target) error {
 	return func(ctx context.Context, t *target) error {
 		if err := idling(watches)(ctx, t, clients, &meter{}); !errors.Is(err, errAllDone) {
@@ -266,7 +273,8 @@ func warmedUp(clients, watches int) func(context.Context, *target) error {
 	}
 }
 
-// idling opens streams with so many watches each that nothing happens to, and records each stream. They stay until the target is closed.
+// idling opens streams with the given number of idle watches each, and records each stream. They
+// stay open until the target is closed.
 func idling(watches int) load {
 	return func(ctx context.Context, t *target, clients int, m *meter) error {
 		group, opening := errgroup.WithContext(ctx)

@@ -86,7 +86,8 @@ func Join(watches []*Watch) (*Joined, []Violation) {
 	return j, f.all
 }
 
-// replay is the state after a change. What the events say of their keys must follow from the state before.
+// replay returns the state after a change, and checks that each event follows from the previous
+// state.
 func replay(f *findings, s *State, c Change) *State {
 	e := edit{State: *s}
 	e.Revision = c.Revision

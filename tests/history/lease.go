@@ -5,34 +5,34 @@ import (
 	"time"
 )
 
-// Lease is one lease and what its client was told of it. It may be filled and read at the same time.
+// Lease records one lease and the responses its client received. It is safe for concurrent use.
 type Lease struct {
 	ID  int64
-	TTL time.Duration // as granted; until then as asked for
-	// GrantCall is when it was asked for.
+	TTL time.Duration // the requested TTL, then the granted TTL
+	// GrantCall is the time of the grant request.
 	GrantCall time.Duration
 
 	mu       sync.Mutex
 	granted  Outcome
 	renewals []Renewal
-	revoked  time.Duration // when a revoke was asked for; 0: never
-	// revokedBy is when a revoke was acknowledged; 0: never.
+	revoked  time.Duration // time of the first revoke request; 0 if none
+	// revokedBy is when a revoke was acknowledged, or 0 if none was.
 	revokedBy time.Duration
 	gone      []Gone
-	kept      bool // somebody keeps it alive to the end
+	kept      bool // a client keeps the lease alive until the run ends
 	tried     time.Duration
 }
 
-// Renewal is a keepalive that was acknowledged.
+// Renewal is an acknowledged keepalive.
 type Renewal struct{ Call, Return time.Duration }
 
-// Gone is a sign that the lease is no more.
+// Gone is an observation that the lease no longer exists.
 type Gone struct {
 	At  time.Duration
 	How string
 }
 
-// Granted says how the grant ended, and the TTL that it was granted with.
+// Granted records the outcome of the grant and the granted TTL.
 func (l *Lease) Granted(o Outcome, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,21 +42,22 @@ func (l *Lease) Granted(o Outcome, ttl time.Duration) {
 	}
 }
 
-// Renew adds a keepalive that was acknowledged.
+// Renew records an acknowledged keepalive.
 func (l *Lease) Renew(r Renewal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.renewals = append(l.renewals, r)
 }
 
-// Tried says that a keepalive was on its way until a time, whatever came of it, or the grant.
+// Tried records that a grant or keepalive was in flight until the given time, regardless of its
+// outcome.
 func (l *Lease) Tried(at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.tried = max(l.tried, at)
 }
 
-// Revoke says that a revoke was asked for; nothing that ends the lease from then on is early.
+// Revoke records a revoke request. From then on, the end of the lease does not count as early.
 func (l *Lease) Revoke(call time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,14 +66,14 @@ func (l *Lease) Revoke(call time.Duration) {
 	}
 }
 
-// Revoked says that a revoke was acknowledged: the lease and its keys are gone.
+// Revoked records an acknowledged revoke: the lease and its keys are gone.
 func (l *Lease) Revoked(at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.revokedBy = at
 }
 
-// endsBy is when the lease was gone at the latest, as its client was told; never, if it was not.
+// endsBy returns the time at which a revoke was acknowledged, or never.
 func (l *Lease) endsBy() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,43 +85,44 @@ func (l *Lease) endsBy() time.Duration {
 
 const never = time.Duration(1<<63 - 1)
 
-// Went adds a sign that the lease is no more.
+// Went records an observation that the lease no longer exists.
 func (l *Lease) Went(g Gone) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.gone = append(l.gone, g)
 }
 
-// Keep says that the lease is kept alive to the end, or from now on is not.
+// Keep sets whether the lease is kept alive until the run ends.
 func (l *Lease) Keep(kept bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.kept = kept
 }
 
-// Kept tells whether somebody keeps it alive.
+// Kept reports whether a client keeps the lease alive.
 func (l *Lease) Kept() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.kept
 }
 
-// Renewals counts the keepalives that were acknowledged.
+// Renewals returns the number of acknowledged keepalives.
 func (l *Lease) Renewals() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.renewals)
 }
 
-// CheckLeases says which leases ended before their time. A sign that a lease is no more comes after its end, so that a
-// lease whose sign comes before the TTL has passed since an acknowledged keepalive was sent has ended early for certain.
+// CheckLeases reports leases that expired early. A lease can be observed missing only after it
+// ends, so an observation less than one TTL after an acknowledged keepalive was sent proves an
+// early expiry.
 func CheckLeases(leases []*Lease, r *Resolved, j *Joined) []Violation {
 	f := &findings{check: "lease"}
 	byID := map[int64]*Lease{}
 	for _, l := range leases {
 		byID[l.ID] = l
 	}
-	// A key that was deleted by the end of its lease is a sign too.
+	// The deletion of a lease's keys is also an observation of its end.
 	for _, c := range r.Expired {
 		before, _ := j.At(c.Revision - 1)
 		id := endedLease(before, *c)
@@ -144,7 +146,7 @@ func (l *Lease) check(f *findings) {
 	}
 	first := l.first()
 	if l.revoked != 0 && l.revoked <= first.At {
-		return // its client ended it
+		return // revoked by its client
 	}
 	for _, r := range append([]Renewal{{Call: l.GrantCall}}, l.renewals...) {
 		if first.At < r.Call+l.TTL {
@@ -155,8 +157,9 @@ func (l *Lease) check(f *findings) {
 	}
 }
 
-// CheckLate says which leases lived on for too long. latest gives when one must have been seen to be gone that was renewed last at a time
-// and was seen to be gone first at another; leases that a client revoked, or that nobody saw gone, are not asked about.
+// CheckLate reports leases that expired late. Given a lease's TTL, last renewal and first observed
+// absence, latest returns the deadline for that observation. Leases that were revoked or never
+// observed missing are skipped.
 func CheckLate(leases []*Lease, latest func(ttl, renewed, gone time.Duration) time.Duration) []Violation {
 	f := &findings{check: "late lease"}
 	for _, l := range leases {
@@ -173,7 +176,8 @@ func CheckLate(leases []*Lease, latest func(ttl, renewed, gone time.Duration) ti
 	return f.all
 }
 
-// first is the first sign that the lease is no more; the caller holds the lock, and there is one.
+// first returns the earliest observation that the lease is gone. l.mu must be held and l.gone must
+// not be empty.
 func (l *Lease) first() Gone {
 	first := l.gone[0]
 	for _, g := range l.gone {
@@ -184,7 +188,8 @@ func (l *Lease) first() Gone {
 	return first
 }
 
-// endedLease is the lease whose end a change was: it deleted all keys of one lease and nothing else; 0 if it was none.
+// endedLease returns the ID of the lease whose keys c deleted, if c deleted all of them and changed
+// nothing else. Otherwise it returns 0.
 func endedLease(before *State, c Change) int64 {
 	id := int64(0)
 	for _, e := range c.Events {
