@@ -53,19 +53,19 @@ func leaseRows() []row {
 	return []row{
 		{
 			name: "lease-million", clients: 1000, connections: 20, prepare: many.reset, load: many.load, steps: many.steps, oursOnly: true,
-			about: "renewals of a million leases of 60 s by 1000 clients, each lease every 20 s; one that is lost is an error",
+			about: "1000 clients renew a million 60 s leases, each every 20 s; a lost lease fails the run",
 		},
 		{
 			name: "lease-memory", clients: 1000, connections: 20, load: idleLeasesOf, steps: untilDone(idleLeases),
-			about: "grants of 200,000 leases that stay: bytes_each is by how much the processes grew for each of them, when they are at rest again",
+			about: "grants of 200,000 long-lived leases; bytes_each is the memory growth per lease once idle",
 		},
 		{
 			name: "lease-expiry", clients: 20, connections: 20, prepare: ending.grant, load: patientPuts, steps: ending.steps,
-			about: "puts by 20 clients while 100,000 leases end in the same second: gap_ms is when they are gone, quiet_p99_ms the puts' p99 before",
+			about: "puts by 20 clients while 100,000 leases expire in the same second; gap_ms is the time to revoke them all, quiet_p99_ms the baseline p99",
 		},
 		{
 			name: "lease-takeover", clients: 40, connections: len(nodeNames()), prepare: takeover.reset, load: takeover.load, steps: takeover.steps, threeOnly: true,
-			about: "renewals of 40 leases without pause while an owner of leases is killed (etcd: the leader): gap_ms is the longest time without an answer",
+			about: "continuous renewals of 40 leases while a lease owner is killed (etcd: the leader); gap_ms is the longest time without a response",
 		},
 	}
 }

@@ -65,25 +65,25 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	if err != nil {
 		return s, err
 	}
-	row := set.String("row", "", "regular expression that a row's whole name matches; empty: all rows")
-	systems := set.String("systems", strings.Join(append(systemNames(), floor), ","), "systems to measure, where a row has them")
-	without := set.String("without", "", "processes of the split system that are not started, such as hub1,hub2; such results are not the system's")
-	against := set.String("against", "", "folders with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
-	seconds := set.Float64("seconds", 5, "seconds that are measured in each run")
-	warmup := set.Float64("warmup", 1, "seconds of load before that")
+	row := set.String("row", "", "regular expression that must match a row's whole name (default all rows)")
+	systems := set.String("systems", strings.Join(append(systemNames(), floor), ","), "comma-separated systems to measure, on the rows that support them")
+	without := set.String("without", "", "split-system processes to leave out, such as hub1,hub2; for diagnosis only")
+	against := set.String("against", "", "directories with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
+	seconds := set.Float64("seconds", 5, "measured seconds per run")
+	warmup := set.Float64("warmup", 1, "seconds of load before measurement starts")
 	set.IntVar(&s.runs, "runs", 5, "runs of each row on each system")
-	set.IntVar(&s.connections, "connections", 0, "client connections; 0: as the row says")
-	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "folder of the programs")
-	set.StringVar(&s.data, "data", "", "folder for the servers' data; empty: the system's for temporary files")
-	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "folder on a tmpfs, for the rows whose data does not lie on a disk")
-	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are added")
-	set.StringVar(&s.profileTo, "profile", "", "folder for profiles (processor, allocations) of all servers over the measured time; they cost time themselves")
+	set.IntVar(&s.connections, "connections", 0, "number of client connections (default set by the row)")
+	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "directory that contains the programs")
+	set.StringVar(&s.data, "data", "", "directory for the servers' data (default the temporary directory)")
+	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
+	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are appended")
+	set.StringVar(&s.profileTo, "profile", "", "directory for the servers' CPU and allocation profiles; profiling affects the results")
 	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of CPU time per operation, relative to etcd")
-	set.BoolVar(&s.pin, "pin", true, "pin the servers to one processor and the load to another")
-	set.IntVar(&s.serverCPU, "server-cpu", 0, "processor of the servers")
-	set.IntVar(&s.loadCPU, "load-cpu", 1, "processor of the load")
-	set.BoolVar(&s.list, "list", false, "print the names of the rows and end")
-	set.BoolVar(&s.verbose, "v", false, "print what the servers say")
+	set.BoolVar(&s.pin, "pin", true, "pin the servers to one CPU and the load generator to another")
+	set.IntVar(&s.serverCPU, "server-cpu", 0, "CPU for the servers")
+	set.IntVar(&s.loadCPU, "load-cpu", 1, "CPU for the load generator")
+	set.BoolVar(&s.list, "list", false, "list the rows and exit")
+	set.BoolVar(&s.verbose, "v", false, "print the servers' output")
 	if err := set.Parse(args); err != nil {
 		return s, err
 	}
@@ -106,7 +106,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 
 func (s settings) check() error {
 	if s.runs < 1 || s.measured <= 0 || s.warmup < 0 || s.connections < 0 {
-		return errors.New("-runs and -seconds must be positive, -warmup and -connections not negative")
+		return errors.New("-runs and -seconds must be positive, and -warmup and -connections must not be negative")
 	}
 	for _, name := range s.systems {
 		if _, err := systemNamed(name); err != nil {
@@ -140,7 +140,7 @@ func root() (string, error) {
 			return dir, nil
 		}
 		if parent == dir {
-			return "", errors.New("no go.work here or above: run it inside the repository")
+			return "", errors.New("go.work not found: run bench inside the repository")
 		}
 	}
 }
@@ -166,7 +166,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	}
 	if s.pin {
 		if err := pinSelf(s.loadCPU); err != nil {
-			return fmt.Errorf("pin the load to processor %d (-pin=false measures without): %w", s.loadCPU, err)
+			return fmt.Errorf("pin the load generator to CPU %d (use -pin=false to disable pinning): %w", s.loadCPU, err)
 		}
 	}
 	return compare(ctx, s, chosen, stdout, stderr)
@@ -184,7 +184,7 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 	var possible []row
 	for _, r := range chosen {
 		if r.tmpfs && !isTmpfs(s.tmpfs) {
-			_, _ = fmt.Fprintf(stdout, "%-24s left out: %s is no tmpfs (-tmpfs=FOLDER names one)\n", r.name, s.tmpfs)
+			_, _ = fmt.Fprintf(stdout, "%-24s skipped: %s is not a tmpfs (set -tmpfs=DIR)\n", r.name, s.tmpfs)
 			continue
 		}
 		possible = append(possible, r)

@@ -128,13 +128,13 @@ func millionRows() []row {
 			prepare: fill, load: closedLoop(rangeMany), freshPeak: true,
 		},
 		{
-			name: "rangestream-million", about: "a million keys of 256 bytes as one stream, one client; rss is the peak while it reads",
+			name: "rangestream-million", about: "a million keys of 256 bytes as one stream, one client; rss is the peak during the read",
 			clients: 1, connections: 1, prepare: fillMany(million, million), load: closedLoop(streamMillion), steps: whole, freshPeak: true,
 		},
 		{
 			name: "memory-million", clients: 1, connections: loadClients, prepare: fillMany(million, million), load: idle, steps: restart,
-			about: "a million keys of 256 bytes: loaded_mb is what all processes hold then, start_ms the time from starting a node that was killed " +
-				"to its first answer, and started_mb that node's peak until then",
+			about: "a million keys of 256 bytes; loaded_mb is the memory of all processes, start_ms the time from restarting a killed node " +
+				"to its first response, and started_mb that node's peak memory during startup",
 		},
 	}
 	puts := func(ctx context.Context, t *target, clients int, m *meter) error {
@@ -149,13 +149,13 @@ func millionRows() []row {
 		{"put-defragment-million", "while each node is defragmented once", fillMany(million, keys), besideQuiet(defragmentAll)},
 		{"put-snapshot-million", "while each endpoint streams a snapshot once", fillMany(million, keys), besideQuiet(saveAll)},
 		{
-			"put-watch-past-million", "while 100 watches, each of a key of its own, read a million revisions from the first on",
+			"put-watch-past-million", "while 100 watches, each on its own key, read a million revisions of history",
 			fillOneByOne, besideQuietOften(watchThePast),
 		},
 	} {
 		rows = append(rows, row{
 			name: r.name, clients: 20, connections: 20, prepare: r.prepare, load: puts, steps: r.steps,
-			about: "puts of 256 bytes, 20 clients, " + r.about + "; quiet_p99_ms is what it was before, and x_quiet how many times that it has become",
+			about: "puts of 256 bytes, 20 clients, " + r.about + "; quiet_p99_ms is the baseline p99, and x_quiet the factor by which it grew",
 		})
 	}
 	return rows

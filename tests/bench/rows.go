@@ -42,7 +42,7 @@ func rows() []row {
 			place: atLeader, load: puts,
 		},
 		{
-			name: "put-1-tmpfs", about: "the same, with the servers' data on a tmpfs: no disk is the limit", clients: 1, connections: 1,
+			name: "put-1-tmpfs", about: "the same, with the servers' data on a tmpfs, so that the disk is not the bottleneck", clients: 1, connections: 1,
 			place: atLeader, tmpfs: true, load: puts,
 		},
 		{name: "put-100", about: "puts of 256 bytes, 100 clients", clients: 100, connections: 20, load: puts},
@@ -66,9 +66,9 @@ func rows() []row {
 		load        load
 	}{
 		{"put-history", "puts of 256 bytes, 20 clients, over 50,000 revisions", puts},
-		{"put-compact", "the same, while everything is compacted again and again", beside(puts, compactAll)},
-		{"put-defragment", "the same, while each node is defragmented again and again", beside(puts, defragmentAll)},
-		{"put-snapshot", "the same, while one endpoint after the other streams a snapshot to an operator", beside(puts, saveAll)},
+		{"put-compact", "the same, while everything is compacted repeatedly", beside(puts, compactAll)},
+		{"put-defragment", "the same, while each node is defragmented repeatedly", beside(puts, defragmentAll)},
+		{"put-snapshot", "the same, while each endpoint in turn streams a snapshot", beside(puts, saveAll)},
 	} {
 		three = append(three, row{name: r.name, about: r.about, clients: 20, connections: 20, prepare: history, load: r.load})
 	}
@@ -76,13 +76,13 @@ func rows() []row {
 	three = append(three,
 		row{
 			name: "put-catchup", clients: 100, connections: 20, prepare: history, load: puts, steps: catchUp,
-			about: "puts of 256 bytes, 100 clients, over 50,000 revisions, while a follower that was killed gets a snapshot: " +
-				"from its start until it is level; no client uses it, all logs are short",
+			about: "puts of 256 bytes, 100 clients, over 50,000 revisions, while a restarted follower receives a snapshot; " +
+				"measured until it has caught up, with short logs and no clients on that follower",
 			place: besideAMember, args: shortLogs(), threeOnly: true,
 		},
 		row{
 			name: "failover", clients: 1, connections: len(nodeNames()), load: retrying, steps: failovers, threeOnly: true,
-			about: "one client that writes and tries again without pause, while the leader is killed some times: " +
+			about: "one client that writes and retries continuously while the leader is killed repeatedly; " +
 				"gap_ms is the longest time between two acknowledged writes",
 		})
 	three = append(three, leaseRows()...)

@@ -107,7 +107,7 @@ func writeTable(w io.Writer, results []result) {
 		g.writeRatios(table, columns, base, resultsOf(results, base, g.system))
 	}
 	_ = table.Flush()
-	_, _ = fmt.Fprintln(w, "median [least..most] of the runs; x: the ratio of the medians [least..most of the ratios run by run]")
+	_, _ = fmt.Fprintln(w, "median [min..max] of the runs; x: ratio of the medians [min..max of the per-run ratios]")
 }
 
 // group holds the results of one row on one system.

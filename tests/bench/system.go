@@ -55,7 +55,7 @@ func systemNamed(name string) (system, error) {
 		self, err := os.Executable()
 		return floorSystem(self), err
 	default:
-		return system{}, fmt.Errorf("unknown system %q: there are %s", name, strings.Join(append(systemNames(), floor), ", "))
+		return system{}, fmt.Errorf("unknown system %q: choose from %s", name, strings.Join(append(systemNames(), floor), ", "))
 	}
 }
 
@@ -72,7 +72,7 @@ func checkPrograms(s settings, chosen []row) error {
 			for _, process := range slices.Concat(sys.layout(s, r, "", runner.DefaultPorts()).Tiers...) {
 				if _, err := os.Stat(process.Path); err != nil && !seen[process.Path] {
 					seen[process.Path] = true
-					errs = append(errs, fmt.Errorf("%s needs a program that is not built (make build), or leave it out with -systems: %w", name, err))
+					errs = append(errs, fmt.Errorf("%s needs a program that is not built; run make build or exclude the system with -systems: %w", name, err))
 				}
 			}
 		}

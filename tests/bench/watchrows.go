@@ -33,7 +33,7 @@ func watchRows() []row {
 	const withStopped = "the same with 1000 watch streams on that key whose clients have stopped reading"
 	return []row{
 		{
-			name: "watch-1000", about: "deliveries of one key's events to 1000 streams, one put after the other", clients: 1000,
+			name: "watch-1000", about: "deliveries of one key's events to 1000 streams, one put at a time", clients: 1000,
 			connections: 20, load: watchers, floor: true,
 		},
 		{
@@ -41,36 +41,36 @@ func watchRows() []row {
 			floor: true, threeOnly: true,
 		},
 		{
-			name: "watch-progress", about: "a put of another key, then from one progress request to the notice of that revision; one client",
+			name: "watch-progress", about: "latency from a progress request to its notification, after a put to an unwatched key; one client",
 			clients: 1, connections: 1, load: askForProgress, threeOnly: true,
 		},
-		watched("put-watched-0", "", "puts of 256 bytes, 100 clients, that nobody watches", puts, 0, keyAt),
-		watched("put-watched-1000", "put-watched-0", "the same beside 1000 watch streams, one on each of as many of the keys", puts, 1000, keyAt),
-		watched("put-watched-10000", "put-watched-0", "the same beside 10,000, one on each key", puts, 10_000, keyAt),
-		watched("put-watched-others-1000", "put-watched-0", "the same beside 1000 on keys that nobody writes", puts, 1000, otherKeyAt),
-		watched("put-watched-others-10000", "put-watched-0", "the same beside 10,000 on keys that nobody writes", puts, 10_000, otherKeyAt),
-		watched("put-steady-0", "", fmt.Sprintf("%d puts a second that nobody watches: what the nodes take for a put can be compared, "+
-			"where in a closed loop fewer puts share each round when they are slower", perSecond), steady, 0, keyAt),
-		watched("put-steady-10000", "put-steady-0", "the same beside 10,000 watch streams, one on each key", steady, 10_000, keyAt),
-		watched("put-steady-others-10000", "put-steady-0", "the same beside 10,000 on keys that nobody writes", steady, 10_000, otherKeyAt),
-		slow("put-slow-0", "", "puts of 256 bytes, 20 clients, beside one key with 256 KiB, written 10 times a second, that nobody watches", puts, 20, 0),
+		watched("put-watched-0", "", "puts of 256 bytes, 100 clients, no watches", puts, 0, keyAt),
+		watched("put-watched-1000", "put-watched-0", "the same with 1000 watch streams, each on a different key", puts, 1000, keyAt),
+		watched("put-watched-10000", "put-watched-0", "the same with 10,000 watch streams, one on each key", puts, 10_000, keyAt),
+		watched("put-watched-others-1000", "put-watched-0", "the same with 1000 watch streams on unwritten keys", puts, 1000, otherKeyAt),
+		watched("put-watched-others-10000", "put-watched-0", "the same with 10,000 watch streams on unwritten keys", puts, 10_000, otherKeyAt),
+		watched("put-steady-0", "", fmt.Sprintf("%d puts per second, no watches; the fixed rate makes node CPU per put comparable, "+
+			"whereas in a closed loop slower puts form smaller batches", perSecond), steady, 0, keyAt),
+		watched("put-steady-10000", "put-steady-0", "the same with 10,000 watch streams, one on each key", steady, 10_000, keyAt),
+		watched("put-steady-others-10000", "put-steady-0", "the same with 10,000 watch streams on unwritten keys", steady, 10_000, otherKeyAt),
+		slow("put-slow-0", "", "puts of 256 bytes, 20 clients, while an unwatched 256 KiB key is written 10 times per second", puts, 20, 0),
 		slow("put-slow-1000", "put-slow-0", withStopped, puts, 20, 1000),
-		slow("watch-slow-0", "", "deliveries to 100 streams, beside the same key with 256 KiB that nobody watches", watchers, 100, 0),
+		slow("watch-slow-0", "", "deliveries to 100 streams, while the same unwatched 256 KiB key is written", watchers, 100, 0),
 		slow("watch-slow-1000", "watch-slow-0", withStopped, watchers, 100, 1000),
 		{
 			name: "put-watch-past", clients: 20, connections: 20, prepare: history, load: beside(puts, eachSecond(watchThePast)), threeOnly: true,
-			about: "puts of 256 bytes, 20 clients, over 50,000 revisions, while 100 watches a second come and read them from the first on",
+			about: "puts of 256 bytes, 20 clients, over 50,000 revisions, while 100 new watches per second read the whole history",
 		},
 		{
 			name: "idle-streams", clients: idleStreams, connections: 20, prepare: warmedUp(1000, 1), load: idling(1), steps: untilDone(idleStreams),
 			threeOnly: true,
-			about:     "10,000 watch streams are opened, with one watch each: bytes_each is by how much the processes grew for each, when they are at rest again",
+			about:     "10,000 streams with one watch each; bytes_each is the memory growth per stream once idle",
 		},
 		{
 			name: "idle-watches", clients: manyWatched, connections: 20, prepare: warmedUp(manyWatched, 50), load: idling(idleWatches),
 			steps:     untilDone(manyWatched * idleWatches),
 			threeOnly: true,
-			about:     "1000 watches are created on each of 100 streams: bytes_each is for each watch",
+			about:     "100 streams with 1000 watches each; bytes_each is the memory growth per watch",
 		},
 	}
 }
