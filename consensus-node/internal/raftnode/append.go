@@ -41,24 +41,23 @@ func startAppender(n *Node) *appender {
 	return a
 }
 
-// runAppend writes the log until the node stops. All queued work is written as one group with at
+// run writes the log until the node stops. All queued work is written as one group with at
 // most one sync.
-func (n *Node) runAppend() error {
-	a := startAppender(n)
-	quiet := time.NewTimer(n.cfg.ConfirmAfter) // armed at startup too, to confirm the existing log
+func (a *appender) run() error {
+	quiet := time.NewTimer(a.n.cfg.ConfirmAfter) // armed at startup too, to confirm the existing log
 	defer quiet.Stop()
 	for {
 		select {
-		case <-n.ctx.Done():
+		case <-a.n.ctx.Done():
 			return nil
-		case w := <-n.appendQ:
+		case w := <-a.n.appendQ:
 			a.yield(w)
 			if err := a.round(w); err != nil {
 				return err
 			}
-			quiet.Reset(n.cfg.ConfirmAfter)
+			quiet.Reset(a.n.cfg.ConfirmAfter)
 		case <-quiet.C:
-			if err := n.cfg.Log.Confirm(); err != nil {
+			if err := a.n.cfg.Log.Confirm(); err != nil {
 				return err
 			}
 		}
@@ -99,7 +98,7 @@ func (a *appender) round(w appendWork) error {
 			return err
 		}
 		if install != nil {
-			if err := a.n.awaitInstall(install); err != nil {
+			if err := a.awaitInstall(install); err != nil {
 				return err
 			}
 			if err := a.installed(w.msg); err != nil {
@@ -130,7 +129,7 @@ func (a *appender) take(w appendWork) (*installWork, error) {
 		if err := a.write(); err != nil {
 			return nil, err
 		}
-		return a.n.installSnapshot(m.GetSnapshot().GetMetadata(), w.snapshot)
+		return a.installSnapshot(m.GetSnapshot().GetMetadata(), w.snapshot)
 	}
 	if len(m.GetEntries()) > 0 && !a.joins(m.GetEntries()) {
 		if err := a.put(false); err != nil {
@@ -186,7 +185,7 @@ func (a *appender) write() error {
 	}
 	responses := a.responses
 	a.responses = nil
-	a.n.deliver(responses, &a.sentAcks)
+	a.deliver(responses)
 	return nil
 }
 
@@ -258,20 +257,20 @@ func mergeable(m *raftpb.Message) bool {
 }
 
 // deliver passes local responses to the loop and the others to the transport.
-func (n *Node) deliver(msgs []*raftpb.Message, sentAcks *acknowledged) {
+func (a *appender) deliver(msgs []*raftpb.Message) {
 	var own, others []*raftpb.Message
 	for _, m := range msgs {
-		if m.GetTo() == n.cfg.ID {
+		if m.GetTo() == a.n.cfg.ID {
 			own = append(own, m)
 		} else {
 			others = append(others, m)
 		}
 	}
-	if others = sentAcks.news(others); len(others) > 0 {
-		n.markEager(others)
-		n.transport.Send(others)
+	if others = a.sentAcks.news(others); len(others) > 0 {
+		a.markEager(others)
+		a.n.transport.Send(others)
 	}
-	n.giveLoop(own)
+	a.n.giveLoop(own)
 }
 
 func (n *Node) giveLoop(msgs []*raftpb.Message) {

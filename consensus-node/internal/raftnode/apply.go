@@ -24,14 +24,20 @@ type installWork struct {
 	began time.Time
 }
 
-// runApply feeds the state machine until the node stops.
-func (n *Node) runApply() error {
+// applyLoop drives the Applier. The apply goroutine owns it.
+type applyLoop struct {
+	n         *Node
+	confState *raftpb.ConfState // as of the last applied change
+}
+
+// run feeds the state machine until the node stops.
+func (a *applyLoop) run() error {
 	for {
 		select {
-		case <-n.ctx.Done():
+		case <-a.n.ctx.Done():
 			return nil
-		case w := <-n.applyQ:
-			if err := n.apply(w); err != nil {
+		case w := <-a.n.applyQ:
+			if err := a.apply(w); err != nil {
 				return err
 			}
 		}
@@ -39,38 +45,38 @@ func (n *Node) runApply() error {
 }
 
 // apply processes one work item.
-func (n *Node) apply(w applyWork) error {
+func (a *applyLoop) apply(w applyWork) error {
 	if w.install != nil {
-		return n.replaceState(w.install)
+		return a.replaceState(w.install)
 	}
-	return n.applyEntries(w.msg)
+	return a.applyEntries(w.msg)
 }
 
-func (n *Node) applyEntries(m *raftpb.Message) error {
+func (a *applyLoop) applyEntries(m *raftpb.Message) error {
 	entries := m.GetEntries()
 	last := entries[len(entries)-1]
-	if err := n.applier.Apply(entries); err != nil {
+	if err := a.n.applier.Apply(entries); err != nil {
 		return fmt.Errorf("entries %d to %d: %w", entries[0].GetIndex(), last.GetIndex(), err)
 	}
-	n.noteApplied(last.GetIndex(), last.GetTerm())
-	n.giveLoop(m.GetResponses())
+	a.noteApplied(last.GetIndex(), last.GetTerm())
+	a.n.giveLoop(m.GetResponses())
 	return nil
 }
 
-func (n *Node) replaceState(w *installWork) error {
-	if err := n.applier.InstallSnapshot(n.ctx, w.meta, w.path); err != nil {
+func (a *applyLoop) replaceState(w *installWork) error {
+	if err := a.n.applier.InstallSnapshot(a.n.ctx, w.meta, w.path); err != nil {
 		return fmt.Errorf("install the snapshot of index %d: %w", w.meta.GetIndex(), err)
 	}
-	n.confState = w.meta.GetConfState()
-	n.noteApplied(w.meta.GetIndex(), w.meta.GetTerm())
-	n.cfg.Logger.Info("snapshot installed", "index", w.meta.GetIndex(), "term", w.meta.GetTerm(), "took", time.Since(w.began).String())
+	a.confState = w.meta.GetConfState()
+	a.noteApplied(w.meta.GetIndex(), w.meta.GetTerm())
+	a.n.cfg.Logger.Info("snapshot installed", "index", w.meta.GetIndex(), "term", w.meta.GetTerm(), "took", time.Since(w.began).String())
 	close(w.done)
 	return nil
 }
 
-func (n *Node) noteApplied(index, term uint64) {
-	n.storage.setApplied(index, term, n.confState)
-	n.status.applied.Store(index)
+func (a *applyLoop) noteApplied(index, term uint64) {
+	a.n.storage.setApplied(index, term, a.confState)
+	a.n.status.applied.Store(index)
 }
 
 // ApplyConfChange applies a committed membership change to Raft. The Applier calls it from within
@@ -78,11 +84,15 @@ func (n *Node) noteApplied(index, term uint64) {
 // as the entry. Apply must propagate [ErrStopped]. Any other error means that the change is invalid
 // for the current membership and has no effect; every member gets the same result.
 func (n *Node) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
+	return n.applyLoop.applyConfChange(cc)
+}
+
+func (a *applyLoop) applyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
 	var cs *raftpb.ConfState
 	var refused error
-	err := n.do(context.Background(), func() {
-		if cs, refused = ApplyConfChange(n.raw, cc); refused == nil {
-			n.setMembers(cs)
+	err := a.n.do(context.Background(), func() {
+		if cs, refused = ApplyConfChange(a.n.loop.raw, cc); refused == nil {
+			a.n.loop.setMembers(cs)
 		}
 	})
 	if err != nil {
@@ -91,7 +101,7 @@ func (n *Node) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error)
 	if refused != nil {
 		return nil, refused
 	}
-	n.confState = cs
+	a.confState = cs
 	return cs, nil
 }
 

@@ -30,17 +30,17 @@ type catchUp struct {
 // followCatchUps stops retaining the log for members that are within the normal retention, have
 // timed out, or have become inactive. Raft limits the entries in flight to a member, so the unsent
 // ones must be retained or the member would immediately need another snapshot.
-func (n *Node) followCatchUps() {
-	if len(n.loop.catchUps) == 0 {
+func (s *snapshotSends) followCatchUps() {
+	if len(s.catchUps) == 0 {
 		return
 	}
-	applied := n.status.applied.Load()
-	kept := max(n.storage.above(n.cfg.LogBytesKept/2), applied-min(applied, n.cfg.CatchUpEntries))
-	peers := n.peers()
-	for id, c := range n.loop.catchUps {
-		c = c.tick(applied, peers[id], n.catchUpTicks())
-		if n.loop.catchUps[id] = c; c.index >= kept || c.ticks <= 0 || c.still > 2*n.cfg.ElectionTicks {
-			delete(n.loop.catchUps, id)
+	applied := s.n.status.applied.Load()
+	kept := max(s.n.storage.above(s.n.cfg.LogBytesKept/2), applied-min(applied, s.n.cfg.CatchUpEntries))
+	peers := s.l.peers()
+	for id, c := range s.catchUps {
+		c = c.tick(applied, peers[id], s.catchUpTicks())
+		if s.catchUps[id] = c; c.index >= kept || c.ticks <= 0 || c.still > 2*s.n.cfg.ElectionTicks {
+			delete(s.catchUps, id)
 		}
 	}
 }
@@ -59,63 +59,63 @@ func (c catchUp) tick(applied uint64, peer Peer, most int) catchUp {
 	return c
 }
 
-func (n *Node) catchUpTicks() int { return int(catchUpMax / n.cfg.Tick) }
+func (s *snapshotSends) catchUpTicks() int { return int(catchUpMax / s.n.cfg.Tick) }
 
 // followMembers, on a leader, records the highest committed index that every member has, including
 // learners. Heartbeats carry it to the followers.
-func (n *Node) followMembers() {
-	if n.loop.state != raft.StateLeader {
+func (l *loop) followMembers() {
+	if l.state != raft.StateLeader {
 		return
 	}
-	n.loop.everywhere = n.loop.commit
-	n.raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
-		n.loop.everywhere = min(n.loop.everywhere, p.Match)
+	l.everywhere = l.commit
+	l.raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
+		l.everywhere = min(l.everywhere, p.Match)
 	})
 }
 
 // cutLog truncates entries that every member has or that are far enough behind the applied index.
 // It never truncates beyond the database's durable index. Within the log size limit, it also keeps
 // the entries that follow a snapshot being sent, until the receiver has caught up.
-func (n *Node) cutLog() {
-	if n.storageBusy() || n.loop.incoming != nil {
+func (l *loop) cutLog() {
+	if l.storageBusy() || l.incoming != nil {
 		return
 	}
-	n.followMembers()
-	n.followCatchUps()
-	index, _, bytes := n.storage.extent()
-	if target := n.cutTarget(index, bytes); target > index {
-		mark := n.storage.cut(target)
-		n.appendQ <- appendWork{cut: &mark} // does not block: storageBusy was false
+	l.followMembers()
+	l.sends.followCatchUps()
+	index, _, bytes := l.n.storage.extent()
+	if target := l.cutTarget(index, bytes); target > index {
+		mark := l.n.storage.cut(target)
+		l.n.appendQ <- appendWork{cut: &mark} // does not block: storageBusy was false
 	}
 }
 
 // cutTarget returns the index up to which the log should be truncated, given the index before its
 // first entry and its size.
-func (n *Node) cutTarget(mark, bytes uint64) uint64 {
-	applied := n.status.applied.Load()
+func (l *loop) cutTarget(mark, bytes uint64) uint64 {
+	applied := l.n.status.applied.Load()
 	target := uint64(0)
-	if applied > mark && applied-mark >= n.cfg.SnapshotCount+n.cfg.CatchUpEntries {
-		target = applied - n.cfg.CatchUpEntries
+	if applied > mark && applied-mark >= l.n.cfg.SnapshotCount+l.n.cfg.CatchUpEntries {
+		target = applied - l.n.cfg.CatchUpEntries
 	}
-	if needless := min(n.loop.everywhere, n.applier.Durable()); n.storage.exceeds(needless, n.cfg.LogBytesKept/needlessShare) {
+	if needless := min(l.everywhere, l.n.applier.Durable()); l.n.storage.exceeds(needless, l.n.cfg.LogBytesKept/needlessShare) {
 		target = max(target, needless)
 	}
 	held := uint64(nothingHeld)
-	for _, index := range n.loop.sending {
+	for _, index := range l.sends.sending {
 		held = min(held, index)
 	}
-	for _, c := range n.loop.catchUps {
+	for _, c := range l.sends.catchUps {
 		held = min(held, c.index)
 	}
-	bound := n.cfg.LogBytesKept
+	bound := l.n.cfg.LogBytesKept
 	if held < nothingHeld {
-		bound = n.cfg.LogBytesMax
-		if n.loop.again {
+		bound = l.n.cfg.LogBytesMax
+		if l.sends.again {
 			bound *= againShare
 		}
 	}
 	if bytes > bound {
-		target = max(target, n.storage.above(bound/2))
+		target = max(target, l.n.storage.above(bound/2))
 	} else {
 		target = min(target, held)
 	}
@@ -123,7 +123,7 @@ func (n *Node) cutTarget(mark, bytes uint64) uint64 {
 		return target
 	}
 	// Raft may still read entries that it does not yet know to be applied.
-	return min(target, n.raw.BasicStatus().Applied, n.applier.Durable())
+	return min(target, l.raw.BasicStatus().Applied, l.n.applier.Durable())
 }
 
 // LogBegins returns the index before the first entry in the log. A member that is behind this index

@@ -47,11 +47,11 @@ func TestCutTarget(t *testing.T) {
 			require.NoError(t, err)
 			n.applier = state
 			if tc.sending != nil {
-				n.loop.sending = tc.sending
+				n.loop.sends.sending = tc.sending
 			}
 			n.loop.everywhere = tc.everywhere
 			mark, _, bytes := n.storage.extent()
-			require.Equal(t, tc.want, n.cutTarget(mark, bytes))
+			require.Equal(t, tc.want, n.loop.cutTarget(mark, bytes))
 		})
 	}
 }

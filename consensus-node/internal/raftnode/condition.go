@@ -53,6 +53,9 @@ type sharedCondition struct {
 
 // conditions is the loop's knowledge of its own condition and, on a leader, of its peers'.
 type conditions struct {
+	n *Node
+	l *loop
+
 	lowTicks         int  // since this member became low on space
 	leaderlessTicks  int  // since a leader was last known
 	leaderRestricted bool // as of the leader's last heartbeat
@@ -97,45 +100,44 @@ func (n *Node) lowSpace() bool {
 }
 
 // paused reports whether this member has stopped accepting entries for lack of space.
-func (n *Node) paused() bool { return n.loop.conditions.lowTicks >= pauseAfterTicks }
+func (c *conditions) paused() bool { return c.lowTicks >= pauseAfterTicks }
 
 // admits notes the flags in a peer's message and reports whether raft may see the message.
-func (n *Node) admits(m *raftpb.Message) bool {
-	c := &n.loop.conditions
+func (c *conditions) admits(m *raftpb.Message) bool {
 	switch m.GetType() { //nolint:exhaustive // other messages do not depend on the condition
 	case raftpb.MsgHeartbeat:
-		if m.GetTerm() >= n.loop.term {
+		if m.GetTerm() >= c.l.term {
 			c.leaderRestricted = m.GetLogTerm()&flagRestricted != 0
 		}
 	case raftpb.MsgHeartbeatResp:
-		if n.loop.state == raft.StateLeader && m.GetTerm() == n.loop.term {
+		if c.l.state == raft.StateLeader && m.GetTerm() == c.l.term {
 			c.note(m.GetFrom(), m.GetIndex())
 		}
 	case raftpb.MsgTimeoutNow:
-		return n.Fault() == nil
+		return c.n.Fault() == nil
 	case raftpb.MsgApp:
-		return n.admitsEntries(m.GetEntries())
+		return c.admitsEntries(m.GetEntries())
 	}
 	return true
 }
 
 // admitsEntries reports whether an append from the leader may be accepted, and charges it to the
 // headroom.
-func (n *Node) admitsEntries(entries []*raftpb.Entry) bool {
-	own := n.condition.own.Load()
+func (c *conditions) admitsEntries(entries []*raftpb.Entry) bool {
+	own := c.n.condition.own.Load()
 	if own == nil || !own.LowSpace && own.HeadroomBytes == 0 {
 		return true
 	}
-	if own.LowSpace && n.paused() && !n.loop.conditions.leaderRestricted {
+	if own.LowSpace && c.paused() && !c.leaderRestricted {
 		return false
 	}
-	bytes, left := storedBytes(entries), n.condition.headroom.Load()
+	bytes, left := storedBytes(entries), c.n.condition.headroom.Load()
 	// A healthy member must make progress even if one message exceeds all of its headroom.
 	first := !own.LowSpace && left == own.HeadroomBytes
 	if bytes > max(left, 0) && !first {
 		return false
 	}
-	n.condition.headroom.Add(-bytes)
+	c.n.condition.headroom.Add(-bytes)
 	return true
 }
 
@@ -171,68 +173,64 @@ func (c *conditions) spaceRegained() <-chan struct{} {
 }
 
 // releases adds this member's flags to a message for a peer and reports whether it may be sent.
-func (n *Node) releases(m *raftpb.Message) bool {
-	c := &n.loop.conditions
+func (c *conditions) releases(m *raftpb.Message) bool {
 	switch m.GetType() { //nolint:exhaustive // other messages do not depend on the condition
 	case raftpb.MsgHeartbeat:
-		if n.WritesRestricted() {
+		if c.n.WritesRestricted() {
 			m.LogTerm = new(uint64(flagRestricted))
 		}
 	case raftpb.MsgHeartbeatResp:
-		if n.paused() {
+		if c.paused() {
 			m.Index = new(uint64(flagFaulty | flagLowSpace))
-		} else if n.Fault() != nil {
+		} else if c.n.Fault() != nil {
 			m.Index = new(uint64(flagFaulty))
 		}
 	case raftpb.MsgPreVote:
-		return n.Fault() == nil || c.leaderlessTicks > campaignAfterTimeouts*n.cfg.ElectionTicks
+		return c.n.Fault() == nil || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
 	case raftpb.MsgApp: // a paused peer would drop it
-		return !c.has(m.GetTo(), flagLowSpace) || n.WritesRestricted()
+		return !c.has(m.GetTo(), flagLowSpace) || c.n.WritesRestricted()
 	}
 	return true
 }
 
-// tickCondition is called at each tick.
-func (n *Node) tickCondition() {
-	l, c := &n.loop, &n.loop.conditions
-	if c.lowTicks++; !n.lowSpace() {
+// tick advances the counters and, on a leader, acts on the known conditions.
+func (c *conditions) tick() {
+	if c.lowTicks++; !c.n.lowSpace() {
 		c.lowTicks = 0
 	}
-	if c.leaderlessTicks++; l.leader != 0 {
+	if c.leaderlessTicks++; c.l.leader != 0 {
 		c.leaderlessTicks = 0
 	}
-	if l.state != raft.StateLeader {
+	if c.l.state != raft.StateLeader {
 		return
 	}
 	c.leadTicks++
-	n.updateRestriction()
-	if c.has(n.raw.BasicStatus().LeadTransferee, flagFaulty) {
-		n.raw.TransferLeader(n.cfg.ID) // aborts the transfer, which that member would ignore
+	c.updateRestriction()
+	if c.has(c.l.raw.BasicStatus().LeadTransferee, flagFaulty) {
+		c.l.raw.TransferLeader(c.n.cfg.ID) // aborts the transfer, which that member would ignore
 	}
-	if n.Fault() != nil {
-		n.stepDown()
+	if c.n.Fault() != nil {
+		c.stepDown()
 	}
 }
 
-// forgetPeerConditions is called when this node does not lead.
-func (n *Node) forgetPeerConditions() {
-	c := &n.loop.conditions
+// forgetPeers is called when this node does not lead.
+func (c *conditions) forgetPeers() {
 	c.leadTicks, c.nextHandOver, c.reports = 0, 0, nil
-	n.condition.restricted.Store(false)
-	n.condition.restrictedIfLow.Store(false)
+	c.n.condition.restricted.Store(false)
+	c.n.condition.restrictedIfLow.Store(false)
 }
 
 // lacksSpace reports whether this leader cannot commit without a member that is low on space.
-func (n *Node) lacksSpace(selfLow bool) bool {
-	c := &n.loop.conditions
+func (c *conditions) lacksSpace(selfLow bool) bool {
 	low, spacious, healthyPeers := 0, 0, 0
-	for _, id := range n.loop.voters {
+	for _, id := range c.l.voters {
 		switch r := c.reports[id]; {
-		case id == n.cfg.ID && selfLow:
+		case id == c.n.cfg.ID && selfLow:
 			low++
-		case id == n.cfg.ID:
+		case id == c.n.cfg.ID:
 			spacious++
-		case c.leadTicks-r.at > n.cfg.ElectionTicks: // unreachable
+		case c.leadTicks-r.at > c.n.cfg.ElectionTicks: // unreachable
 		case r.flags&flagLowSpace != 0:
 			low++
 		default:
@@ -242,38 +240,37 @@ func (n *Node) lacksSpace(selfLow bool) bool {
 			}
 		}
 	}
-	return low > 0 && spacious <= len(n.loop.voters)/2 || selfLow && healthyPeers == 0
+	return low > 0 && spacious <= len(c.l.voters)/2 || selfLow && healthyPeers == 0
 }
 
 // updateRestriction decides whether this leader restricts writes.
-func (n *Node) updateRestriction() {
-	restricted := n.lacksSpace(n.lowSpace())
-	n.condition.restrictedIfLow.Store(n.lacksSpace(true))
-	switch was := n.condition.restricted.Swap(restricted); {
+func (c *conditions) updateRestriction() {
+	restricted := c.lacksSpace(c.n.lowSpace())
+	c.n.condition.restrictedIfLow.Store(c.lacksSpace(true))
+	switch was := c.n.condition.restricted.Swap(restricted); {
 	case restricted && !was:
-		n.cfg.Logger.Warn("no quorum of members has disk space: writes that need space are refused until space is freed")
+		c.n.cfg.Logger.Warn("no quorum of members has disk space: writes that need space are refused until space is freed")
 	case was && !restricted:
-		n.cfg.Logger.Info("writes are no longer refused for lack of disk space")
+		c.n.cfg.Logger.Info("writes are no longer refused for lack of disk space")
 	}
 }
 
 // stepDown hands leadership to a voter that has reported itself healthy and holds all that is
 // committed. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
-func (n *Node) stepDown() {
-	c := &n.loop.conditions
-	if c.leadTicks < c.nextHandOver || n.raw.BasicStatus().LeadTransferee != 0 {
+func (c *conditions) stepDown() {
+	if c.leadTicks < c.nextHandOver || c.l.raw.BasicStatus().LeadTransferee != 0 {
 		return
 	}
-	peers := n.peers()
-	for _, id := range n.loop.voters {
+	peers := c.l.peers()
+	for _, id := range c.l.voters {
 		r, reported := c.reports[id]
 		p := peers[id]
-		if !reported || r.flags&flagFaulty != 0 || !p.Active || p.State != tracker.StateReplicate || p.Match < n.loop.commit {
+		if !reported || r.flags&flagFaulty != 0 || !p.Active || p.State != tracker.StateReplicate || p.Match < c.l.commit {
 			continue
 		}
-		n.cfg.Logger.Warn("this member is unhealthy: transferring leadership", "member", fmt.Sprintf("%x", id), "cause", n.Fault())
-		n.raw.TransferLeader(id)
-		c.nextHandOver = c.leadTicks + 2*n.cfg.ElectionTicks
+		c.n.cfg.Logger.Warn("this member is unhealthy: transferring leadership", "member", fmt.Sprintf("%x", id), "cause", c.n.Fault())
+		c.l.raw.TransferLeader(id)
+		c.nextHandOver = c.leadTicks + 2*c.n.cfg.ElectionTicks
 		return
 	}
 }

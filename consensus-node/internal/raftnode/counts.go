@@ -36,9 +36,8 @@ func (n *Node) countRead(err error) error {
 }
 
 // countHeartbeat counts late heartbeats. It is called when heartbeats are sent.
-func (n *Node) countHeartbeat() {
-	l := &n.loop
-	if n.cfg.Ticks != nil || n.stepper != nil {
+func (l *loop) countHeartbeat() {
+	if l.n.cfg.Ticks != nil || l.n.stepper != nil {
 		return // ticks are not driven by real time
 	}
 	if l.state != raft.StateLeader {
@@ -46,8 +45,8 @@ func (n *Node) countHeartbeat() {
 		return
 	}
 	now := time.Now()
-	if !l.heartbeat.IsZero() && now.Sub(l.heartbeat) > 2*n.cfg.Tick {
-		n.counters.lateHeartbeats.Add(uint64(l.others))
+	if !l.heartbeat.IsZero() && now.Sub(l.heartbeat) > 2*l.n.cfg.Tick {
+		l.n.counters.lateHeartbeats.Add(uint64(l.others))
 	}
 	l.heartbeat = now
 }

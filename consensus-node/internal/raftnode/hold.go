@@ -14,6 +14,9 @@ import (
 // per request of a single writer. A notification is sent alone after Config.CommitHold, or at the next
 // tick. It is owned by the loop.
 type held struct {
+	n *Node
+	l *loop
+
 	byMember map[uint64]*raftpb.Message
 	timer    *time.Timer
 	// beaten is the commit index in the last heartbeat to each member, capped at its known log.
@@ -26,8 +29,8 @@ type held struct {
 var eagerMark = []byte("eager") //nolint:gochecknoglobals // a constant
 
 // markEager flags the acknowledgements among msgs if this member wants commits without delay.
-func (n *Node) markEager(msgs []*raftpb.Message) {
-	if n.cfg.Eager == nil || !n.cfg.Eager() {
+func (a *appender) markEager(msgs []*raftpb.Message) {
+	if a.n.cfg.Eager == nil || !a.n.cfg.Eager() {
 		return
 	}
 	for _, m := range msgs {
@@ -39,11 +42,11 @@ func (n *Node) markEager(msgs []*raftpb.Message) {
 
 // noteEager records whether an acknowledgement is flagged. When a member becomes eager, the delayed
 // notifications are sent.
-func (n *Node) noteEager(m *raftpb.Message) {
-	if n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgAppResp {
+func (h *held) noteEager(m *raftpb.Message) {
+	if h.n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgAppResp {
 		return
 	}
-	h, marked := &n.loop.held, bytes.Equal(m.GetContext(), eagerMark)
+	marked := bytes.Equal(m.GetContext(), eagerMark)
 	if marked == h.eager[m.GetFrom()] {
 		return
 	}
@@ -55,13 +58,12 @@ func (n *Node) noteEager(m *raftpb.Message) {
 		h.eager = map[uint64]bool{}
 	}
 	h.eager[m.GetFrom()] = true
-	n.release()
+	h.release()
 }
 
 // holds reports whether it has delayed m. An append with entries replaces the delayed notification.
-func (n *Node) holds(m *raftpb.Message) bool {
-	h := &n.loop.held
-	if n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgApp || h.eager[m.GetTo()] {
+func (h *held) holds(m *raftpb.Message) bool {
+	if h.n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgApp || h.eager[m.GetTo()] {
 		return false
 	}
 	if len(m.GetEntries()) > 0 {
@@ -71,8 +73,8 @@ func (n *Node) holds(m *raftpb.Message) bool {
 	if h.byMember == nil {
 		h.byMember = map[uint64]*raftpb.Message{}
 	}
-	if len(h.byMember) == 0 && n.stepper == nil {
-		h.timer.Reset(n.cfg.CommitHold)
+	if len(h.byMember) == 0 && h.n.stepper == nil {
+		h.timer.Reset(h.n.cfg.CommitHold)
 	}
 	h.byMember[m.GetTo()] = m
 	return true
@@ -88,8 +90,7 @@ func (h *held) beats(m *raftpb.Message) {
 
 // answers appends a read index response to out. A read is waiting on that member, so its delayed
 // notification goes first, unless the round's heartbeat already carried the index.
-func (n *Node) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
-	h := &n.loop.held
+func (h *held) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
 	if waiting, ok := h.byMember[m.GetTo()]; ok && waiting.GetTerm() == m.GetTerm() && h.beaten[m.GetTo()] < m.GetIndex() {
 		out = append(out, waiting)
 		delete(h.byMember, m.GetTo())
@@ -99,29 +100,28 @@ func (n *Node) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Messa
 
 // holdEnded sends the delayed notifications, unless more entries are expected. On saturated CPUs
 // writers take longer than the delay to return, just when separate notifications cost the most.
-func (n *Node) holdEnded() {
-	if h := &n.loop.held; len(h.byMember) > 0 && n.cfg.Expects != nil && n.cfg.Expects() {
-		h.timer.Reset(n.cfg.CommitHold)
+func (h *held) holdEnded() {
+	if len(h.byMember) > 0 && h.n.cfg.Expects != nil && h.n.cfg.Expects() {
+		h.timer.Reset(h.n.cfg.CommitHold)
 		return
 	}
-	n.release()
+	h.release()
 }
 
 // release sends the delayed notifications and drops those of earlier terms.
-func (n *Node) release() {
-	h := &n.loop.held
+func (h *held) release() {
 	if len(h.byMember) == 0 {
 		return
 	}
 	out := make([]*raftpb.Message, 0, len(h.byMember))
 	for _, to := range slices.Sorted(maps.Keys(h.byMember)) { // always the same order, for a simulation
 		m := h.byMember[to]
-		if m.GetTerm() == n.loop.term {
+		if m.GetTerm() == h.l.term {
 			out = append(out, m)
 		}
 	}
 	clear(h.byMember)
 	if len(out) > 0 {
-		n.transport.Send(out)
+		h.n.transport.Send(out)
 	}
 }

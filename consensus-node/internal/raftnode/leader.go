@@ -15,12 +15,21 @@ type transfer struct {
 	done chan error // buffered
 }
 
+// transfers tracks the leadership transfer in progress. The loop owns it.
+type transfers struct {
+	n *Node
+	l *loop
+
+	pending []*transfer
+	ticks   int // ticks since the leadership transfer began
+}
+
 // TransferLeader transfers leadership to member to, and returns once this node is no longer the
 // leader. Proposals are dropped meanwhile. It returns [*NotLeaderError], [ErrFaultyTransferee],
 // [ErrTransferFailed] after one election timeout, or the context's error on failure.
 func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	t := &transfer{done: make(chan error, 1)}
-	err := n.do(ctx, func() { n.startTransfer(t, to) })
+	err := n.do(ctx, func() { n.loop.transfers.start(t, to) })
 	if err != nil {
 		return err
 	}
@@ -52,20 +61,19 @@ func (n *Node) NextLeader(ctx context.Context, term uint64) (uint64, error) {
 	}
 }
 
-func (n *Node) startTransfer(t *transfer, to uint64) {
-	l := &n.loop
+func (ts *transfers) start(t *transfer, to uint64) {
 	switch {
-	case n.raw.BasicStatus().RaftState != raft.StateLeader:
-		t.done <- &NotLeaderError{Leader: l.leader}
-	case to == n.cfg.ID:
+	case ts.l.raw.BasicStatus().RaftState != raft.StateLeader:
+		t.done <- &NotLeaderError{Leader: ts.l.leader}
+	case to == ts.n.cfg.ID:
 		t.done <- nil
-	case !slices.Contains(l.voters, to):
+	case !slices.Contains(ts.l.voters, to):
 		t.done <- fmt.Errorf("raft: member %x is not a voter", to)
-	case l.conditions.has(to, flagFaulty):
+	case ts.l.conditions.has(to, flagFaulty):
 		t.done <- ErrFaultyTransferee
 	default:
-		n.raw.TransferLeader(to)
-		l.transfers = append(l.transfers, t)
+		ts.l.raw.TransferLeader(to)
+		ts.pending = append(ts.pending, t)
 	}
 }
 
@@ -80,7 +88,7 @@ func (n *Node) HandOver(ctx context.Context) error {
 	looks := max(4, n.cfg.ElectionTicks/2)
 	for look := 1; ; look++ {
 		to, others := uint64(0), false
-		err := n.do(ctx, func() { to, others = n.successor() })
+		err := n.do(ctx, func() { to, others = n.loop.successor() })
 		switch {
 		case err != nil:
 			return err
@@ -99,13 +107,13 @@ func (n *Node) HandOver(ctx context.Context) error {
 
 // successor returns the active, healthy voter with the longest log, or 0. others reports whether
 // any other healthy voter exists. A node that is not the leader has no successor.
-func (n *Node) successor() (to uint64, others bool) {
-	if n.raw.BasicStatus().RaftState != raft.StateLeader {
+func (l *loop) successor() (to uint64, others bool) {
+	if l.raw.BasicStatus().RaftState != raft.StateLeader {
 		return 0, false
 	}
 	match := uint64(0)
-	for id, p := range n.peers() {
-		if id == n.cfg.ID || p.Learner || n.loop.conditions.has(id, flagFaulty) {
+	for id, p := range l.peers() {
+		if id == l.n.cfg.ID || p.Learner || l.conditions.has(id, flagFaulty) {
 			continue
 		}
 		others = true
@@ -116,35 +124,30 @@ func (n *Node) successor() (to uint64, others bool) {
 	return to, others
 }
 
-// repeatTransfer resends MsgTimeoutNow on the first ticks of a leadership transfer. Raft sends it
+// repeat resends MsgTimeoutNow on the first ticks of a leadership transfer. Raft sends it
 // once and rejects proposals until the transfer completes or times out, so a lost message would
 // block writes for an election timeout. Duplicates are ignored. Retries are few because each resets
 // the election timer, which also drives the leader's quorum check.
-func (n *Node) repeatTransfer() {
+func (ts *transfers) repeat() {
 	const words = 3
-	l := &n.loop
-	to := n.raw.BasicStatus().LeadTransferee
+	to := ts.l.raw.BasicStatus().LeadTransferee
 	if to == 0 {
-		l.transferTicks = 0
+		ts.ticks = 0
 		return
 	}
-	if l.transferTicks++; l.transferTicks < words {
-		n.raw.TransferLeader(n.cfg.ID) // abort first: Raft ignores a repeated transfer
-		n.raw.TransferLeader(to)
+	if ts.ticks++; ts.ticks < words {
+		ts.l.raw.TransferLeader(ts.n.cfg.ID) // abort first: Raft ignores a repeated transfer
+		ts.l.raw.TransferLeader(to)
 	}
 }
 
-// tickTransfers completes the transfers whose outcome is known. Raft aborts a transfer after an
+// settle completes the transfers whose outcome is known. Raft aborts a transfer after an
 // election timeout.
-func (n *Node) tickTransfers() {
-	if len(n.loop.transfers) == 0 {
+func (ts *transfers) settle() {
+	if len(ts.pending) == 0 {
 		return
 	}
-	n.settleTransfers()
-}
-
-func (n *Node) settleTransfers() {
-	st := n.raw.BasicStatus()
+	st := ts.l.raw.BasicStatus()
 	var outcome error
 	switch {
 	case st.RaftState != raft.StateLeader:
@@ -153,8 +156,8 @@ func (n *Node) settleTransfers() {
 	default:
 		return
 	}
-	for _, t := range n.loop.transfers {
+	for _, t := range ts.pending {
 		t.done <- outcome
 	}
-	n.loop.transfers = nil
+	ts.pending = nil
 }

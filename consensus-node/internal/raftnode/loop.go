@@ -1,108 +1,212 @@
 package raftnode
 
 import (
-	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// runLoop owns the RawNode. Each iteration waits for one input, drains a bounded number of other
-// pending inputs, and dispatches Raft's output.
-func (n *Node) runLoop() (err error) {
+// loop drives Raft. Only the loop goroutine accesses it and its parts.
+type loop struct {
+	n   *Node
+	raw *raft.RawNode
+
+	term, commit, leader uint64
+	state                raft.StateType
+	lastIndex            uint64 // exact whenever no Ready is pending
+	barrier              uint64 // first index of this leader's term; 0 if not the leader
+	everywhere           uint64 // highest committed index known to be on every member
+	voters               []uint64
+	joint                bool
+	others               int               // number of other members
+	heartbeat            time.Time         // when this leader last sent heartbeats
+	incoming             *receivedSnapshot // handed to raft or being installed
+	batch                []*proposal
+	outbox               []*raftpb.Message
+
+	reads      readRounds
+	sends      snapshotSends
+	transfers  transfers
+	held       held
+	conditions conditions
+	obeyed     obeyed
+	succession succession
+	called     called
+	paces      paces
+}
+
+// init connects the loop and its parts to n.
+func (l *loop) init(n *Node) {
+	l.n = n
+	l.reads = readRounds{n: n, l: l}
+	l.sends = snapshotSends{n: n, l: l, sending: map[uint64]uint64{}, catchUps: map[uint64]catchUp{}, failures: map[uint64]int{}}
+	l.transfers = transfers{n: n, l: l}
+	l.held = held{n: n, l: l}
+	l.conditions = conditions{n: n, l: l}
+}
+
+func (l *loop) makeRaft() (err error) {
 	defer recoverRaft(&err)
-	ticks, stop := n.ticks()
+	l.raw, err = raft.NewRawNode(&raft.Config{
+		ID:                        l.n.cfg.ID,
+		ElectionTick:              l.n.cfg.ElectionTicks,
+		HeartbeatTick:             1,
+		Storage:                   l.n.storage,
+		Applied:                   l.n.cfg.Applied,
+		AsyncStorageWrites:        true,
+		MaxSizePerMsg:             messageBytesMax,
+		MaxCommittedSizePerReady:  applyBytesMax,
+		MaxUncommittedEntriesSize: l.n.cfg.UncommittedBytesMax,
+		MaxInflightMsgs:           inflightMessages,
+		MaxInflightBytes:          inflightBytesMax,
+		CheckQuorum:               true,
+		PreVote:                   true,
+		StepDownOnRemoval:         true,
+		DisableProposalForwarding: true,
+		ReadOnlyOption:            raft.ReadOnlySafe,
+		Logger:                    newRaftLogger(l.n.cfg.Logger),
+	})
+	if err != nil {
+		return err
+	}
+	var nonce [8]byte
+	_, _ = rand.Read(nonce[:]) // never returns an error
+	l.reads.nonce = binary.LittleEndian.Uint64(nonce[:])
+	_, l.lastIndex, _ = l.n.storage.extent()
+	l.term, l.commit = l.n.storage.hardState.GetTerm(), l.n.storage.hardState.GetCommit()
+	l.setMembers(l.n.cfg.ConfState)
+	if len(l.n.cfg.Bootstrap) > 0 {
+		if err := l.bootstrap(); err != nil {
+			return err
+		}
+	}
+	l.n.status.applied.Store(l.n.cfg.Applied)
+	l.observe()
+	return nil
+}
+
+// bootstrap appends the initial members to the log in ID order, so that all of them write identical
+// entries.
+func (l *loop) bootstrap() error {
+	peers := slices.Clone(l.n.cfg.Bootstrap)
+	slices.SortFunc(peers, func(a, b raft.Peer) int {
+		if a.ID < b.ID {
+			return -1
+		}
+		return 1
+	})
+	cs := &raftpb.ConfState{}
+	for _, p := range peers {
+		cs.Voters = append(cs.Voters, p.ID)
+	}
+	if !slices.Contains(cs.Voters, l.n.cfg.ID) {
+		return fmt.Errorf("member %x is not in the initial cluster", l.n.cfg.ID)
+	}
+	l.setMembers(cs)
+	return l.raw.Bootstrap(peers)
+}
+
+// run is the loop goroutine. Each iteration waits for one input, drains a bounded number of other
+// pending inputs, and dispatches Raft's output.
+func (l *loop) run() (err error) {
+	defer recoverRaft(&err)
+	ticks, stop := l.ticks()
 	defer stop()
-	defer n.refuseBatch(ErrStopped)
+	defer l.refuseBatch(ErrStopped)
 	hold := time.NewTimer(time.Hour)
 	defer hold.Stop()
-	n.loop.held.timer = hold
-	n.begin()
+	l.held.timer = hold
+	l.begin()
 	for {
-		urgent, bulk, proposals := n.urgent, n.bulk, n.proposals
-		if n.storageBusy() {
+		urgent, bulk, proposals := l.n.urgent, l.n.bulk, l.n.proposals
+		if l.storageBusy() {
 			urgent, bulk, proposals = nil, nil, nil
 		}
 		select {
-		case <-n.ctx.Done():
+		case <-l.n.ctx.Done():
 			return nil
-		case msgs := <-n.local:
-			n.stepLocal(msgs)
-		case f := <-n.control:
+		case msgs := <-l.n.local:
+			l.stepLocal(msgs)
+		case f := <-l.n.control:
 			f()
 		case m := <-urgent:
-			n.stepPeer(m)
+			l.stepPeer(m)
 		case m := <-bulk:
-			n.stepPeer(m)
+			l.stepPeer(m)
 		case p := <-proposals:
-			n.loop.batch = append(n.loop.batch, p)
-		case s := <-n.received:
-			n.stepSnapshot(s)
-		case id := <-n.lost:
-			n.raw.ReportUnreachable(id)
-		case id := <-n.gone:
-			n.noteGone(id)
-		case <-n.reads.wake:
-			n.startRound()
+			l.batch = append(l.batch, p)
+		case s := <-l.n.received:
+			l.stepSnapshot(s)
+		case id := <-l.n.lost:
+			l.raw.ReportUnreachable(id)
+		case id := <-l.n.gone:
+			l.succession.noteGone(l, id)
+		case <-l.n.reads.wake:
+			l.reads.startRound()
 		case <-hold.C:
-			n.holdEnded()
+			l.held.holdEnded()
 		case <-ticks:
-			n.tick()
+			l.tick()
 		}
-		n.drain()
-		n.turn()
+		l.drain()
+		l.turn()
 	}
 }
 
 // turn ends a loop iteration: it dispatches Raft's output and handles pending snapshots and
 // proposals.
-func (n *Node) turn() {
-	n.flush()
-	if n.offerSnapshot() {
-		n.flush()
+func (l *loop) turn() {
+	l.flush()
+	if l.offerSnapshot() {
+		l.flush()
 	}
-	n.settleSnapshot()
-	n.propose()
+	l.settleSnapshot()
+	l.propose()
 }
 
 // begin runs before the first input.
-func (n *Node) begin() {
-	n.campaignAlone()
-	n.flush()
+func (l *loop) begin() {
+	l.campaignAlone()
+	l.flush()
 }
 
 // drain processes pending inputs, so that one Ready covers them all.
-func (n *Node) drain() {
-	for range cap(n.local) {
+func (l *loop) drain() {
+	for range cap(l.n.local) {
 		select {
-		case msgs := <-n.local:
-			n.stepLocal(msgs)
+		case msgs := <-l.n.local:
+			l.stepLocal(msgs)
 			continue
 		default:
 		}
 		break
 	}
-	if n.storageBusy() {
+	if l.storageBusy() {
 		return
 	}
 	for range inboxMax {
 		select {
-		case m := <-n.urgent:
-			n.stepPeer(m)
+		case m := <-l.n.urgent:
+			l.stepPeer(m)
 			continue
-		case m := <-n.bulk:
-			n.stepPeer(m)
+		case m := <-l.n.bulk:
+			l.stepPeer(m)
 			continue
 		default:
 		}
 		break
 	}
-	for len(n.loop.batch) < proposalsPerRound {
+	for len(l.batch) < proposalsPerRound {
 		select {
-		case p := <-n.proposals:
-			n.loop.batch = append(n.loop.batch, p)
+		case p := <-l.n.proposals:
+			l.batch = append(l.batch, p)
 			continue
 		default:
 		}
@@ -112,37 +216,37 @@ func (n *Node) drain() {
 
 // storageBusy reports whether a work queue is too full to take another Ready without blocking. One
 // slot in the apply queue is reserved for the append goroutine's snapshot installation.
-func (n *Node) storageBusy() bool {
-	return len(n.appendQ) >= cap(n.appendQ)-1 || len(n.applyQ) >= cap(n.applyQ)-1
+func (l *loop) storageBusy() bool {
+	return len(l.n.appendQ) >= cap(l.n.appendQ)-1 || len(l.n.applyQ) >= cap(l.n.applyQ)-1
 }
 
-func (n *Node) tick() {
-	if !n.storageBusy() { // otherwise heartbeats pile up behind a hung disk; let the others elect
-		n.tickCondition()
-		n.raw.Tick()
-		n.countHeartbeat()
-		n.succeed()
-		n.leaveSlowLog()
+func (l *loop) tick() {
+	if !l.storageBusy() { // otherwise heartbeats pile up behind a hung disk; let the others elect
+		l.conditions.tick()
+		l.raw.Tick()
+		l.countHeartbeat()
+		l.succession.tick(l)
+		l.paces.leaveSlowLog(l)
 	}
-	n.loop.called.ticks++
-	n.tickSnapshots()
-	n.release()
-	n.tickReads()
-	n.repeatTransfer()
-	n.tickTransfers()
-	n.cutLog()
+	l.called.ticks++
+	l.sends.tick()
+	l.held.release()
+	l.reads.tick()
+	l.transfers.repeat()
+	l.transfers.settle()
+	l.cutLog()
 }
 
 // stepLocal passes responses from the storage goroutines to Raft.
-func (n *Node) stepLocal(msgs []*raftpb.Message) {
+func (l *loop) stepLocal(msgs []*raftpb.Message) {
 	for _, m := range msgs {
-		_ = n.raw.Step(m) // a stale response is not an error
+		_ = l.raw.Step(m) // a stale response is not an error
 		switch {
 		case m.GetType() == raftpb.MsgStorageApplyResp:
-			n.campaignAlone()
-			n.answerCall()
+			l.campaignAlone()
+			l.called.answer(l)
 		case m.GetType() == raftpb.MsgStorageAppendResp && m.Snapshot != nil:
-			n.snapshotDone()
+			l.snapshotDone()
 		}
 	}
 }
@@ -150,80 +254,78 @@ func (n *Node) stepLocal(msgs []*raftpb.Message) {
 // stepPeer passes a peer's message to Raft, ignoring the error for a response from an unknown
 // member. A sole voter drops read index requests until it has committed an entry in its term,
 // because Raft would answer them too early; the sender retries.
-func (n *Node) stepPeer(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgReadIndex && n.alone() && n.loop.voters[0] == n.cfg.ID && !n.termBegan() {
+func (l *loop) stepPeer(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgReadIndex && l.alone() && l.voters[0] == l.n.cfg.ID && !l.termBegan() {
 		return
 	}
-	if !n.admits(m) {
+	if !l.conditions.admits(m) {
 		return
 	}
-	n.noteEager(m)
-	n.heard(m)
+	l.held.noteEager(m)
+	l.succession.heard(l, m)
 	if m.GetType() == raftpb.MsgHeartbeat { // this timestamp is later than the start of any read it confirms
-		n.loop.obeyed.helped(m.GetTerm(), n.cfg.Now())
-		n.loop.everywhere = m.GetIndex()
+		l.obeyed.helped(m.GetTerm(), l.n.cfg.Now())
+		l.everywhere = m.GetIndex()
 	}
-	_ = n.raw.Step(m)
+	_ = l.raw.Step(m)
 	if m.GetType() == raftpb.MsgTimeoutNow {
-		n.loop.called = called{by: m, last: n.loop.lastIndex}
+		l.called = called{by: m, last: l.lastIndex}
 	}
 }
 
 // campaignAlone makes a sole voter the leader without waiting for an election timeout.
-func (n *Node) campaignAlone() {
-	l := &n.loop
-	if n.alone() && l.voters[0] == n.cfg.ID && l.leader == 0 && l.state == raft.StateFollower {
-		_ = n.raw.Campaign() // refused while membership changes are unapplied; retried after apply
+func (l *loop) campaignAlone() {
+	if l.alone() && l.voters[0] == l.n.cfg.ID && l.leader == 0 && l.state == raft.StateFollower {
+		_ = l.raw.Campaign() // refused while membership changes are unapplied; retried after apply
 	}
 }
 
-func (n *Node) alone() bool { return len(n.loop.voters) == 1 && !n.loop.joint }
+func (l *loop) alone() bool { return len(l.voters) == 1 && !l.joint }
 
 // flush dispatches Raft's output until there is no more or a work queue is full.
-func (n *Node) flush() {
-	for !n.storageBusy() && n.raw.HasReady() {
-		rd := n.raw.Ready()
-		n.noteReady(&rd)
-		n.dispatch(rd.Messages)
-		n.observe()
-		n.tickTransfers() // after observe, so that waiters see the new Status
-		n.answerReads(rd.ReadStates)
-		n.startRound()
+func (l *loop) flush() {
+	for !l.storageBusy() && l.raw.HasReady() {
+		rd := l.raw.Ready()
+		l.noteReady(&rd)
+		l.dispatch(rd.Messages)
+		l.observe()
+		l.transfers.settle() // after observe, so that waiters see the new Status
+		l.reads.answer(rd.ReadStates)
+		l.reads.startRound()
 	}
 }
 
-func (n *Node) noteReady(rd *raft.Ready) {
-	l := &n.loop
+func (l *loop) noteReady(rd *raft.Ready) {
 	if !raft.IsEmptySnap(rd.Snapshot) {
 		l.lastIndex = rd.Snapshot.GetMetadata().GetIndex()
-		n.setMembers(rd.Snapshot.GetMetadata().GetConfState())
+		l.setMembers(rd.Snapshot.GetMetadata().GetConfState())
 	}
 	if k := len(rd.Entries); k > 0 {
 		l.lastIndex = rd.Entries[k-1].GetIndex()
 	}
-	n.acceptSnapshot(rd.Snapshot)
+	l.acceptSnapshot(rd.Snapshot)
 	if rd.SoftState != nil {
-		n.noteLead()
+		l.noteLead()
 		if lead := rd.SoftState.Lead; lead != 0 && lead != l.leader {
 			l.succession = succession{}
 		}
 		l.leader, l.state = rd.SoftState.Lead, rd.SoftState.RaftState
 		if l.state != raft.StateLeader {
-			n.endSends()
-			n.forgetPeerConditions()
+			l.sends.cancel()
+			l.conditions.forgetPeers()
 		} else {
-			n.updateRestriction()
+			l.conditions.updateRestriction()
 		}
 	}
 	if !raft.IsEmptyHardState(rd.HardState) {
 		if term := rd.HardState.GetTerm(); term != l.term {
-			n.noteLead()
+			l.noteLead()
 			l.term, l.barrier = term, 0
 		}
 		if commit := rd.HardState.GetCommit(); commit != l.commit {
 			l.commit = commit
-			if n.cfg.Hooks.Committed != nil {
-				n.cfg.Hooks.Committed(commit)
+			if l.n.cfg.Hooks.Committed != nil {
+				l.n.cfg.Hooks.Committed(commit)
 			}
 		}
 	}
@@ -237,100 +339,61 @@ func (n *Node) noteReady(rd *raft.Ready) {
 // dispatch routes each message of a Ready to its goroutine or peer. On a follower, append work is
 // queued last: the leader is waiting for it, and on a busy CPU the most recently woken goroutine
 // runs first.
-func (n *Node) dispatch(msgs []*raftpb.Message) {
-	if last := len(msgs) - 1; last > 0 && n.loop.state != raft.StateLeader && msgs[last].GetTo() == raft.LocalApplyThread &&
+func (l *loop) dispatch(msgs []*raftpb.Message) {
+	if last := len(msgs) - 1; last > 0 && l.state != raft.StateLeader && msgs[last].GetTo() == raft.LocalApplyThread &&
 		msgs[last-1].GetTo() == raft.LocalAppendThread && msgs[last-1].Snapshot == nil {
 		msgs[last], msgs[last-1] = msgs[last-1], msgs[last]
 	}
-	out := n.loop.outbox[:0]
+	out := l.outbox[:0]
 	for _, m := range msgs {
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			work := appendWork{msg: m}
 			if m.Snapshot != nil {
-				work.snapshot = n.loop.incoming
+				work.snapshot = l.incoming
 			}
-			n.condition.unwritten.Add(storedBytes(m.GetEntries()))
-			n.appendQ <- work // does not block: flush checked storageBusy
+			l.n.condition.unwritten.Add(storedBytes(m.GetEntries()))
+			l.n.appendQ <- work // does not block: flush checked storageBusy
 		case m.GetTo() == raft.LocalApplyThread:
-			n.applyQ <- applyWork{msg: m}
-		case !n.releases(m):
+			l.n.applyQ <- applyWork{msg: m}
+		case !l.conditions.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
-			n.sendSnapshot(m)
+			l.sends.start(m)
 		case m.GetType() == raftpb.MsgHeartbeat:
-			m.Index = new(n.loop.everywhere) // Raft does not use this field in heartbeats
-			n.loop.held.beats(m)
+			m.Index = new(l.everywhere) // Raft does not use this field in heartbeats
+			l.held.beats(m)
 			out = append(out, m)
 		case m.GetType() == raftpb.MsgReadIndexResp:
-			out = n.answers(out, m)
-		case n.holds(m):
+			out = l.held.answers(out, m)
+		case l.held.holds(m):
 		default:
 			out = append(out, m)
 		}
 	}
 	if len(out) > 0 {
-		n.transport.Send(out)
+		l.n.transport.Send(out)
 	}
 	clear(out) // allow garbage collection
-	n.loop.outbox = out
+	l.outbox = out
 }
 
 // setMembers records the current membership.
-func (n *Node) setMembers(cs *raftpb.ConfState) {
-	n.loop.obeyed.moved(n.cfg.Now())
-	n.loop.voters, n.loop.joint = slices.Clone(cs.GetVoters()), len(cs.GetVotersOutgoing()) > 0
-	n.loop.others = 0
+func (l *loop) setMembers(cs *raftpb.ConfState) {
+	l.obeyed.moved(l.n.cfg.Now())
+	l.voters, l.joint = slices.Clone(cs.GetVoters()), len(cs.GetVotersOutgoing()) > 0
+	l.others = 0
 	for _, id := range slices.Concat(cs.GetVoters(), cs.GetLearners()) {
-		if id != n.cfg.ID {
-			n.loop.others++
+		if id != l.n.cfg.ID {
+			l.others++
 		}
 	}
-	n.status.learner.Store(slices.Contains(cs.GetLearners(), n.cfg.ID))
+	l.n.status.learner.Store(slices.Contains(cs.GetLearners(), l.n.cfg.ID))
 }
 
-// Step delivers a message from another member. It blocks while the node is busy, until ctx is done.
-// Local-only messages are discarded, as are proposals, which must be made on the node that responds
-// to the caller.
-func (n *Node) Step(ctx context.Context, m *raftpb.Message) error {
-	if !acceptable(m, n.cfg.ID) {
-		return nil
+func (l *loop) ticks() (<-chan time.Time, func()) {
+	if l.n.cfg.Ticks != nil {
+		return l.n.cfg.Ticks, func() {}
 	}
-	in := n.urgent
-	if m.GetType() == raftpb.MsgApp { // one queue for all appends: a reordered one is rejected
-		in = n.bulk
-	}
-	select {
-	case in <- m:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-n.done:
-		return ErrStopped
-	}
-}
-
-// acceptable reports whether a peer may send m to this member on a message stream.
-func acceptable(m *raftpb.Message, self uint64) bool {
-	if from := m.GetFrom(); from == 0 || from == self || raft.IsLocalMsgTarget(from) || m.GetTo() != self || raft.IsLocalMsg(m.GetType()) {
-		return false
-	}
-	if m.GetTerm() == 0 && m.GetType() != raftpb.MsgReadIndex {
-		return false // Raft treats a message without a term as local
-	}
-	switch m.GetType() { //nolint:exhaustive // all other types are rejected
-	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
-		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow:
-		return true
-	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
-		return len(m.GetEntries()) == 1
-	}
-	return false
-}
-
-// ReportUnreachable reports that a message to member id was lost. It never blocks.
-func (n *Node) ReportUnreachable(id uint64) {
-	select {
-	case n.lost <- id:
-	default: // enough reports are already queued
-	}
+	t := clock.Boottime{}.NewTicker(l.n.cfg.Tick)
+	return t.C(), t.Stop
 }

@@ -2,26 +2,19 @@ package raftnode
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // Node is one Raft member. Create it with New and start it with Run. All other methods are safe for
 // concurrent use before, during and after Run.
 type Node struct {
 	cfg     Config
-	raw     *raft.RawNode // owned by the loop
 	storage *memlog
 	// transport and applier are the arguments of Run.
 	transport Transport
@@ -39,13 +32,12 @@ type Node struct {
 	applyQ    chan applyWork
 
 	reads     readQueue
-	loop      loopState
 	status    status
 	condition sharedCondition
+	counters  counters
 
-	counters counters
-
-	confState *raftpb.ConfState // as of the last applied change; owned by the apply goroutine
+	loop      loop      // owned by the loop goroutine; other goroutines reach it through do
+	applyLoop applyLoop // owned by the apply goroutine
 
 	ctx     context.Context // canceled when the node stops
 	cancel  context.CancelCauseFunc
@@ -55,45 +47,6 @@ type Node struct {
 	pressing atomic.Bool
 	started  atomic.Bool
 	stepper  *Stepper // drives the node instead of Run; nil in production
-}
-
-// loopState is the state that only the loop accesses.
-type loopState struct {
-	term, commit, leader uint64
-	state                raft.StateType
-	lastIndex            uint64 // exact whenever no Ready is pending
-	barrier              uint64 // first index of this leader's term; 0 if not the leader
-	everywhere           uint64 // highest committed index known to be on every member
-	voters               []uint64
-	joint                bool
-	round                *readRound // in flight
-	roundID              [readIDBytes]byte
-	roundTerm            uint64
-	roundLeader          uint64
-	roundTicks           int
-	attempts             uint64
-	nonce                uint64
-	incoming             *receivedSnapshot  // handed to raft or being installed
-	sending              map[uint64]uint64  // index of the snapshot being sent, by member; 0 until known
-	catchUps             map[uint64]catchUp // members catching up after a snapshot
-	again                bool               // a member needed a second snapshot
-	calm                 int                // consecutive ticks with sending and catchUps empty
-	short                int                // consecutive ticks in which the quorum needs a snapshot receiver
-	failures             map[uint64]int     // consecutive failed snapshot sends, by member
-	leading              context.Context    // context of snapshot sends; nil until this leader's first
-	depose               context.CancelFunc
-	transfers            []*transfer
-	transferTicks        int // ticks since the leadership transfer began
-	batch                []*proposal
-	outbox               []*raftpb.Message
-	obeyed               obeyed
-	held                 held
-	succession           succession
-	called               called
-	paces                paces
-	conditions           conditions
-	others               int       // number of other members
-	heartbeat            time.Time // when this leader last sent heartbeats
 }
 
 // New checks that the log and the database are consistent and returns a Node. It starts no
@@ -116,79 +69,17 @@ func New(cfg Config) (*Node, error) {
 		received:  make(chan *receivedSnapshot),
 		appendQ:   make(chan appendWork, workQueueMax),
 		applyQ:    make(chan applyWork, workQueueMax),
-		confState: cfg.ConfState,
 		done:      make(chan struct{}),
 	}
 	n.reads.wake = make(chan struct{}, 1)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
-	if err := n.makeRaft(); err != nil {
+	n.applyLoop = applyLoop{n: n, confState: cfg.ConfState}
+	n.loop.init(n)
+	if err := n.loop.makeRaft(); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	n.cfg.Entries = nil // let storage free them on truncation
 	return n, nil
-}
-
-func (n *Node) makeRaft() (err error) {
-	defer recoverRaft(&err)
-	n.raw, err = raft.NewRawNode(&raft.Config{
-		ID:                        n.cfg.ID,
-		ElectionTick:              n.cfg.ElectionTicks,
-		HeartbeatTick:             1,
-		Storage:                   n.storage,
-		Applied:                   n.cfg.Applied,
-		AsyncStorageWrites:        true,
-		MaxSizePerMsg:             messageBytesMax,
-		MaxCommittedSizePerReady:  applyBytesMax,
-		MaxUncommittedEntriesSize: n.cfg.UncommittedBytesMax,
-		MaxInflightMsgs:           inflightMessages,
-		MaxInflightBytes:          inflightBytesMax,
-		CheckQuorum:               true,
-		PreVote:                   true,
-		StepDownOnRemoval:         true,
-		DisableProposalForwarding: true,
-		ReadOnlyOption:            raft.ReadOnlySafe,
-		Logger:                    newRaftLogger(n.cfg.Logger),
-	})
-	if err != nil {
-		return err
-	}
-	var nonce [8]byte
-	_, _ = rand.Read(nonce[:]) // never returns an error
-	n.loop = loopState{
-		sending: map[uint64]uint64{}, catchUps: map[uint64]catchUp{}, failures: map[uint64]int{}, nonce: binary.LittleEndian.Uint64(nonce[:]),
-	}
-	_, n.loop.lastIndex, _ = n.storage.extent()
-	n.loop.term, n.loop.commit = n.storage.hardState.GetTerm(), n.storage.hardState.GetCommit()
-	n.setMembers(n.cfg.ConfState)
-	if len(n.cfg.Bootstrap) > 0 {
-		if err := n.bootstrap(); err != nil {
-			return err
-		}
-	}
-	n.status.applied.Store(n.cfg.Applied)
-	n.observe()
-	return nil
-}
-
-// bootstrap appends the initial members to the log in ID order, so that all of them write identical
-// entries.
-func (n *Node) bootstrap() error {
-	peers := slices.Clone(n.cfg.Bootstrap)
-	slices.SortFunc(peers, func(a, b raft.Peer) int {
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
-	cs := &raftpb.ConfState{}
-	for _, p := range peers {
-		cs.Voters = append(cs.Voters, p.ID)
-	}
-	if !slices.Contains(cs.Voters, n.cfg.ID) {
-		return fmt.Errorf("member %x is not in the initial cluster", n.cfg.ID)
-	}
-	n.setMembers(cs)
-	return n.raw.Bootstrap(peers)
 }
 
 // recoverRaft converts a raftPanic into an error and re-raises any other panic.
@@ -214,9 +105,9 @@ func (n *Node) Run(ctx context.Context, transport Transport, applier Applier) er
 	stop := context.AfterFunc(ctx, func() { n.cancel(nil) })
 	defer stop()
 	var storage sync.WaitGroup
-	storage.Go(func() { n.guard(CauseLog, n.runAppend) })
-	storage.Go(func() { n.guard(CauseApply, n.runApply) })
-	n.guard(CauseRaft, n.runLoop)
+	storage.Go(func() { n.guard(CauseLog, startAppender(n).run) })
+	storage.Go(func() { n.guard(CauseApply, n.applyLoop.run) })
+	n.guard(CauseRaft, n.loop.run)
 	n.reads.stop()
 	close(n.done)
 	n.status.stop()
@@ -265,10 +156,49 @@ func (n *Node) do(ctx context.Context, f func()) error {
 	}
 }
 
-func (n *Node) ticks() (<-chan time.Time, func()) {
-	if n.cfg.Ticks != nil {
-		return n.cfg.Ticks, func() {}
+// Step delivers a message from another member. It blocks while the node is busy, until ctx is done.
+// Local-only messages are discarded, as are proposals, which must be made on the node that responds
+// to the caller.
+func (n *Node) Step(ctx context.Context, m *raftpb.Message) error {
+	if !acceptable(m, n.cfg.ID) {
+		return nil
 	}
-	t := clock.Boottime{}.NewTicker(n.cfg.Tick)
-	return t.C(), t.Stop
+	in := n.urgent
+	if m.GetType() == raftpb.MsgApp { // one queue for all appends: a reordered one is rejected
+		in = n.bulk
+	}
+	select {
+	case in <- m:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-n.done:
+		return ErrStopped
+	}
+}
+
+// acceptable reports whether a peer may send m to this member on a message stream.
+func acceptable(m *raftpb.Message, self uint64) bool {
+	if from := m.GetFrom(); from == 0 || from == self || raft.IsLocalMsgTarget(from) || m.GetTo() != self || raft.IsLocalMsg(m.GetType()) {
+		return false
+	}
+	if m.GetTerm() == 0 && m.GetType() != raftpb.MsgReadIndex {
+		return false // Raft treats a message without a term as local
+	}
+	switch m.GetType() { //nolint:exhaustive // all other types are rejected
+	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
+		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow:
+		return true
+	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
+		return len(m.GetEntries()) == 1
+	}
+	return false
+}
+
+// ReportUnreachable reports that a message to member id was lost. It never blocks.
+func (n *Node) ReportUnreachable(id uint64) {
+	select {
+	case n.lost <- id:
+	default: // enough reports are already queued
+	}
 }

@@ -432,8 +432,8 @@ func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
 		time.Sleep(time.Second)
 		old := c.leader()
 		require.NoError(t, old.node.do(t.Context(), func() {
-			for to := uint64(1); to != 0; to, _ = old.node.successor() {
-				old.node.raw.Tick()
+			for to := uint64(1); to != 0; to, _ = old.node.loop.successor() {
+				old.node.loop.raw.Tick()
 			}
 		}))
 		require.NoError(t, old.node.HandOver(t.Context()))

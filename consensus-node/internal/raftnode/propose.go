@@ -99,30 +99,30 @@ func claim(batch []*proposal) []*proposal {
 
 // propose passes the batched proposals to Raft, in one message where possible. It does nothing
 // while a Ready is pending, because the next entry's index is unknown then.
-func (n *Node) propose() {
-	if len(n.loop.batch) == 0 || n.storageBusy() || n.raw.HasReady() {
+func (l *loop) propose() {
+	if len(l.batch) == 0 || l.storageBusy() || l.raw.HasReady() {
 		return
 	}
-	if n.loop.state != raft.StateLeader {
-		n.refuseBatch(&NotLeaderError{Leader: n.loop.leader})
+	if l.state != raft.StateLeader {
+		l.refuseBatch(&NotLeaderError{Leader: l.leader})
 		return
 	}
-	n.loop.batch = claim(n.loop.batch)
-	batch := n.loop.batch
+	l.batch = claim(l.batch)
+	batch := l.batch
 	for len(batch) > 0 {
 		k := together(batch)
-		if err := n.stepProposals(batch[:k]); err != nil {
+		if err := l.stepProposals(batch[:k]); err != nil {
 			for _, p := range batch[:k] { // retry singly, so that an oversized one does not fail the others
-				if err := n.stepProposals([]*proposal{p}); err != nil {
-					p.answer <- proposalAnswer{err: n.refusal(err)}
+				if err := l.stepProposals([]*proposal{p}); err != nil {
+					p.answer <- proposalAnswer{err: l.refusal(err)}
 				}
 			}
 		}
 		batch = batch[k:]
 	}
-	clear(n.loop.batch)
-	n.loop.batch = n.loop.batch[:0]
-	n.flush()
+	clear(l.batch)
+	l.batch = l.batch[:0]
+	l.flush()
 }
 
 // together returns how many proposals go into the next message: normal entries up to the message
@@ -142,17 +142,16 @@ func together(batch []*proposal) int {
 }
 
 // stepProposals proposes batch and, if Raft accepts it, answers each proposal.
-func (n *Node) stepProposals(batch []*proposal) error {
+func (l *loop) stepProposals(batch []*proposal) error {
 	entries := make([]*raftpb.Entry, len(batch))
 	for i, p := range batch {
 		entries[i] = p.entry
 	}
 	// MsgProp has no term, so Raft treats it as local in any term.
-	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &n.cfg.ID, Entries: entries}
-	if err := n.raw.Step(m); err != nil {
+	m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &l.n.cfg.ID, Entries: entries}
+	if err := l.raw.Step(m); err != nil {
 		return err
 	}
-	l := &n.loop
 	for i, p := range batch {
 		l.lastIndex++
 		a := proposalAnswer{pos: Position{Index: l.lastIndex, Term: l.term}}
@@ -165,22 +164,22 @@ func (n *Node) stepProposals(batch []*proposal) error {
 }
 
 // refusal returns the specific error for a proposal that Raft dropped on the leader.
-func (n *Node) refusal(err error) error {
+func (l *loop) refusal(err error) error {
 	switch {
 	case !errors.Is(err, raft.ErrProposalDropped):
 		return fmt.Errorf("%w: %w", ErrDropped, err)
-	case n.raw.BasicStatus().LeadTransferee != 0:
+	case l.raw.BasicStatus().LeadTransferee != 0:
 		return ErrTransferring
-	case len(n.loop.voters) > 0 && !n.votes():
+	case len(l.voters) > 0 && !l.votes():
 		return fmt.Errorf("%w: this member was removed", ErrDropped)
 	}
 	return ErrTooManyUncommitted
 }
 
-func (n *Node) refuseBatch(err error) {
-	for _, p := range n.loop.batch {
+func (l *loop) refuseBatch(err error) {
+	for _, p := range l.batch {
 		p.answer <- proposalAnswer{err: err}
 	}
-	clear(n.loop.batch)
-	n.loop.batch = n.loop.batch[:0]
+	clear(l.batch)
+	l.batch = l.batch[:0]
 }

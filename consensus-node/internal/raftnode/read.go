@@ -17,7 +17,6 @@ const readIDBytes = 24
 type readRound struct {
 	done    chan struct{}
 	index   uint64
-	err     error
 	readers atomic.Int32
 }
 
@@ -40,7 +39,7 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	defer r.readers.Add(-1)
 	select {
 	case <-r.done:
-		return r.index, r.err
+		return r.index, nil
 	case <-ctx.Done():
 		return 0, n.countRead(ctx.Err())
 	case <-n.done:
@@ -80,84 +79,93 @@ func (q *readQueue) stop() {
 	q.stopped = true
 }
 
+// readRounds runs one read index round at a time. The loop owns it.
+type readRounds struct {
+	n *Node
+	l *loop
+
+	round       *readRound // in flight
+	roundID     [readIDBytes]byte
+	roundTerm   uint64
+	roundLeader uint64
+	roundTicks  int
+	attempts    uint64
+	nonce       uint64
+}
+
 // startRound starts the next round if none is in flight and canAsk allows it.
-func (n *Node) startRound() {
-	l := &n.loop
-	if l.round != nil || !n.canAsk() {
+func (r *readRounds) startRound() {
+	if r.round != nil || !r.canAsk() {
 		return
 	}
-	if l.round = n.reads.take(); l.round != nil {
-		n.ask()
+	if r.round = r.n.reads.take(); r.round != nil {
+		r.ask()
 	}
 }
 
 // canAsk reports whether a read index request can be answered correctly now. A sole voter answers
 // immediately from its commit index, which after a restart may lag behind acknowledged writes until
 // an entry of its own term is committed.
-func (n *Node) canAsk() bool {
-	l := &n.loop
-	if l.leader == 0 {
+func (r *readRounds) canAsk() bool {
+	if r.l.leader == 0 {
 		return false
 	}
-	if l.leader == n.cfg.ID && n.alone() {
-		return n.termBegan()
+	if r.l.leader == r.n.cfg.ID && r.l.alone() {
+		return r.l.termBegan()
 	}
 	return true
 }
 
 // termBegan reports whether this node is the leader and has committed an entry in its term.
-func (n *Node) termBegan() bool { return n.loop.barrier != 0 && n.loop.commit >= n.loop.barrier }
+func (l *loop) termBegan() bool { return l.barrier != 0 && l.commit >= l.barrier }
 
 // ask sends a request with a new ID, so that late responses to earlier attempts do not match.
-func (n *Node) ask() {
-	l := &n.loop
-	l.attempts++
-	binary.LittleEndian.PutUint64(l.roundID[0:], n.cfg.ID)
-	binary.LittleEndian.PutUint64(l.roundID[8:], l.nonce)
-	binary.LittleEndian.PutUint64(l.roundID[16:], l.attempts)
-	l.roundTerm, l.roundLeader, l.roundTicks = l.term, l.leader, 0
-	id := l.roundID // copy, because Raft retains the slice
-	n.raw.ReadIndex(id[:])
+func (r *readRounds) ask() {
+	r.attempts++
+	binary.LittleEndian.PutUint64(r.roundID[0:], r.n.cfg.ID)
+	binary.LittleEndian.PutUint64(r.roundID[8:], r.nonce)
+	binary.LittleEndian.PutUint64(r.roundID[16:], r.attempts)
+	r.roundTerm, r.roundLeader, r.roundTicks = r.l.term, r.l.leader, 0
+	id := r.roundID // copy, because Raft retains the slice
+	r.l.raw.ReadIndex(id[:])
 }
 
-// answerReads completes the round in flight if one of states matches it and the term and leader are
+// answer completes the round in flight if one of states matches it and the term and leader are
 // unchanged. If they have changed, it retries.
-func (n *Node) answerReads(states []raft.ReadState) {
-	l := &n.loop
-	if l.round == nil {
+func (r *readRounds) answer(states []raft.ReadState) {
+	if r.round == nil {
 		return
 	}
-	current := l.leader != 0 && l.term == l.roundTerm && l.leader == l.roundLeader
+	current := r.l.leader != 0 && r.l.term == r.roundTerm && r.l.leader == r.roundLeader
 	for _, s := range states {
-		if current && string(s.RequestCtx) == string(l.roundID[:]) {
-			l.round.index = s.Index
-			close(l.round.done)
-			l.round = nil
+		if current && string(s.RequestCtx) == string(r.roundID[:]) {
+			r.round.index = s.Index
+			close(r.round.done)
+			r.round = nil
 			return
 		}
 	}
-	if !current && n.canAsk() {
-		n.ask()
+	if !current && r.canAsk() {
+		r.ask()
 	}
 }
 
-// tickReads retries a round after half an election timeout without a response, or drops it if it
+// tick retries a round after half an election timeout without a response, or drops it if it
 // has no readers left.
-func (n *Node) tickReads() {
-	l := &n.loop
-	if l.round == nil {
+func (r *readRounds) tick() {
+	if r.round == nil {
 		return
 	}
-	if l.roundTicks++; l.roundTicks < max(1, n.cfg.ElectionTicks/2) {
+	if r.roundTicks++; r.roundTicks < max(1, r.n.cfg.ElectionTicks/2) {
 		return
 	}
-	if l.round.readers.Load() == 0 {
-		l.round = nil
-		n.startRound()
+	if r.round.readers.Load() == 0 {
+		r.round = nil
+		r.startRound()
 		return
 	}
-	if n.canAsk() {
-		n.counters.slowReads.Add(1)
-		n.ask()
+	if r.canAsk() {
+		r.n.counters.slowReads.Add(1)
+		r.ask()
 	}
 }

@@ -135,7 +135,7 @@ func TestLateHeartbeatAnswerConfirmsNothing(t *testing.T) {
 		require.Equal(t, raft.StateLeader, old.node.Status().State)
 		pending(t, second, "nobody can have confirmed")
 		require.NoError(t, old.node.do(t.Context(), func() {
-			if old.node.loop.round == nil || old.node.loop.attempts < 2 {
+			if old.node.loop.reads.round == nil || old.node.loop.reads.attempts < 2 {
 				t.Error("the second question was not asked")
 			}
 		}))
@@ -194,17 +194,17 @@ func TestAnswerUnderAnotherLeadershipIsAskedAgain(t *testing.T) {
 		answer := startRead(t.Context(), n)
 		synctest.Wait() // asked; the followers answer when the clock moves
 		require.NoError(t, n.do(t.Context(), func() {
-			l := &n.loop
+			l := &n.loop.reads
 			id, old := l.roundID, l.roundID
 			old[16]-- // the attempt before
-			n.answerReads([]raft.ReadState{{Index: 1, RequestCtx: old[:]}})
+			l.answer([]raft.ReadState{{Index: 1, RequestCtx: old[:]}})
 			if l.round == nil {
 				t.Error("the answer to another attempt was taken")
 				return
 			}
 			l.roundTerm--
 			stale = l.attempts
-			n.answerReads([]raft.ReadState{{Index: 1, RequestCtx: id[:]}})
+			l.answer([]raft.ReadState{{Index: 1, RequestCtx: id[:]}})
 			if l.round == nil || l.attempts != stale+1 {
 				t.Error("an answer of another term was taken, or not asked for again")
 			}
@@ -264,7 +264,7 @@ func TestRoundWithoutReadersIsDropped(t *testing.T) {
 		require.Error(t, err)
 		time.Sleep(2 * time.Second)
 		require.NoError(t, old.node.do(t.Context(), func() {
-			if old.node.loop.round != nil {
+			if old.node.loop.reads.round != nil {
 				t.Error("a round without readers is still asked")
 			}
 		}))

@@ -49,9 +49,9 @@ func (o *obeyed) by(term uint64) time.Duration {
 
 // noteLead records this node's support for itself. It is called while the node is the leader, and
 // once more as it steps down.
-func (n *Node) noteLead() {
-	if n.loop.state == raft.StateLeader {
-		n.loop.obeyed.helped(n.loop.term, n.cfg.Now())
+func (l *loop) noteLead() {
+	if l.state == raft.StateLeader {
+		l.obeyed.helped(l.term, l.n.cfg.Now())
 	}
 }
 
@@ -59,7 +59,7 @@ func (n *Node) noteLead() {
 // [ErrOtherTerm] if the node is not in that term, or the context's error or [ErrStopped].
 func (n *Node) Silence(ctx context.Context, term uint64) (silent time.Duration, err error) {
 	done := n.do(ctx, func() {
-		at, _, otherTerm := n.silentSince(term)
+		at, _, otherTerm := n.loop.silentSince(term)
 		silent, err = n.cfg.Now()-at, otherTerm
 	})
 	if done != nil {
@@ -70,15 +70,15 @@ func (n *Node) Silence(ctx context.Context, term uint64) (silent time.Duration, 
 
 // silentSince is like Silence, but returns a clock reading and the current voters. It runs on the
 // loop.
-func (n *Node) silentSince(term uint64) (at time.Duration, voters []uint64, err error) {
-	n.noteLead()
-	if n.raw.BasicStatus().GetTerm() != term {
+func (l *loop) silentSince(term uint64) (at time.Duration, voters []uint64, err error) {
+	l.noteLead()
+	if l.raw.BasicStatus().GetTerm() != term {
 		return 0, nil, ErrOtherTerm
 	}
-	if n.loop.joint {
+	if l.joint {
 		return 0, nil, errors.New("raft: a membership change is in progress")
 	}
-	return n.loop.obeyed.by(term), slices.Clone(n.loop.voters), nil
+	return l.obeyed.by(term), slices.Clone(l.voters), nil
 }
 
 // Inherited returns a local clock reading after which no earlier leader started a successful
@@ -92,7 +92,7 @@ func (n *Node) Inherited(
 	ctx context.Context, term uint64, ask func(ctx context.Context, member, term uint64) (time.Duration, error),
 ) (at time.Duration, err error) {
 	var voters []uint64
-	if done := n.do(ctx, func() { at, voters, err = n.silentSince(term) }); done != nil || err != nil {
+	if done := n.do(ctx, func() { at, voters, err = n.loop.silentSince(term) }); done != nil || err != nil {
 		return 0, errors.Join(done, err)
 	}
 	if !slices.Contains(voters, n.cfg.ID) {

@@ -77,51 +77,51 @@ func (n *Node) newReceived(m *raftpb.Message, path string) (*receivedSnapshot, e
 }
 
 // stepSnapshot queues a received snapshot, or rejects it if another is in progress.
-func (n *Node) stepSnapshot(s *receivedSnapshot) {
-	if n.loop.incoming != nil {
+func (l *loop) stepSnapshot(s *receivedSnapshot) {
+	if l.incoming != nil {
 		s.answer <- ErrSnapshotBusy
 		return
 	}
-	n.loop.incoming = s
+	l.incoming = s
 }
 
 // offerSnapshot passes the received snapshot to Raft and reports whether it did. The next Ready
 // shows whether Raft accepted it. The offer waits until all committed entries are applied: Raft
 // adopts a snapshot's membership immediately, and an older membership change must not be applied on
 // top of it.
-func (n *Node) offerSnapshot() bool {
-	s := n.loop.incoming
+func (l *loop) offerSnapshot() bool {
+	s := l.incoming
 	if s == nil || s.offered {
 		return false
 	}
-	if st := n.raw.BasicStatus(); st.Applied < st.GetCommit() {
+	if st := l.raw.BasicStatus(); st.Applied < st.GetCommit() {
 		return false
 	}
 	s.offered = true
-	_ = n.raw.Step(s.msg)
+	_ = l.raw.Step(s.msg)
 	return true
 }
 
 // acceptSnapshot records that Raft accepted the offered snapshot.
-func (n *Node) acceptSnapshot(snap *raftpb.Snapshot) {
-	if s := n.loop.incoming; s != nil && !raft.IsEmptySnap(snap) {
+func (l *loop) acceptSnapshot(snap *raftpb.Snapshot) {
+	if s := l.incoming; s != nil && !raft.IsEmptySnap(snap) {
 		s.accepted = true
 	}
 }
 
 // settleSnapshot rejects an offered snapshot that Raft did not accept.
-func (n *Node) settleSnapshot() {
-	if s := n.loop.incoming; s != nil && s.offered && !s.accepted && !n.raw.HasReady() {
+func (l *loop) settleSnapshot() {
+	if s := l.incoming; s != nil && s.offered && !s.accepted && !l.raw.HasReady() {
 		s.answer <- ErrSnapshotIgnored
-		n.loop.incoming = nil
+		l.incoming = nil
 	}
 }
 
 // snapshotDone completes ReceiveSnapshot once Raft has been notified of the installation.
-func (n *Node) snapshotDone() {
-	if s := n.loop.incoming; s != nil && s.accepted {
+func (l *loop) snapshotDone() {
+	if s := l.incoming; s != nil && s.accepted {
 		s.answer <- nil
-		n.loop.incoming = nil
+		l.incoming = nil
 	}
 }
 
@@ -129,22 +129,22 @@ func (n *Node) snapshotDone() {
 // goroutine. It runs on the append goroutine. The record must come first: at startup, a database
 // ahead of its log indicates a lost log and is rejected, whereas a pending snapshot is simply
 // installed.
-func (n *Node) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSnapshot) (*installWork, error) {
+func (a *appender) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSnapshot) (*installWork, error) {
 	if s == nil {
 		return nil, errors.New("raft accepted a snapshot without a database file")
 	}
 	began := time.Now()
-	if err := n.cfg.Log.RecordSnapshot(snapshotMark(meta)); err != nil {
+	if err := a.n.cfg.Log.RecordSnapshot(snapshotMark(meta)); err != nil {
 		return nil, err
 	}
-	if err := n.step(SnapshotMarked); err != nil {
+	if err := a.n.step(SnapshotMarked); err != nil {
 		return nil, err
 	}
 	w := &installWork{meta: meta, path: s.path, done: make(chan struct{}), began: began}
 	select {
-	case n.applyQ <- applyWork{install: w}:
-	case <-n.ctx.Done():
-		return nil, n.ctx.Err()
+	case a.n.applyQ <- applyWork{install: w}:
+	case <-a.n.ctx.Done():
+		return nil, a.n.ctx.Err()
 	}
 	return w, nil
 }
@@ -154,12 +154,12 @@ func snapshotMark(meta *raftpb.SnapshotMetadata) wal.SnapshotRecord {
 }
 
 // awaitInstall waits until the snapshot is installed.
-func (n *Node) awaitInstall(w *installWork) error {
+func (a *appender) awaitInstall(w *installWork) error {
 	select {
 	case <-w.done:
 		return nil
-	case <-n.ctx.Done():
-		return n.ctx.Err()
+	case <-a.n.ctx.Done():
+		return a.n.ctx.Err()
 	}
 }
 
@@ -171,38 +171,53 @@ func (n *Node) step(s SnapshotStep) error {
 	return n.cfg.Hooks.Snapshot(s)
 }
 
-// sendSnapshot starts sending a snapshot to the recipient of m.
-func (n *Node) sendSnapshot(m *raftpb.Message) {
-	to, sending := m.GetTo(), n.loop.sending
-	if _, busy := sending[to]; busy || n.snapshotsOpen() >= snapshotSendersMax {
-		n.raw.ReportSnapshot(to, raft.SnapshotFailure) // Raft retries after a heartbeat
+// snapshotSends tracks outgoing snapshots and their receivers' catch-up. The loop owns it.
+type snapshotSends struct {
+	n *Node
+	l *loop
+
+	sending  map[uint64]uint64  // index of the snapshot being sent, by member; 0 until known
+	catchUps map[uint64]catchUp // members catching up after a snapshot
+	again    bool               // a member needed a second snapshot
+	calm     int                // consecutive ticks with sending and catchUps empty
+	short    int                // consecutive ticks in which the quorum needs a snapshot receiver
+	failures map[uint64]int     // consecutive failed snapshot sends, by member
+	leading  context.Context    // context of snapshot sends; nil until this leader's first
+	depose   context.CancelFunc
+}
+
+// start begins sending a snapshot to the recipient of m.
+func (s *snapshotSends) start(m *raftpb.Message) {
+	to, sending := m.GetTo(), s.sending
+	if _, busy := sending[to]; busy || s.countOpen() >= snapshotSendersMax {
+		s.l.raw.ReportSnapshot(to, raft.SnapshotFailure) // Raft retries after a heartbeat
 		return
 	}
-	if _, again := n.loop.catchUps[to]; again {
-		n.loop.again = true
+	if _, again := s.catchUps[to]; again {
+		s.again = true
 	}
 	sending[to] = 0
-	delete(n.loop.catchUps, to)
-	if n.stepper != nil {
-		n.stepper.dbSnapshots = append(n.stepper.dbSnapshots, &Sending{s: n.stepper, raft: m})
+	delete(s.catchUps, to)
+	if s.n.stepper != nil {
+		s.n.stepper.dbSnapshots = append(s.n.stepper.dbSnapshots, &Sending{s: s.n.stepper, raft: m})
 		return
 	}
-	if n.loop.leading == nil {
-		n.loop.leading, n.loop.depose = context.WithCancel(n.ctx)
+	if s.leading == nil {
+		s.leading, s.depose = context.WithCancel(s.n.ctx)
 	}
-	leading := n.loop.leading
-	n.senders.Go(func() {
-		err := n.sendDBSnapshot(leading, m)
+	leading := s.leading
+	s.n.senders.Go(func() {
+		err := s.n.sendDBSnapshot(leading, m)
 		if err != nil && leading.Err() == nil {
-			n.pauseSending(leading, to, err)
+			s.n.pauseSending(leading, to, err)
 		}
-		n.reportSent(to, err)
+		s.n.reportSent(to, err)
 	})
 }
 
-// snapshotsOpen returns the number of snapshots being sent, excluding those in backoff.
-func (n *Node) snapshotsOpen() (count int) {
-	for _, index := range n.loop.sending {
+// countOpen returns the number of snapshots being sent, excluding those in backoff.
+func (s *snapshotSends) countOpen() (count int) {
+	for _, index := range s.sending {
 		if index != nothingHeld {
 			count++
 		}
@@ -215,29 +230,28 @@ func (n *Node) snapshotsOpen() (count int) {
 // Raft resets its activity flags.
 const shortTicks = 3
 
-// tickSnapshots marks outgoing snapshots as urgent if nothing can commit until one arrives, or if a
+// tick marks outgoing snapshots as urgent if nothing can commit until one arrives, or if a
 // member fell behind the log again while catching up from a snapshot, which could otherwise repeat
 // forever.
-func (n *Node) tickSnapshots() {
-	l := &n.loop
-	if l.calm++; len(l.sending)+len(l.catchUps) > 0 {
-		l.calm = 0
+func (s *snapshotSends) tick() {
+	if s.calm++; len(s.sending)+len(s.catchUps) > 0 {
+		s.calm = 0
 	}
-	l.again = l.again && l.calm <= 2*n.cfg.ElectionTicks // Raft resends a snapshot only after the member responds
-	if len(l.sending) == 0 {
-		l.short = 0
+	s.again = s.again && s.calm <= 2*s.n.cfg.ElectionTicks // Raft resends a snapshot only after the member responds
+	if len(s.sending) == 0 {
+		s.short = 0
 		return
 	}
-	peers, up := n.peers(), 0
-	for _, id := range l.voters {
-		if p := peers[id]; id == n.cfg.ID || p.Active && p.State != tracker.StateSnapshot {
+	peers, up := s.l.peers(), 0
+	for _, id := range s.l.voters {
+		if p := peers[id]; id == s.n.cfg.ID || p.Active && p.State != tracker.StateSnapshot {
 			up++
 		}
 	}
-	if l.short++; up > len(l.voters)/2 {
-		l.short = 0
+	if s.short++; up > len(s.l.voters)/2 {
+		s.short = 0
 	}
-	n.pressing.Store(l.again || l.short >= shortTicks)
+	s.n.pressing.Store(s.again || s.short >= shortTicks)
 }
 
 // pauseSending backs off after a failed send. The failure is reported to Raft only afterwards,
@@ -246,9 +260,7 @@ func (n *Node) pauseSending(leading context.Context, to uint64, failure error) {
 	var pause time.Duration
 	var regained <-chan struct{} // a lack of space may have been the cause
 	_ = n.do(leading, func() {
-		n.loop.failures[to]++
-		pause = snapshotPause(n.loop.failures[to])
-		n.loop.sending[to] = nothingHeld
+		pause = n.loop.sends.noteFailed(to)
 		regained = n.loop.conditions.spaceRegained()
 	})
 	n.cfg.Logger.Warn("failed to send a snapshot", "member", fmt.Sprintf("%x", to), "error", failure, "again_after", pause.String())
@@ -261,18 +273,29 @@ func (n *Node) pauseSending(leading context.Context, to uint64, failure error) {
 
 // reportSent reports the result of a snapshot send to Raft.
 func (n *Node) reportSent(to uint64, err error) {
-	outcome := raft.SnapshotFinish
-	if err != nil {
-		outcome = raft.SnapshotFailure
+	_ = n.do(n.ctx, func() { n.loop.sends.noteSent(to, err) })
+}
+
+// noteOpened records the index of the snapshot being sent to a member.
+func (s *snapshotSends) noteOpened(to, index uint64) { s.sending[to] = index }
+
+// noteFailed records a failed send and returns its backoff.
+func (s *snapshotSends) noteFailed(to uint64) time.Duration {
+	s.failures[to]++
+	s.sending[to] = nothingHeld
+	return snapshotPause(s.failures[to])
+}
+
+// noteSent ends a send and passes its result to Raft.
+func (s *snapshotSends) noteSent(to uint64, err error) {
+	outcome := raft.SnapshotFailure
+	if err == nil {
+		outcome = raft.SnapshotFinish
+		s.catchUps[to] = catchUp{index: s.sending[to], lacks: math.MaxUint64, ticks: s.catchUpTicks()}
+		delete(s.failures, to)
 	}
-	_ = n.do(n.ctx, func() {
-		if err == nil {
-			n.loop.catchUps[to] = catchUp{index: n.loop.sending[to], lacks: math.MaxUint64, ticks: n.catchUpTicks()}
-			delete(n.loop.failures, to)
-		}
-		delete(n.loop.sending, to)
-		n.raw.ReportSnapshot(to, outcome)
-	})
+	delete(s.sending, to)
+	s.l.raw.ReportSnapshot(to, outcome)
 }
 
 // snapshotPause returns the backoff after the given number of consecutive failures.
@@ -284,13 +307,13 @@ func snapshotPause(failures int) time.Duration {
 	return min(pause, snapshotPauseMost)
 }
 
-// endSends cancels outgoing snapshots when this node loses leadership. They would be rejected, and
+// cancel aborts outgoing snapshots when this node loses leadership. They would be rejected, and
 // would delay those of the next leader.
-func (n *Node) endSends() {
-	if n.loop.leading != nil {
-		n.loop.depose()
-		n.loop.leading, n.loop.depose = nil, nil
-		clear(n.loop.failures)
+func (s *snapshotSends) cancel() {
+	if s.leading != nil {
+		s.depose()
+		s.leading, s.depose = nil, nil
+		clear(s.failures)
 	}
 }
 
@@ -318,7 +341,7 @@ func (n *Node) openDBSnapshot(ctx context.Context, m *raftpb.Message) (*raftpb.M
 		return nil, nil, fmt.Errorf("open a database snapshot: %w", err)
 	}
 	meta := img.Metadata()
-	if err := n.do(ctx, func() { n.loop.sending[m.GetTo()] = meta.GetIndex() }); err != nil {
+	if err := n.do(ctx, func() { n.loop.sends.noteOpened(m.GetTo(), meta.GetIndex()) }); err != nil {
 		return nil, nil, errors.Join(err, img.Close())
 	}
 	own := &raftpb.Message{

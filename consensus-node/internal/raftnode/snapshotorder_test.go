@@ -48,5 +48,5 @@ func TestASnapshotWaitsForWhatIsCommittedBeforeIt(t *testing.T) {
 	require.Equal(t, []uint64{1, 2, 3, 4}, n.loop.voters, "as of the change")
 	require.NoError(t, s.Answer())
 	require.Equal(t, []uint64{1, 2, 3}, n.loop.voters, "as of the snapshot")
-	require.Equal(t, []uint64{1, 2, 3}, n.raw.Status().Config.Voters[0].Slice(), "and raft says so, too")
+	require.Equal(t, []uint64{1, 2, 3}, n.loop.raw.Status().Config.Voters[0].Slice(), "and raft says so, too")
 }

@@ -35,23 +35,21 @@ type paces struct {
 // committing entries that the leader applies and answers late or never. A transfer does not need
 // the disk either. If all disks are slow the leader stays: no other would do better, and an
 // election, which must persist votes, might never finish.
-func (n *Node) leaveSlowLog() {
-	l := &n.loop
-	p := &l.paces
+func (p *paces) leaveSlowLog(l *loop) {
 	if l.state != raft.StateLeader {
 		*p = paces{}
 		return
 	}
-	own := p.own.tick(n.peers()[n.cfg.ID].Match, l.lastIndex)
+	own := p.own.tick(l.peers()[l.n.cfg.ID].Match, l.lastIndex)
 	if own == 0 {
 		p.slowest = p.slowest * 3 / 4
 	}
 	p.slowest = max(p.slowest, p.quorum.tick(l.commit, l.lastIndex))
-	if own < 2*p.slowest+n.cfg.ElectionTicks*4/3 || n.raw.BasicStatus().LeadTransferee != 0 {
+	if own < 2*p.slowest+l.n.cfg.ElectionTicks*4/3 || l.raw.BasicStatus().LeadTransferee != 0 {
 		return
 	}
-	if to, _ := n.successor(); to != 0 {
-		n.cfg.Logger.Warn("the raft log's disk is slower than on other members: transferring leadership", "member", fmt.Sprintf("%x", to))
-		n.raw.TransferLeader(to)
+	if to, _ := l.successor(); to != 0 {
+		l.n.cfg.Logger.Warn("the raft log's disk is slower than on other members: transferring leadership", "member", fmt.Sprintf("%x", to))
+		l.raw.TransferLeader(to)
 	}
 }

@@ -73,16 +73,16 @@ func (n *Node) Status() Status {
 func (n *Node) Peers(ctx context.Context) (map[uint64]Peer, error) {
 	var peers map[uint64]Peer
 	err := n.do(ctx, func() {
-		if n.raw.BasicStatus().RaftState == raft.StateLeader {
-			peers = n.peers()
+		if n.loop.raw.BasicStatus().RaftState == raft.StateLeader {
+			peers = n.loop.peers()
 		}
 	})
 	return peers, err
 }
 
-func (n *Node) peers() map[uint64]Peer {
+func (l *loop) peers() map[uint64]Peer {
 	peers := map[uint64]Peer{}
-	n.raw.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
+	l.raw.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
 		peers[id] = Peer{
 			Match: p.Match, Next: p.Next, State: p.State,
 			Active: p.RecentActive, Learner: typ == raft.ProgressTypeLearner,
@@ -95,8 +95,8 @@ func (n *Node) peers() map[uint64]Peer {
 func (n *Node) Stopped() <-chan struct{} { return n.done }
 
 // observe publishes the changes of the last Ready.
-func (n *Node) observe() {
-	s, l := &n.status, &n.loop
+func (l *loop) observe() {
+	s := &l.n.status
 	s.commit.Store(l.commit)
 	now := Leadership{Leader: l.leader, Term: l.term, State: l.state}
 	s.mu.Lock()
@@ -123,4 +123,4 @@ func (s *status) stop() {
 	s.wake()
 }
 
-func (n *Node) votes() bool { return slices.Contains(n.loop.voters, n.cfg.ID) }
+func (l *loop) votes() bool { return slices.Contains(l.voters, l.n.cfg.ID) }

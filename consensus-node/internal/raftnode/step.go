@@ -36,7 +36,7 @@ func NewStepper(n *Node, transport Transport, applier Applier, queue int) (*Step
 	n.appendQ, n.applyQ = make(chan appendWork, queue), make(chan applyWork, queue)
 	s := &Stepper{n: n, append: startAppender(n)}
 	n.stepper = s
-	return s, s.input(n.begin)
+	return s, s.input(n.loop.begin)
 }
 
 // input runs one loop iteration with f as its input.
@@ -50,7 +50,7 @@ func (s *Stepper) input(f func()) error {
 func (s *Stepper) round(f func()) (err error) {
 	defer recoverRaft(&err)
 	f()
-	s.n.turn()
+	s.n.loop.turn()
 	return nil
 }
 
@@ -79,17 +79,17 @@ func fatal(cause Cause, err error) error {
 }
 
 // Busy reports whether a work queue is full. The loop then accepts no messages or proposals.
-func (s *Stepper) Busy() bool { return s.n.storageBusy() }
+func (s *Stepper) Busy() bool { return s.n.loop.storageBusy() }
 
 // Tick advances the clock by one tick.
-func (s *Stepper) Tick() error { return s.input(s.n.tick) }
+func (s *Stepper) Tick() error { return s.input(s.n.loop.tick) }
 
 // Deliver delivers messages from other members, like Step. Do not call it while the node is Busy.
 func (s *Stepper) Deliver(msgs ...*raftpb.Message) error {
 	return s.input(func() {
 		for _, m := range msgs {
 			if acceptable(m, s.n.cfg.ID) {
-				s.n.stepPeer(m)
+				s.n.loop.stepPeer(m)
 			}
 		}
 	})
@@ -97,12 +97,12 @@ func (s *Stepper) Deliver(msgs ...*raftpb.Message) error {
 
 // ReportUnreachable reports that a message to member id was lost.
 func (s *Stepper) ReportUnreachable(id uint64) error {
-	return s.input(func() { s.n.raw.ReportUnreachable(id) })
+	return s.input(func() { s.n.loop.raw.ReportUnreachable(id) })
 }
 
 // ReportGone reports that the process of member id has exited.
 func (s *Stepper) ReportGone(id uint64) error {
-	return s.input(func() { s.n.noteGone(id) })
+	return s.input(func() { s.n.loop.succession.noteGone(&s.n.loop, id) })
 }
 
 // CanAnswer reports whether storage responses are waiting for Answer.
@@ -112,7 +112,7 @@ func (s *Stepper) CanAnswer() bool { return len(s.n.local) > 0 }
 func (s *Stepper) Answer() error {
 	return s.input(func() {
 		for s.CanAnswer() {
-			s.n.stepLocal(<-s.n.local)
+			s.n.loop.stepLocal(<-s.n.local)
 		}
 	})
 }
@@ -185,7 +185,7 @@ func (s *Stepper) Apply() error {
 	if !s.CanApply() {
 		return nil
 	}
-	return s.ended(CauseApply, s.n.apply(<-s.n.applyQ))
+	return s.ended(CauseApply, s.n.applyLoop.apply(<-s.n.applyQ))
 }
 
 // Proposal is a proposal submitted to the loop.
@@ -248,7 +248,7 @@ func (s *Stepper) Ask() error {
 	return s.input(func() {
 		if s.CanAsk() {
 			<-s.n.reads.wake
-			s.n.startRound()
+			s.n.loop.reads.startRound()
 		}
 	})
 }
@@ -269,7 +269,7 @@ func (r *Read) Leave() { r.r.readers.Add(-1) }
 // TransferLeader starts a transfer like [Node.TransferLeader]. The result is sent on the channel.
 func (s *Stepper) TransferLeader(to uint64) (<-chan error, error) {
 	t := &transfer{done: make(chan error, 1)}
-	return t.done, s.input(func() { s.n.startTransfer(t, to) })
+	return t.done, s.input(func() { s.n.loop.transfers.start(t, to) })
 }
 
 // Receive offers a snapshot like [Node.ReceiveSnapshot]. The result is sent on the channel.
@@ -280,7 +280,7 @@ func (s *Stepper) Receive(m *raftpb.Message, path string) (<-chan error, error) 
 		refused <- err
 		return refused, s.fatal
 	}
-	return r.answer, s.input(func() { s.n.stepSnapshot(r) })
+	return r.answer, s.input(func() { s.n.loop.stepSnapshot(r) })
 }
 
 // Sending is one outgoing snapshot. Call Open, then Done.
@@ -314,7 +314,7 @@ func (w *Sending) Done(err error) error {
 // Close stops the node as a process exit would: nothing more is written, and waiters are released.
 func (s *Stepper) Close() {
 	s.n.cancel(context.Canceled)
-	s.n.refuseBatch(ErrStopped)
+	s.n.loop.refuseBatch(ErrStopped)
 	s.n.reads.stop()
 	close(s.n.done)
 	s.n.status.stop()

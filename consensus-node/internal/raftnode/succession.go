@@ -33,43 +33,40 @@ func (n *Node) ReportGone(id uint64) {
 }
 
 // noteGone handles a ReportGone. It ignores members other than the leader.
-func (n *Node) noteGone(id uint64) {
-	l := &n.loop
+func (s *succession) noteGone(l *loop, id uint64) {
 	if id == l.leader && l.state == raft.StateFollower {
-		l.succession.gone, l.succession.term = id, l.term
+		s.gone, s.term = id, l.term
 	}
 }
 
 // heard resets the failover state if m comes from the leader.
-func (n *Node) heard(m *raftpb.Message) {
-	if from := m.GetFrom(); from == n.loop.leader || from == n.loop.succession.gone {
-		n.loop.succession = succession{}
+func (s *succession) heard(l *loop, m *raftpb.Message) {
+	if from := m.GetFrom(); from == l.leader || from == s.gone {
+		*s = succession{}
 	}
 }
 
-// succeed runs on each tick. It forgets a leader that is gone and campaigns in this node's turn.
-func (n *Node) succeed() {
-	l := &n.loop
-	s := &l.succession
+// tick forgets a leader that is gone and campaigns in this node's turn.
+func (s *succession) tick(l *loop) {
 	s.quiet++
 	if s.gone == 0 || s.quiet < quietTicks {
 		return
 	}
 	// After an election timeout, Raft has started its own election or no member can win one.
-	if l.term != s.term || l.leader != 0 && l.leader != s.gone || s.quiet > n.cfg.ElectionTicks+quietTicks {
+	if l.term != s.term || l.leader != 0 && l.leader != s.gone || s.quiet > l.n.cfg.ElectionTicks+quietTicks {
 		s.gone = 0
 		return
 	}
-	turn, turns := n.turnOf(s.gone)
+	turn, turns := l.turnOf(s.gone)
 	if turn < 0 {
 		return
 	}
 	if l.leader == s.gone {
-		n.cfg.Logger.Info("the leader's process has exited", "leader", fmt.Sprintf("%x", s.gone))
-		_ = n.raw.ForgetLeader()
+		l.n.cfg.Logger.Info("the leader's process has exited", "leader", fmt.Sprintf("%x", s.gone))
+		_ = l.raw.ForgetLeader()
 	}
 	if (s.quiet-quietTicks)%turns == turn {
-		_ = n.raw.Campaign() // starts a pre-vote; refused while membership changes are unapplied
+		_ = l.raw.Campaign() // starts a pre-vote; refused while membership changes are unapplied
 	}
 }
 
@@ -80,40 +77,39 @@ type called struct {
 	last  uint64          // the log's last index when it arrived
 }
 
-// answerCall replays a MsgTimeoutNow after each apply. Raft ignores the message while a membership
+// answer replays a MsgTimeoutNow after each apply. Raft ignores the message while a membership
 // change is unapplied, and the leader does not keep resending it. Without the replay, writes would
 // be blocked until the transfer times out.
-func (n *Node) answerCall() {
-	c := &n.loop.called
+func (c *called) answer(l *loop) {
 	if c.by == nil {
 		return
 	}
-	st := n.raw.BasicStatus()
+	st := l.raw.BasicStatus()
 	// A leader accepts no writes during a transfer, so a new entry or an election timeout means
 	// that the transfer was aborted.
-	if st.RaftState != raft.StateFollower || st.GetTerm() != c.by.GetTerm() || c.ticks >= n.cfg.ElectionTicks-1 || n.loop.lastIndex != c.last {
+	if st.RaftState != raft.StateFollower || st.GetTerm() != c.by.GetTerm() || c.ticks >= l.n.cfg.ElectionTicks-1 || l.lastIndex != c.last {
 		c.by = nil
 		return
 	}
-	_ = n.raw.Step(c.by)
+	_ = l.raw.Step(c.by)
 }
 
 // turnOf returns this node's position among the voters other than gone, and their number. turn is
 // negative if this node is not one of them or the configuration is joint; the normal election
 // timeout applies then.
-func (n *Node) turnOf(gone uint64) (turn, turns int) {
+func (l *loop) turnOf(gone uint64) (turn, turns int) {
 	turn = -1
-	if n.loop.joint {
+	if l.joint {
 		return turn, 0
 	}
 	before := 0
-	for _, id := range n.loop.voters {
+	for _, id := range l.voters {
 		switch {
 		case id == gone:
 			continue
-		case id < n.cfg.ID:
+		case id < l.n.cfg.ID:
 			before++
-		case id == n.cfg.ID:
+		case id == l.n.cfg.ID:
 			turn = 0
 		}
 		turns++
