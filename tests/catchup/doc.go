@@ -1,4 +1,5 @@
-// Package catchup takes members of real clusters away, writes what their log no longer reaches, and brings them back: they must
-// hold the same as the others, and whoever watches through them must have seen everything once and in order. It also kills the
-// sender and the receiver of a snapshot while it is under way.
+// Package catchup stops members of real clusters, writes more than the log retains, and restarts
+// them. They must end up with the same data as the other members, and watches through them must
+// deliver every event once and in order. It also kills the sender and the receiver of a snapshot
+// during the transfer.
 package catchup

@@ -1,7 +1,9 @@
-// Package compose runs the whole system of docker-compose.yml and takes it apart under load: each service is killed and cut off in
-// turn, the proxies are scaled up and down, and what clients were told meanwhile, all of it through the load balancer, is held against
-// the promises. It also finds one trace through all services in Jaeger.
+// Package compose runs the system in docker-compose.yml and injects faults under load. It kills and
+// partitions each service in turn, scales the proxies up and down, and checks the history that
+// clients observed through the load balancer. It also checks that Jaeger has a trace that spans all
+// services.
 //
-// It needs a Docker engine with the images of `make images images-offline`, so it runs only where it is asked to: with -compose, as
-// `make test-compose` does. Each run has a project of its own and takes it down at the end, volumes included.
+// The tests need a Docker engine and the images from `make images images-offline`, so they run only
+// with -compose, which `make test-compose` sets. Each run uses its own Compose project and removes
+// it afterwards, including volumes.
 package compose

@@ -1,6 +1,7 @@
-// Package contract holds that the contracts between services are the same over both of their bindings: gRPC on a
-// connection, and direct calls within one process, where a node may take calls without batches too. One suite per contract (Consensus, Hub, Keeper) runs over each, against the
-// real services, joined as one standalone process joins them.
+// Package contract tests that the contracts between services behave the same over both bindings:
+// gRPC, and direct in-process calls, where a node may also accept unbatched calls. One suite per
+// contract (Consensus, Hub, Keeper) runs over each binding against the real services, wired as in a
+// standalone process.
 //
-// What each service does beyond its contract is its own tests' business.
+// Each service's own tests cover behaviour beyond its contract.
 package contract

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// cover counts what etcd answered to what: the method with the error's text or OK, and the options of the requests that were answered.
+// cover counts etcd's outcomes by method and error text (or OK), and the fields set in successful
+// requests.
 func (p *Pair) cover(op Op, etcds Outcome) {
 	_, name, _ := strings.Cut(strings.TrimPrefix(op.Method, "/etcdserverpb."), "/")
 	if etcds.Code != codes.OK {
@@ -25,10 +26,11 @@ func (p *Pair) cover(op Op, etcds Outcome) {
 	}
 }
 
-// coverFields counts the fields that are set, with the message that they are in; of small numbers and enumerations also the value.
+// coverFields counts the set fields by their path in the request. For enums it also counts each
+// value.
 func coverFields(in string, m protoreflect.Message, counts map[string]int) {
 	if strings.Count(in, ".") > 2*depthMax {
-		return // the same again, deeper
+		return // deeper levels only repeat the same fields
 	}
 	m.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		name := in + "." + string(field.Name())
@@ -52,7 +54,7 @@ func clipLine(text string) string {
 	return text[:min(len(text), most)]
 }
 
-// Covered lists what was covered, one line each with how often.
+// Covered returns one line per covered case, with its count.
 func (p *Pair) Covered() string {
 	var out strings.Builder
 	for _, what := range slices.Sorted(maps.Keys(p.coverage)) {

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// garble gives a request in other bytes than protobuf writes: some mean the same, some something else, and some nothing.
+// garble mutates a request's encoding. The result may be equivalent, a different request, or
+// invalid.
 func (g *Generator) garble(op Op) Op {
 	raw := mustMarshal(op.Request)
 	for range 1 + g.rng.IntN(3) {
@@ -17,10 +18,10 @@ func (g *Generator) garble(op Op) Op {
 	}
 	meant := op.Request.ProtoReflect().New().Interface()
 	if proto.Unmarshal(raw, meant) != nil {
-		meant = op.Request.ProtoReflect().New().Interface() // nobody reads it
+		meant = op.Request.ProtoReflect().New().Interface() // the request cannot be decoded
 	}
 	if alarm, ok := meant.(*pb.AlarmRequest); ok && alarm.GetAction() != pb.AlarmRequest_GET {
-		return op // what it raises nobody would lift
+		return op // nothing would clear the alarm that it raises
 	}
 	op.Request, op.Raw = meant, raw
 	return op
@@ -31,26 +32,26 @@ func mustMarshal(m proto.Message) []byte {
 	if err != nil {
 		panic(err)
 	}
-	return append([]byte{}, data...) // not nil where it is empty
+	return append([]byte{}, data...) // non-nil even if empty
 }
 
-// spoil does one thing to the bytes of a message.
+// spoil applies one random mutation to an encoded message.
 func (g *Generator) spoil(data []byte) []byte {
 	at := g.rng.IntN(len(data) + 1)
 	field := protowire.Number(1 + g.rng.IntN(20))
 	switch g.rng.IntN(10) {
-	case 0: // it ends early
+	case 0: // truncate
 		return data[:at]
-	case 1, 2: // another byte
+	case 1, 2: // flip a bit
 		if at < len(data) {
 			data[at] ^= 1 << g.rng.IntN(8)
 		}
 		return data
-	case 3: // a byte more
+	case 3: // insert a byte
 		return slices.Insert(data, at, byte(g.rng.IntN(256)))
-	case 4: // all of it twice: lists grow, of anything else the last one counts
+	case 4: // duplicate: repeated fields grow; for scalars the last value wins
 		return append(data, bytes.Clone(data)...)
-	case 5: // a number, maybe longer than it needs to be
+	case 5: // a varint, possibly overlong
 		data = protowire.AppendTag(data, field, protowire.VarintType)
 		return append(data, pick(g.rng, [][]byte{
 			{0},
@@ -60,19 +61,20 @@ func (g *Generator) spoil(data []byte) []byte {
 			{0xff, 0xff, 0xff, 0xff, 0x1f},
 			{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f},
 		})...)
-	case 6: // bytes, maybe no UTF-8
+	case 6: // a bytes field, possibly invalid UTF-8
 		return protowire.AppendBytes(protowire.AppendTag(data, field, protowire.BytesType), pick(g.rng, [][]byte{nil, []byte("a"), {0xff}, {8, 1}}))
-	case 7: // fixed numbers and groups, which no request has
+	case 7: // fixed-width and group wire types, which no request uses
 		data = protowire.AppendTag(data, field, pick(g.rng, []protowire.Type{protowire.Fixed32Type, protowire.Fixed64Type, protowire.StartGroupType, protowire.EndGroupType}))
 		return append(data, make([]byte, 4*g.rng.IntN(3))...)
-	case 8: // a whole group
+	case 8: // a complete group
 		return protowire.AppendTag(protowire.AppendTag(data, field, protowire.StartGroupType), field, protowire.EndGroupType)
-	default: // a field without a number, or with one that cannot be
+	default: // a zero or out-of-range field number
 		return append(data, pick(g.rng, [][]byte{{0x00, 0x01}, {0xf8, 0xff, 0xff, 0xff, 0x7f, 0x01}, {0xf8, 0xff, 0xff, 0xff, 0x0f, 0x01}})...)
 	}
 }
 
-// sized is a write of a size around the largest that is taken, or around the largest message that gRPC takes, to the byte.
+// sized returns a write whose size is within a few bytes of the request limit or of gRPC's message
+// limit.
 func (g *Generator) sized() Op {
 	const messageBytesMax = requestBytesMax + 512<<10
 	size := g.rng.IntN(9) - 4 + pick(g.rng, []int{proposedBytesMax, requestBytesMax, messageBytesMax})

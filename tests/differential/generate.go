@@ -18,29 +18,30 @@ const (
 	ttlMaxS         = 9_000_000_000
 )
 
-// Generator makes requests from a seed. What it has learned from the answers so far makes them hit: Learn after each.
+// Generator derives requests from a seed. Call Learn after each request, so that later requests
+// refer to existing revisions, leases and members.
 type Generator struct {
 	rng         *rand.Rand
 	head        int64          // highest revision seen
-	compact     int64          // last revision that was compacted
-	compactions map[int64]bool // all of them
+	compact     int64          // latest compact revision
+	compactions map[int64]bool // all compact revisions
 	leases      []int64
 	members     []uint64
-	queued      []Op // what must follow the last request
+	queued      []Op // requests that must follow the last one
 }
 
-// NewGenerator makes a Generator for two fresh systems.
+// NewGenerator returns a Generator for two fresh systems.
 func NewGenerator(seed uint64) *Generator {
 	return &Generator{rng: rand.New(rand.NewPCG(seed, 0)), head: 1, compactions: map[int64]bool{}}
 }
 
-// Next makes the next request.
+// Next returns the next request.
 func (g *Generator) Next() Op { return g.asked(g.draw()) }
 
-// Restart is an end of both systems, which begin again.
+// Restart returns an operation that restarts both systems, gracefully or by a crash.
 func (g *Generator) Restart() Op { return ask(pg(g, methodRestart, methodCrash), &pb.StatusRequest{}) }
 
-// asked is the request, or what MustDiffer says that is asked in its place.
+// asked returns the request, or the substitute that MustDiffer specifies.
 func (g *Generator) asked(op Op) Op {
 	drawn := proto.Clone(op.Request)
 	for _, e := range MustDiffer() {
@@ -112,7 +113,7 @@ func (g *Generator) request() Op {
 	}
 }
 
-// Learn takes what etcd answered.
+// Learn updates the generator from etcd's response.
 func (g *Generator) Learn(op Op, answer Outcome) {
 	g.head = max(g.head, revisionOf(answer))
 	if m, ok := answer.Response.(interface{ GetMembers() []*pb.Member }); ok && answer.Response != nil {
@@ -141,9 +142,9 @@ func (g *Generator) Learn(op Op, answer Outcome) {
 	}
 }
 
-// afterGrant is what must follow the grant of a lease that cannot stay: one that would run out in the middle of the run,
-// and one whose id the systems chose themselves. Such an id never comes beside a key: the two databases would differ by it,
-// and so would their hashes.
+// afterGrant returns the requests that use and revoke a lease that cannot be kept: one that would
+// expire during the run, or one with a server-chosen ID. No key is ever attached to such an ID,
+// because the two databases and their hashes would differ.
 func (g *Generator) afterGrant(r *pb.LeaseGrantRequest, id int64) []Op {
 	revoke := ask(methodRevoke, &pb.LeaseRevokeRequest{ID: id})
 	switch {
@@ -155,13 +156,14 @@ func (g *Generator) afterGrant(r *pb.LeaseGrantRequest, id int64) []Op {
 			revoke,
 		}
 	case r.GetTTL() < longTTLS:
-		// No key hangs on it: where the machine stands still for longer than the lease lives, one system may expire it and the other not.
+		// Attach no key: if the machine stalls for longer than the TTL, the lease may expire on
+		// only one system.
 		return []Op{revoke}
 	}
 	return nil
 }
 
-// longTTLS outlasts every run, in seconds.
+// longTTLS is a TTL in seconds that outlasts every run.
 const longTTLS = 100_000
 
 func (g *Generator) grant() Op {
@@ -174,12 +176,12 @@ func (g *Generator) grant() Op {
 	return ask(methodGrant, request)
 }
 
-// chance is true once in n times.
+// chance returns true with probability 1/n.
 func (g *Generator) chance(n int) bool { return g.rng.IntN(n) == 0 }
 
 func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
 
-// key is one of a few keys, so that requests meet, and seldom the empty one.
+// key returns a key from a small set, so that requests overlap. It is rarely empty.
 func (g *Generator) key() []byte {
 	switch n := g.rng.IntN(100); {
 	case n < 2:
@@ -195,7 +197,7 @@ func (g *Generator) key() []byte {
 	}
 }
 
-// rangeEnd goes with a key: mostly none or one that makes sense.
+// rangeEnd returns a range end for key, usually empty or valid.
 func (g *Generator) rangeEnd(key []byte) []byte {
 	switch n := g.rng.IntN(10); {
 	case n < 4:
@@ -213,7 +215,7 @@ func (g *Generator) rangeEnd(key []byte) []byte {
 	}
 }
 
-// revision is 0, one in the history, a compacted, a future or an impossible one.
+// revision returns 0 or an existing, compacted, future or invalid revision.
 func (g *Generator) revision() int64 {
 	switch n := g.rng.IntN(20); {
 	case n < 8:
@@ -233,7 +235,7 @@ func (g *Generator) revision() int64 {
 	}
 }
 
-// lease is a known one, an unknown one or none.
+// lease returns a known lease ID, an unknown one or 0.
 func (g *Generator) lease() int64 {
 	if len(g.leases) > 0 && !g.chance(5) {
 		return pick(g.rng, g.leases)

@@ -65,13 +65,14 @@ func (g *Generator) deleteRange() *pb.DeleteRangeRequest {
 	return &pb.DeleteRangeRequest{Key: key, RangeEnd: g.rangeEnd(key), PrevKv: g.chance(2)}
 }
 
-// Bounds of a Txn that is not meant to be too large.
+// Limits for a Txn that is not meant to be oversized.
 const (
 	depthMax = 3
 	fewOps   = 5
 )
 
-// fill puts many keys with few values, and reads them in the ways in which a range has ties, several pages and keys that filters leave out.
+// fill puts many keys with few distinct values and queues reads that exercise sort ties, multiple
+// pages and filters.
 func (g *Generator) fill() Op {
 	txn := func() Op {
 		r := &pb.TxnRequest{}
@@ -100,7 +101,7 @@ func (g *Generator) deep() *pb.TxnRequest {
 	return r
 }
 
-// txn makes a transaction, nested at most depthMax-depth deep.
+// txn returns a transaction with at most depthMax-depth levels of nesting.
 func (g *Generator) txn(depth int) *pb.TxnRequest {
 	r := &pb.TxnRequest{}
 	for range g.rng.IntN(4) {
@@ -152,7 +153,7 @@ func (g *Generator) compare() *pb.Compare {
 	target := g.rng.IntN(5)
 	c.Target = pb.Compare_CompareTarget(target)
 	if g.chance(50) {
-		target = g.rng.IntN(6) // another than it says, or none
+		target = g.rng.IntN(6) // a value that may not match Target, or none
 	}
 	if g.chance(100) {
 		c.Target = 9

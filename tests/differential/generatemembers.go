@@ -6,7 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// members is a call about members. Those that come are learners at an address where nobody listens.
+// membership returns a membership request. Added members are learners at addresses where nothing
+// listens.
 func (g *Generator) membership() Op {
 	switch g.rng.IntN(10) {
 	case 0, 1:
@@ -24,7 +25,7 @@ func (g *Generator) membership() Op {
 	}
 }
 
-// member is the id of one that is or was there, or of none.
+// member returns the ID of a current, former or nonexistent member.
 func (g *Generator) member() uint64 {
 	if len(g.members) > 0 && !g.chance(3) {
 		return pick(g.rng, g.members)
@@ -32,7 +33,7 @@ func (g *Generator) member() uint64 {
 	return pick(g.rng, []uint64{0, 1, math.MaxUint64})
 }
 
-// urls are a member's, mostly some that can be.
+// urls returns peer URLs, usually valid ones.
 func (g *Generator) urls() []string {
 	var urls []string
 	for range 1 + g.rng.IntN(8)/6 {
@@ -49,7 +50,7 @@ func (g *Generator) urls() []string {
 	return urls
 }
 
-// badURLs are what everybody refuses.
+// badURLs returns URLs that both systems reject.
 func badURLs() []string {
 	return []string{
 		"", "http://", "127.0.0.2:4", "http://127.0.0.2", "http://127.0.0.2:4/path", "ftp://127.0.0.2:4", "http://127.0.0.2:x", "http://a b:1", "%",

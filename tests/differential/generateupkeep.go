@@ -6,8 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// upkeep is a call of an operator: alarms, with what they forbid, the status, downgrades, what is done with the database, and authentication
-// that is off.
+// upkeep returns an administrative request: alarms and the requests they block, status, downgrade,
+// database maintenance, or authentication while it is disabled.
 func (g *Generator) upkeep() Op {
 	switch g.rng.IntN(6) {
 	case 0:
@@ -26,7 +26,7 @@ func (g *Generator) upkeep() Op {
 	}
 }
 
-// alarmRequest is in the name of any member: alarms count also of one that does not exist.
+// alarmRequest uses an arbitrary member ID, because alarms also apply for nonexistent members.
 func (g *Generator) alarmRequest(action pb.AlarmRequest_AlarmAction) *pb.AlarmRequest {
 	r := &pb.AlarmRequest{
 		Action: action, MemberID: pick(g.rng, []uint64{0, 1, 2, math.MaxUint64}),
@@ -38,7 +38,8 @@ func (g *Generator) alarmRequest(action pb.AlarmRequest_AlarmAction) *pb.AlarmRe
 	return r
 }
 
-// alarm raises an alarm, makes some requests under it, and takes all alarms back: nothing may stay that stops the run.
+// alarm raises an alarm, queues some requests to run under it, and then clears it so that it does
+// not block the run.
 func (g *Generator) alarm() Op {
 	raise := g.alarmRequest(pb.AlarmRequest_ACTIVATE)
 	for range 2 + g.rng.IntN(12) {
@@ -72,7 +73,7 @@ func (g *Generator) alarm() Op {
 	return ask(methodAlarm, raise)
 }
 
-// downgrade asks what may be gone to, begins it, or cancels what was never begun.
+// downgrade validates or enables a downgrade, or cancels one that was never started.
 func (g *Generator) downgrade() Op {
 	return ask(methodDowngrade, &pb.DowngradeRequest{
 		Action:  pg(g, pb.DowngradeRequest_VALIDATE, pb.DowngradeRequest_ENABLE, pb.DowngradeRequest_CANCEL, 7),

@@ -17,21 +17,22 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Exception is something in which two right systems differ, or that is not asked of them, and why.
+// Exception describes a legitimate difference between the systems, or a request that is not sent,
+// with the reason.
 type Exception struct {
-	// What is meant: fields of responses, as Message.field, or a request in words.
+	// What lists response fields as Message.field, or describes a request.
 	What   []string
 	Reason string
-	// One of these makes the exception, and nothing else does:
-	blur    func(m protoreflect.Message, field protoreflect.FieldDescriptor) // leaves of a field what must be the same
-	drawn   bool                                                             // ids that a system draws: see drawnIDs
-	allow   func(c *clocks, op Op, ours, etcds Outcome) bool                 // makes ours etcd's, or says that both are right
-	instead func(g *Generator, op Op) Op                                     // gives what is asked in the place of op, or op
-	watch   func(l *watchLog, r *pb.WatchResponse)                           // takes out of a response of a watch what may differ
+	// Only the following fields implement an exception.
+	blur    func(m protoreflect.Message, field protoreflect.FieldDescriptor) // reduces a field to the part that must match
+	drawn   bool                                                             // server-chosen IDs; see drawnIDs
+	allow   func(c *clocks, op Op, ours, etcds Outcome) bool                 // adjusts ours to match etcd's, or accepts both
+	instead func(g *Generator, op Op) Op                                     // returns a substitute for op, or op
+	watch   func(l *watchLog, r *pb.WatchResponse)                           // normalizes a watch response
 }
 
-// MustDiffer is all that the comparison does not see. A test changes every field of every response and finds each change but those to
-// what is listed here.
+// MustDiffer returns everything that the comparison ignores. A test mutates every field of every
+// response and checks that all changes except these are detected.
 func MustDiffer() []Exception {
 	return []Exception{
 		{
@@ -147,7 +148,7 @@ func MustDiffer() []Exception {
 	}
 }
 
-// fields are those that one kind of exception names, each with its exception.
+// fields returns the exceptions of one kind, keyed by field name.
 func fields(kind func(Exception) bool) map[string]Exception {
 	named := map[string]Exception{}
 	for _, e := range MustDiffer() {
@@ -161,16 +162,16 @@ func fields(kind func(Exception) bool) map[string]Exception {
 	return named
 }
 
-// fieldName is how MustDiffer names a field.
+// fieldName returns a field's name in the form that MustDiffer uses.
 func fieldName(field protoreflect.FieldDescriptor) string {
 	return string(field.Parent().Name()) + "." + string(field.Name())
 }
 
-// present stands for what each system chooses for itself, where it is not empty.
+// present replaces any non-zero value that each system chooses independently.
 const present = 1
 
 func presence(m protoreflect.Message, field protoreflect.FieldDescriptor) {
-	switch field.Kind() { //nolint:exhaustive // no other is listed
+	switch field.Kind() { //nolint:exhaustive // MustDiffer lists no other kinds
 	case protoreflect.StringKind:
 		m.Set(field, protoreflect.ValueOfString("present"))
 	case protoreflect.Int64Kind:
@@ -194,7 +195,7 @@ func oneSpaceInError(_ *clocks, _ Op, ours, etcds Outcome) bool {
 	return ours.Code == etcds.Code && ours.Text != "" && plain.Replace(ours.Text) == plain.Replace(etcds.Text)
 }
 
-// noOwnPort leaves out the port where a system listens; the generator knows no such address.
+// noOwnPort strips the port from a system's own URLs. The generator never produces such URLs.
 func noOwnPort(m protoreflect.Message, field protoreflect.FieldDescriptor) {
 	const own = "http://127.0.0.1:"
 	list := m.Get(field).List()
@@ -219,9 +220,9 @@ func anyOrder(m protoreflect.Message, _ protoreflect.FieldDescriptor) {
 
 const (
 	ttlSlack = 2 * time.Second
-	// headerLag is how long a revision may take to reach a lease's owner, on a machine that is busy with other things.
+	// headerLag is how long a revision may take to reach a lease's owner on a loaded machine.
 	headerLag = 5 * time.Second
-	// shortest is how long every lease lives at least.
+	// shortest is the minimum lifetime of a lease.
 	shortest = time.Second
 )
 
@@ -339,7 +340,7 @@ func noURLsOfOthers(_ *Generator, op Op) Op {
 	return op
 }
 
-// proposedBytesMax is the largest write that an etcd takes whose proposals have ids of 9 bytes.
+// proposedBytesMax is the largest write that etcd accepts if its proposal IDs take 9 bytes.
 const proposedBytesMax = requestBytesMax - 17
 
 func noUncertainSize(_ *Generator, op Op) Op {

@@ -8,13 +8,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Normalize takes out of a response what MustDiffer says of single fields, and nothing else.
+// Normalize applies the per-field rules of MustDiffer to a response and changes nothing else.
 func Normalize(message proto.Message) {
 	walk(message.ProtoReflect(), fields(func(e Exception) bool { return e.blur != nil }),
 		func(e Exception, m protoreflect.Message, field protoreflect.FieldDescriptor) { e.blur(m, field) })
 }
 
-// walk calls fn for each field that is set and named, those of inner messages first.
+// walk calls fn for each set field in named, visiting nested messages first.
 func walk(m protoreflect.Message, named map[string]Exception, fn func(Exception, protoreflect.Message, protoreflect.FieldDescriptor)) {
 	m.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
@@ -32,20 +32,21 @@ func walk(m protoreflect.Message, named map[string]Exception, fn func(Exception,
 	})
 }
 
-// clocks is what a Pair knows of time: how long the calls about leases took, and which revision was the newest when.
+// clocks holds a Pair's timing data: the latency of lease calls, and when each revision was
+// current.
 type clocks struct {
 	slowest time.Duration
 	heads   []headAt
-	short   map[int64]time.Time // since when the leases live that are shorter than a run
+	short   map[int64]time.Time // grant times of leases that are shorter than a run
 }
 
-// headAt is a revision and since when it is the newest.
+// headAt is a revision and the time at which it became current.
 type headAt struct {
 	revision int64
 	at       time.Time
 }
 
-// Equal compares two normalized outcomes of a request, ours with etcd's.
+// Equal reports whether Holdfast's and etcd's normalized outcomes of a request match.
 func Equal(op Op, ours, etcds Outcome, c *clocks) bool {
 	same := func() bool {
 		return ours.Code == etcds.Code && ours.Text == etcds.Text && (ours.Response == nil) == (etcds.Response == nil) &&
@@ -65,7 +66,7 @@ func Equal(op Op, ours, etcds Outcome, c *clocks) bool {
 	return false
 }
 
-// note takes what etcd answered.
+// note records the timing of etcd's response.
 func (c *clocks) note(op Op, etcds Outcome, took time.Duration) {
 	now := time.Now()
 	switch r := op.Request.(type) {
@@ -82,7 +83,7 @@ func (c *clocks) note(op Op, etcds Outcome, took time.Duration) {
 		c.heads = append(c.heads, headAt{head, now})
 	}
 	for len(c.heads) > 1 && now.Sub(c.heads[1].at) > headerLag {
-		c.heads = c.heads[1:] // the next one was the newest all the time
+		c.heads = c.heads[1:] // superseded for longer than headerLag
 	}
 }
 
@@ -93,7 +94,7 @@ func (c *clocks) oldestHead() int64 {
 	return c.heads[0].revision
 }
 
-// headerOf is the header of a response, nil without one.
+// headerOf returns the response header, or nil if there is none.
 func headerOf(o Outcome) *pb.ResponseHeader {
 	if m, ok := o.Response.(interface{ GetHeader() *pb.ResponseHeader }); ok && o.Response != nil {
 		return m.GetHeader()
@@ -103,10 +104,11 @@ func headerOf(o Outcome) *pb.ResponseHeader {
 
 func revisionOf(o Outcome) int64 { return headerOf(o).GetRevision() }
 
-// drawnIDs are the ids of members and leases that the two systems chose themselves, from the one's id to the other's.
+// drawnIDs maps one system's server-chosen member and lease IDs to the other's.
 type drawnIDs map[uint64]uint64
 
-// inRequest replaces the ids wherever a request names a lease or a member, inResponse where MustDiffer says that they are drawn.
+// inRequest translates the lease and member IDs in a request. inResponse does the same for the
+// response fields that MustDiffer marks as drawn.
 func (ids drawnIDs) inRequest(message proto.Message) {
 	ids.translate(message, map[string]Exception{
 		"LeaseRevokeRequest.ID": {}, "LeaseKeepAliveRequest.ID": {}, "LeaseTimeToLiveRequest.ID": {}, "LeaseGrantRequest.ID": {},

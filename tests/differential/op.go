@@ -20,11 +20,12 @@ import (
 
 // Op is one request.
 type Op struct {
-	Method  string // as gRPC has it
+	Method  string // full gRPC method name
 	Request proto.Message
-	// Raw, if set, is sent in its place: the same in other bytes than protobuf writes, or what nobody can read.
+	// Raw, if set, is sent instead of Request. It is an alternative encoding or an undecodable
+	// message.
 	Raw []byte
-	// Leader is the metadata by which a client says that it wants a leader, empty for none.
+	// Leader is the value of the require-leader metadata, or empty for none.
 	Leader string
 }
 
@@ -61,14 +62,14 @@ const (
 	methodAuthOff    = "/etcdserverpb.Auth/AuthDisable"
 )
 
-// What is done to both systems between requests: they end, by a signal that they see or by one that they do not, and begin again. The answer
+// Pseudo-methods that stop both systems, gracefully or by a crash, and restart them. The response
 // is their Status.
 const (
 	methodRestart = "restart"
 	methodCrash   = "crash"
 )
 
-// responses has an empty response for each method.
+// responses returns an empty response for each method.
 func responses() map[string]proto.Message {
 	return map[string]proto.Message{
 		methodRange: &pb.RangeResponse{}, methodStream: &pb.RangeResponse{}, methodPut: &pb.PutResponse{}, methodDelete: &pb.DeleteRangeResponse{},
@@ -91,7 +92,7 @@ func response(method string) proto.Message {
 	panic("differential: no response is known for " + method)
 }
 
-// String is the request as a person reads it; long values are cut.
+// String returns a readable form of the request, truncated if long.
 func (o Op) String() string {
 	text := o.Method + " {" + clip(prototext.Format(o.Request)) + "}"
 	if o.Raw != nil {
@@ -112,7 +113,7 @@ func clip(text string) string {
 	return text
 }
 
-// Outcome is what came back: a response, or an error's code and text.
+// Outcome is a response, or an error's code and text.
 type Outcome struct {
 	Response proto.Message // nil after an error
 	Code     codes.Code
@@ -120,7 +121,7 @@ type Outcome struct {
 	Took     time.Duration // not compared
 }
 
-// String is the outcome as a person reads it.
+// String returns a readable form of the outcome.
 func (o Outcome) String() string {
 	if o.Code != codes.OK {
 		return fmt.Sprintf("%s: %s", o.Code, o.Text)
@@ -128,7 +129,7 @@ func (o Outcome) String() string {
 	return clip(prototext.Format(o.Response))
 }
 
-// Do sends the request and waits for the answer.
+// Do sends the request and waits for the response.
 func (o Op) Do(ctx context.Context, conn grpc.ClientConnInterface) Outcome {
 	answer, began := response(o.Method), time.Now()
 	ctx, cancel := context.WithCancel(ctx)
@@ -160,13 +161,13 @@ func (o Op) Do(ctx context.Context, conn grpc.ClientConnInterface) Outcome {
 	return outcome
 }
 
-// outcomeOf is an error as it is compared.
+// outcomeOf converts an error to the form that is compared.
 func outcomeOf(err error) Outcome {
 	s := status.Convert(err)
 	return Outcome{Code: s.Code(), Text: s.Message()}
 }
 
-// message is what verbatim sends.
+// message returns the value to pass to the verbatim codec.
 func (o Op) message() any {
 	if o.Raw != nil {
 		return o.Raw
@@ -174,7 +175,7 @@ func (o Op) message() any {
 	return o.Request
 }
 
-// verbatim is gRPC's codec for protobuf, but sends bytes as they are.
+// verbatim is a protobuf codec that sends byte slices unchanged.
 type verbatim struct{}
 
 func (verbatim) Name() string { return "proto" }
@@ -188,19 +189,19 @@ func (verbatim) Marshal(v any) ([]byte, error) {
 
 func (verbatim) Unmarshal(data []byte, v any) error { return proto.Unmarshal(data, v.(proto.Message)) }
 
-// keepAlive sends one keepalive on a stream of its own.
+// keepAlive sends one keepalive on a new stream.
 func (o Op) keepAlive(ctx context.Context, conn grpc.ClientConnInterface, answer proto.Message) error {
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, o.Method, grpc.ForceCodec(verbatim{}))
 	if err != nil {
 		return err
 	}
-	if err := stream.SendMsg(o.message()); err != nil && !errors.Is(err, io.EOF) { // then RecvMsg has how it ended
+	if err := stream.SendMsg(o.message()); err != nil && !errors.Is(err, io.EOF) { // on EOF, RecvMsg returns the status
 		return err
 	}
 	return stream.RecvMsg(answer)
 }
 
-// pages reads a streamed answer to its end.
+// pages reads a response stream to its end.
 func (o Op) pages(ctx context.Context, conn grpc.ClientConnInterface, page proto.Message, take func(proto.Message)) error {
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, o.Method, grpc.ForceCodec(verbatim{}))
 	if err != nil {

@@ -11,21 +11,22 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// callTimeout bounds each request; a system that does not answer differs.
+// callTimeout limits each request. A system that does not respond counts as a difference.
 const callTimeout = 10 * time.Second
 
-// Pair is a system of ours and an etcd with the same history.
+// Pair is a Holdfast system and an etcd with the same history.
 type Pair struct {
 	Ours, Etcd grpc.ClientConnInterface
-	// Restart ends both systems and starts them again; a crash is an end that they do not see coming. Nil: they go on.
+	// Restart restarts both systems, without a graceful shutdown if crash is true. If it is nil,
+	// they keep running.
 	Restart  func(crash bool)
-	toOurs   drawnIDs // from etcd's generated ids to ours
+	toOurs   drawnIDs // maps etcd's generated IDs to Holdfast's
 	toEtcd   drawnIDs
 	clocks   clocks
 	coverage map[string]int
 }
 
-// NewPair makes a Pair of two fresh systems.
+// NewPair returns a Pair of two fresh systems.
 func NewPair(ours, etcd grpc.ClientConnInterface) *Pair {
 	return &Pair{
 		Ours: ours, Etcd: etcd, toOurs: drawnIDs{}, toEtcd: drawnIDs{}, clocks: clocks{short: map[int64]time.Time{}}, coverage: map[string]int{},
@@ -34,17 +35,18 @@ func NewPair(ours, etcd grpc.ClientConnInterface) *Pair {
 
 // Difference is a request that the two systems answered differently.
 type Difference struct {
-	At         int // how many requests came before
+	At         int // number of preceding requests
 	Op         Op
 	Ours, Etcd Outcome
 }
 
-// String tells all of it.
+// String returns the request and both outcomes.
 func (d *Difference) String() string {
 	return fmt.Sprintf("request %d: %s\n etcd: %s\n ours: %s", d.At, d.Op, d.Etcd, d.Ours)
 }
 
-// Do sends the request, in which leases have etcd's ids, to both and compares. The first result is etcd's answer.
+// Do sends the request, which uses etcd's IDs, to both systems. It returns etcd's outcome and the
+// difference, if any.
 func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 	translated := op
 	translated.Request = proto.Clone(op.Request)
@@ -55,7 +57,7 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 	if crash := op.Method == methodCrash; p.Restart != nil && (crash || op.Method == methodRestart) {
 		began := time.Now()
 		p.Restart(crash)
-		p.clocks.slowest = max(p.clocks.slowest, time.Since(began)) // leases begin anew with each system
+		p.clocks.slowest = max(p.clocks.slowest, time.Since(began)) // a restart resets each system's lease timers
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -74,7 +76,7 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 	}
 	if ours.Response != nil {
 		p.toEtcd.inResponse(ours.Response)
-		Normalize(ours.Response) // the translated ids sort anew
+		Normalize(ours.Response) // sort again by the translated IDs
 	}
 	if !Equal(op, ours, etcds, &p.clocks) {
 		return etcds, &Difference{Op: op, Ours: ours, Etcd: etcds}
@@ -82,7 +84,7 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 	return etcds, nil
 }
 
-// learn notes the ids of leases and members that both systems named themselves.
+// learn records the lease and member IDs that the systems generated.
 func (p *Pair) learn(op Op, ours, etcds Outcome) {
 	if ours.Response == nil || etcds.Response == nil {
 		return
@@ -103,7 +105,7 @@ func (p *Pair) learn(op Op, ours, etcds Outcome) {
 	}
 }
 
-// Replay sends the requests in order up to the first difference; nil if there is none.
+// Replay sends the requests in order and returns the first difference, or nil.
 func (p *Pair) Replay(ctx context.Context, ops []Op) *Difference {
 	for i, op := range ops {
 		if _, d := p.Do(ctx, op); d != nil {

@@ -1,7 +1,8 @@
 package differential
 
-// Shrink makes a failing sequence shorter as long as fails says that it still fails: it leaves out halves, then
-// quarters, and so on down to single requests (delta debugging). fails is called at most trials times.
+// Shrink minimizes a failing sequence by delta debugging: it removes halves, then quarters, and so
+// on down to single requests, keeping each removal for which fails returns true. It calls fails at
+// most trials times.
 func Shrink(ops []Op, trials int, fails func([]Op) bool) []Op {
 	for size := len(ops) / 2; size > 0; size /= 2 {
 		for at := 0; at+size <= len(ops); {

@@ -10,11 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// snapshotPartBytes is what each part of a snapshot has but the last two.
+// snapshotPartBytes is the size of every snapshot chunk except the last two.
 const snapshotPartBytes = 32 << 10
 
-// snapshot makes one answer of the parts of a snapshot. Two databases are never the same bytes, so its blob says how these came: which parts are
-// not as they should be, and whether the checksum at the end is theirs.
+// snapshot reduces a snapshot stream to one response. The two databases never have identical bytes,
+// so the blob instead describes the stream: any malformed chunks, and whether the final checksum
+// matches.
 type snapshot struct {
 	answer *pb.SnapshotResponse
 	sum    hash.Hash
@@ -25,7 +26,8 @@ func newSnapshot(answer *pb.SnapshotResponse) *snapshot {
 	return &snapshot{answer: answer, sum: sha256.New()}
 }
 
-// take takes the next part, of which only the one after it tells whether it is the checksum.
+// take processes the next chunk. It hashes a chunk only when the next one arrives, because the last
+// chunk is the checksum.
 func (s *snapshot) take(message proto.Message) {
 	part, last := message.(*pb.SnapshotResponse), s.last
 	s.last, s.answer.Version, s.answer.RemainingBytes = part, part.GetVersion(), part.GetRemainingBytes()

@@ -11,21 +11,21 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 )
 
-// WatchRound opens one watch stream on each system, creates the same watches on both between the same writes, and compares
-// what they were told. Rounds of one Pair share a Generator and its history.
+// WatchRound opens one watch stream on each system, creates the same watches between the same
+// writes, and compares the responses. The rounds of a Pair share a Generator and its history.
 type WatchRound struct {
 	pair       *Pair
 	gen        *Generator
 	ours, etcd *watchLog
 	asked      []string // for the report
-	startMax   int64    // the highest start revision asked for
+	startMax   int64    // highest requested start revision
 }
 
-// settleTimeout bounds how long a system may take to tell its watches everything.
+// settleTimeout limits how long a system may take to deliver all pending watch responses.
 const settleTimeout = 15 * time.Second
 
-// RunWatchRound runs one round of that many steps. It gives what differs, with the requests that led there, or an error if
-// a system stopped answering.
+// RunWatchRound runs one round with the given number of steps. It returns the differences and the
+// requests that led to them, or an error if a system stopped responding.
 func RunWatchRound(ctx context.Context, pair *Pair, gen *Generator, steps int) (found []string, asked []string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -38,7 +38,7 @@ func RunWatchRound(ctx context.Context, pair *Pair, gen *Generator, steps int) (
 	}
 	r.ours.compacted(gen.compact)
 	r.etcd.compacted(gen.compact)
-	// One watch of everything: progress of the stream needs a watch.
+	// Watch all keys, because progress requests need at least one watch on the stream.
 	if err = r.create(ctx, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true}); err != nil {
 		return nil, r.asked, err
 	}
@@ -56,7 +56,7 @@ func RunWatchRound(ctx context.Context, pair *Pair, gen *Generator, steps int) (
 	return append(differences(r.ours, r.etcd), r.end(ctx)...), r.asked, nil
 }
 
-// end sends what is no request, which ends the stream, and compares what is said to that.
+// end sends an undecodable message, which ends the stream, and compares the resulting errors.
 func (r *WatchRound) end(ctx context.Context) []string {
 	r.ours.end(ctx)
 	r.etcd.end(ctx)
@@ -74,7 +74,8 @@ func (r *WatchRound) step(ctx context.Context) (*Difference, error) {
 	case n < 12:
 		return nil, r.cancel(ctx)
 	case n < 13:
-		// etcd cancels a watch that still reads the past when that is compacted, and may be as slow as it likes.
+		// Settle first: etcd cancels a watch that is still reading compacted history, and may take
+		// arbitrarily long to read it.
 		if err := r.settle(ctx); err != nil {
 			return nil, err
 		}
@@ -119,7 +120,8 @@ func (r *WatchRound) createRequest() *pb.WatchCreateRequest {
 	if g.chance(6) {
 		c.WatchId = g.rng.Int64N(8)
 	}
-	// -1 is left out: etcd may tell such a watch of events before it says that it is there, and the log cannot tell them from what is for all.
+	// Avoid ID -1: etcd may send such a watch's events before its created response, and the log
+	// cannot distinguish them from stream-wide responses.
 	if g.chance(30) {
 		c.WatchId = pg[int64](g, -7, math.MaxInt64)
 	}
@@ -129,7 +131,7 @@ func (r *WatchRound) createRequest() *pb.WatchCreateRequest {
 	return c
 }
 
-// create sends the request to both and waits for both answers.
+// create sends the request to both systems and waits for their responses.
 func (r *WatchRound) create(ctx context.Context, request *pb.WatchCreateRequest) error {
 	r.asked = append(r.asked, "create {"+prototext.MarshalOptions{}.Format(request)+"}")
 	r.startMax = max(r.startMax, request.GetStartRevision())
@@ -149,8 +151,8 @@ func (r *WatchRound) create(ctx context.Context, request *pb.WatchCreateRequest)
 	return err
 }
 
-// compacted waits for the end of a watch that began too far back, and then cancels it as clientv3 does. Before that,
-// etcd counts it among the watches that it still has to tell something, and reports no progress.
+// compacted waits for the end of a watch that started below the compact revision, then cancels it
+// as clientv3 does. Until then, etcd counts it as unsynced and reports no progress.
 func (r *WatchRound) compacted(ctx context.Context, id int64) error {
 	bounded, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
@@ -163,7 +165,7 @@ func (r *WatchRound) compacted(ctx context.Context, id int64) error {
 	return r.both(ctx, message, func(*watchLog) func() bool { return func() bool { return true } })
 }
 
-// cancel ends a watch that stands, or asks for one that does not, which nobody answers.
+// cancel cancels a random watch ID. If the watch is not active, there is no response.
 func (r *WatchRound) cancel(ctx context.Context) error {
 	id := 1 + r.gen.rng.Int64N(10)
 	r.etcd.mu.Lock()
@@ -172,7 +174,7 @@ func (r *WatchRound) cancel(ctx context.Context) error {
 	r.etcd.mu.Unlock()
 	r.asked = append(r.asked, fmt.Sprintf("cancel %d", id))
 	message := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}}
-	// What a watch was told before its end must be the same.
+	// Both watches must have received the same events before they are canceled.
 	if err := r.settle(ctx); err != nil {
 		return err
 	}
@@ -181,7 +183,8 @@ func (r *WatchRound) cancel(ctx context.Context) error {
 	})
 }
 
-// both sends to both systems and waits for each until what expect gave before holds.
+// both sends the message to each system and waits for the condition that expect returned before the
+// send.
 func (r *WatchRound) both(ctx context.Context, message *pb.WatchRequest, expect func(*watchLog) func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
@@ -197,11 +200,11 @@ func (r *WatchRound) both(ctx context.Context, message *pb.WatchRequest, expect 
 	return nil
 }
 
-// askEvery is how often progress is asked for until it comes.
+// askEvery is the interval between progress requests until one is answered.
 const askEvery = 20 * time.Millisecond
 
-// settle writes until no watch waits for the future, and at least once, so that progress up to there is news. Then it waits
-// until both systems say that they have told all.
+// settle writes until no watch starts in the future, and at least once so that the awaited progress
+// revision is new. It then waits until both systems report progress at that revision.
 func (r *WatchRound) settle(ctx context.Context) error {
 	for once := false; !once || r.gen.head < r.startMax; once = true {
 		op := ask(methodPut, &pb.PutRequest{Key: []byte("a"), Value: []byte("settle")})

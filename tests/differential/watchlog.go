@@ -13,28 +13,28 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// watchLog is one watch stream and all that came on it, by watch.
+// watchLog holds a watch stream and its responses, by watch ID.
 type watchLog struct {
 	stream pb.Watch_WatchClient
 
 	mu       sync.Mutex
-	changed  chan struct{} // closed and made anew at each response
+	changed  chan struct{} // closed and replaced on each response
 	said     map[int64][]string
-	created  []string // in the order in which they came
-	last     int64    // the newest id
+	created  []string // created responses, in arrival order
+	last     int64    // ID of the latest created watch
 	ended    map[int64]bool
-	progress int64           // of the last notice to the whole stream
-	floor    map[int64]int64 // what that was, or another notice, while the watch stood: nothing at or below may follow
+	progress int64           // revision of the last stream-wide progress notification
+	floor    map[int64]int64 // latest progress revision per watch; events must be above it
 	compact  int64
 	err      error
-	broken   []string // promises that a response broke
+	broken   []string // guarantees that a response violated
 }
 
 func newWatchLog() *watchLog {
 	return &watchLog{changed: make(chan struct{}), said: map[int64][]string{}, ended: map[int64]bool{}, floor: map[int64]int64{}}
 }
 
-// openWatchLog opens the stream; it ends with ctx.
+// openWatchLog opens a watch stream, which ends when ctx is done.
 func openWatchLog(ctx context.Context, conn grpc.ClientConnInterface) (*watchLog, error) {
 	stream, err := pb.NewWatchClient(conn).Watch(ctx, grpc.ForceCodec(verbatim{}))
 	if err != nil {
@@ -85,12 +85,12 @@ func (l *watchLog) take(r *pb.WatchResponse, err error) {
 	nothing := &pb.WatchResponse{
 		WatchId: id, Header: &pb.ResponseHeader{ClusterId: present, MemberId: present, RaftTerm: present, Revision: present},
 	}
-	if !proto.Equal(r, nothing) { // a response with events alone has said all, and so has a notice
+	if !proto.Equal(r, nothing) { // skip responses that carry only events or progress
 		l.said[id] = append(l.said[id], prototext.MarshalOptions{}.Format(r))
 	}
 }
 
-// checkRevision checks a response that creates nothing against its header's revision.
+// checkRevision checks a response, other than a created response, against its header revision.
 func (l *watchLog) checkRevision(r *pb.WatchResponse) {
 	id, head := r.GetWatchId(), r.GetHeader().GetRevision()
 	for _, e := range r.GetEvents() {
@@ -106,7 +106,7 @@ func (l *watchLog) checkRevision(r *pb.WatchResponse) {
 	}
 }
 
-// notice takes a progress notice, to one watch or with -1 to all that stand.
+// notice records a progress notification for one watch, or for all current watches if id is -1.
 func (l *watchLog) notice(id, revision int64) {
 	for watch := range l.floor {
 		if id == -1 || id == watch {
@@ -118,7 +118,8 @@ func (l *watchLog) notice(id, revision int64) {
 	}
 }
 
-// until waits until done says so, which is asked after each response.
+// until waits until done returns true. It calls done with l.mu held, initially and after each
+// response.
 func (l *watchLog) until(ctx context.Context, done func() bool) error {
 	for {
 		l.mu.Lock()
@@ -138,7 +139,7 @@ func (l *watchLog) until(ctx context.Context, done func() bool) error {
 	}
 }
 
-// compacted tells the log the compact revision.
+// compacted sets the compact revision.
 func (l *watchLog) compacted(revision int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,16 +148,16 @@ func (l *watchLog) compacted(revision int64) {
 
 func (l *watchLog) send(request *pb.WatchRequest) error { return l.stream.Send(request) }
 
-// end sends a message that cannot be read, and waits for the end of the stream.
+// end sends an undecodable message and waits for the stream to end.
 func (l *watchLog) end(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	_ = l.stream.SendMsg([]byte{0xff}) // what comes of it says the stream
+	_ = l.stream.SendMsg([]byte{0xff}) // Recv reports the result
 	_ = l.until(ctx, func() bool { return l.err != nil })
 }
 
-// differences compares two logs of the same requests. Which watch was served first is each system's own business; what
-// one watch was told is not, nor is the order of the answers to create requests.
+// differences compares two logs of the same requests. The order across watches may differ, but each
+// watch's responses and the order of created responses must match.
 func differences(ours, etcds *watchLog) []string {
 	ours.mu.Lock()
 	defer ours.mu.Unlock()

@@ -1,7 +1,9 @@
-// Package robustness runs clusters of real processes under faults of chance while clients write, read, watch and hold
-// leases, and holds what the clients were told against every promise. README.md says how to use it and what it has found.
+// Package robustness runs clusters of real processes under random faults while clients write, read,
+// watch and hold leases, and checks the recorded history against every guarantee. README.md
+// describes its use and the bugs it has found.
 //
-// A system is a cluster with relays between its processes and one member's data on a small disk of its own. A fault
-// happens to a system, is over after a while, and says what must go on meanwhile. The workload knows nothing of faults, and
-// the checks (package history) know of neither.
+// A system is a cluster with relays between its processes and one member's data on a small,
+// separate disk. A fault is applied to a system for a limited time and declares what must keep
+// working meanwhile. The workload is unaware of faults, and the checks (package history) are
+// unaware of both.
 package robustness

@@ -1,3 +1,4 @@
-// Package snapshot moves whole databases between etcd and Holdfast and back, with the real programs of both, and compares every
-// key, revision, lease, alarm and hash on the way; and it gives "snapshot restore" what it must refuse.
+// Package snapshot moves databases from etcd to Holdfast and back using the real programs, and
+// compares every key, revision, lease, alarm and hash at each step. It also checks that "snapshot
+// restore" rejects invalid input.
 package snapshot

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
-// Do carries out one operation and records it.
+// Do executes one operation and records it.
 func (w *Workload) Do(ctx context.Context, c Client, request history.Request) history.Op {
 	op := history.Op{Client: c.Name, Request: request, Call: w.Now()}
 	before := c.Conns.current()
@@ -139,7 +139,7 @@ func deleted(r *pb.DeleteRangeResponse) history.Result {
 	return history.Result{KVs: keys(r.PrevKvs), Count: r.Deleted}
 }
 
-// Keys are the keys of an answer as the record has them.
+// Keys converts the key-value pairs of a response to the record's type.
 func Keys(kvs []*mvccpb.KeyValue) []history.KV { return keys(kvs) }
 
 func keys(kvs []*mvccpb.KeyValue) (out []history.KV) {

@@ -1,9 +1,10 @@
-// Package workload is clients of a cluster that write down what they were told: key-value clients, lease clients, watchers, a
-// compactor. It knows nothing of faults, and nothing of what the record is held against: package history does that.
+// Package workload provides cluster clients that record the responses they receive: key-value
+// clients, lease clients, watchers and a compactor. It is unaware of faults, and leaves checking
+// the record to package history.
 //
-// It promises that each operation is in the record once it has returned, with an outcome that is no guess: an operation
-// counts as not done only where the error says that it was refused. It promises that no value is ever put twice, and that
-// keys which hang on a lease are changed by the lease's client alone.
+// Every operation is in the record once it has returned. It counts as not done only if its error
+// shows that it was rejected. No value is put twice, and keys attached to a lease are changed only
+// by that lease's client.
 //
-// It asks for a cluster that is new and that nobody else writes to.
+// The cluster must be new and have no other writers.
 package workload

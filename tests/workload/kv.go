@@ -9,10 +9,10 @@ import (
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
-// keyCount is few, so that clients meet.
+// keyCount is small so that clients contend for keys.
 const keyCount = 8
 
-// prefix of the keys that key-value clients share, and the end of their range.
+// The range of the keys that key-value clients share.
 const (
 	prefix    = "k/"
 	prefixEnd = "k0"
@@ -20,7 +20,7 @@ const (
 
 func sharedKey(rng *rand.Rand) string { return fmt.Sprintf("%s%d", prefix, rng.IntN(keyCount)) }
 
-// kvClient makes requests of chance and remembers what it was told, for its conditions.
+// kvClient generates random requests and remembers responses for use in transaction conditions.
 type kvClient struct {
 	w     *Workload
 	name  string
@@ -29,7 +29,7 @@ type kvClient struct {
 	head  int64
 }
 
-// KV makes one request of chance after the other until ctx is done, with pause between them.
+// KV sends random requests until ctx is done, waiting on average pause between them.
 func (w *Workload) KV(ctx context.Context, c Client, pause time.Duration) {
 	k := &kvClient{w: w, name: c.Name, rng: w.rand(c.Name), known: map[string]history.KV{}}
 	for ctx.Err() == nil {
@@ -56,7 +56,7 @@ func (k *kvClient) learn(op *history.Op) {
 	}
 }
 
-// request makes one of the kinds, the common ones more often.
+// request returns a request of a randomly chosen kind, by weight.
 func (k *kvClient) request() history.Request {
 	kinds := []struct {
 		weight int
@@ -120,7 +120,7 @@ func (k *kvClient) listSerializable() history.Request {
 	return r
 }
 
-// past reads at a revision of the last few.
+// past reads at a recent revision.
 func (k *kvClient) past() history.Request {
 	r := k.list()
 	const back = 100
@@ -129,7 +129,7 @@ func (k *kvClient) past() history.Request {
 	return r
 }
 
-// swap puts a value if the key is as this client knew it last.
+// swap puts a value if the key is unchanged since this client last saw it.
 func (k *kvClient) swap() history.Request {
 	key := sharedKey(k.rng)
 	known := k.known[key]
@@ -145,7 +145,7 @@ func (k *kvClient) swap() history.Request {
 	}
 }
 
-// several puts two keys at once and reads the others.
+// several puts two keys and reads the whole range in one transaction.
 func (k *kvClient) several() history.Request {
 	first, second := k.two()
 	return history.Request{Txn: true, Then: []history.Action{
@@ -153,7 +153,8 @@ func (k *kvClient) several() history.Request {
 	}}
 }
 
-// mixed deletes one key and puts another, or, if the other is not as it was known, puts the first.
+// mixed deletes one key and puts a second. If the second changed since this client last saw it,
+// mixed puts the first instead.
 func (k *kvClient) mixed() history.Request {
 	first, second := k.two()
 	return history.Request{

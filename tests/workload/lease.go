@@ -16,8 +16,8 @@ import (
 // LeaseTTLMax is the longest TTL of the leases that HoldLeases grants.
 const LeaseTTLMax = 6 * time.Second
 
-// HoldLeases grants one lease after the other until ctx is done. Each gets a key, is kept alive for a while, and is then
-// abandoned or revoked.
+// HoldLeases grants leases in sequence until ctx is done. Each gets a key, is kept alive for a
+// while, and is then abandoned or revoked.
 func (w *Workload) HoldLeases(ctx context.Context, c Client) {
 	rng := w.rand(c.Name)
 	for ctx.Err() == nil {
@@ -38,7 +38,8 @@ func (w *Workload) HoldLeases(ctx context.Context, c Client) {
 
 const pauseAfterFailure = 100 * time.Millisecond
 
-// grant makes a lease with an id of ours, so that one whose grant's outcome is unknown is known by it.
+// grant grants a lease with a client-chosen ID, so that it can be identified even if the outcome is
+// unknown.
 func (w *Workload) grant(ctx context.Context, c Client, rng *rand.Rand, ttl time.Duration) (*history.Lease, bool) {
 	l := &history.Lease{ID: rng.Int64N(1<<62) + 1, TTL: ttl, GrantCall: w.Now()}
 	w.AddLease(l)
@@ -54,19 +55,20 @@ func (w *Workload) grant(ctx context.Context, c Client, rng *rand.Rand, ttl time
 	return l, true
 }
 
-// leaseKey is the key that hangs on a lease.
+// leaseKey returns the key that is attached to a lease.
 func leaseKey(l *history.Lease) string { return fmt.Sprintf("l/%x", l.ID) }
 
-// hang puts the lease's key.
+// hang puts the lease's key and reports whether the put was acknowledged.
 func (w *Workload) hang(ctx context.Context, c Client, l *history.Lease) bool {
 	op := w.Do(ctx, c, one(history.Action{Kind: history.Put, Key: leaseKey(l), Value: w.value(c.Name), Lease: l.ID}))
-	if op.Code == codes.NotFound { // not if the put itself is refused, for there is no space
+	if op.Code == codes.NotFound { // other rejections, such as NOSPACE, say nothing about the lease
 		l.Went(history.Gone{At: op.Return, How: op.Err})
 	}
 	return op.Outcome == history.Done
 }
 
-// renew keeps the lease alive every so often until a time, on streams of its own.
+// renew renews the lease at the given interval until the given time, reopening the stream after
+// failures.
 func (w *Workload) renew(ctx context.Context, c Client, l *history.Lease, every, until time.Duration) {
 	for w.Now() < until && ctx.Err() == nil {
 		if w.stream(ctx, c, l, every, until) {
@@ -76,7 +78,7 @@ func (w *Workload) renew(ctx context.Context, c Client, l *history.Lease, every,
 	}
 }
 
-// stream is one stream of keepalives; it says whether there is no more to do.
+// stream sends keepalives on one stream and reports whether renewal is finished.
 func (w *Workload) stream(ctx context.Context, c Client, l *history.Lease, every, until time.Duration) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -117,8 +119,8 @@ func (w *Workload) revoke(ctx context.Context, c Client, l *history.Lease) {
 	}
 }
 
-// Keep makes a lease that clientv3 keeps alive until ctx is done, and gives what waits for that; an error says that it
-// could not be made.
+// Keep grants a lease that clientv3 keeps alive until ctx is done. It returns a function that waits
+// until the keepalives end, or an error if the lease could not be set up.
 func (w *Workload) Keep(ctx context.Context, c Client, ttl time.Duration) (wait func(), err error) {
 	rng := w.rand(c.Name)
 	for {
@@ -139,8 +141,8 @@ func (w *Workload) Keep(ctx context.Context, c Client, ttl time.Duration) (wait 
 
 func (w *Workload) keeping(ctx context.Context, l *history.Lease, answers <-chan *clientv3.LeaseKeepAliveResponse) {
 	for answer := range answers {
-		// When it was sent is clientv3's; at the earliest when the answer before it came. The TTL since then is the check of
-		// the streams of HoldLeases.
+		// clientv3 does not expose when a keepalive was sent, so no renewal is recorded. The
+		// streams of HoldLeases cover the TTL check.
 		_ = answer
 	}
 	if ctx.Err() == nil {
@@ -148,7 +150,7 @@ func (w *Workload) keeping(ctx context.Context, l *history.Lease, answers <-chan
 	}
 }
 
-// Left are the leases that nobody keeps and that a node still knows. What it says of others counts as a sign.
+// Left returns the leases that no client keeps alive but that the cluster still lists.
 func (w *Workload) Left(ctx context.Context, c *clientv3.Client) (left []*history.Lease, err error) {
 	there := map[int64]bool{}
 	bounded, cancel := context.WithTimeout(ctx, OpTimeout)
@@ -168,7 +170,7 @@ func (w *Workload) Left(ctx context.Context, c *clientv3.Client) (left []*histor
 	return left, nil
 }
 
-// Alive tells whether the lease lives, after the end of all faults.
+// Alive reports whether the lease is alive. Call it after all faults have ended.
 func (w *Workload) Alive(ctx context.Context, c *clientv3.Client, l *history.Lease) (bool, error) {
 	bounded, cancel := context.WithTimeout(ctx, OpTimeout)
 	defer cancel()

@@ -15,12 +15,13 @@ import (
 
 const (
 	lockTTL = 4 * time.Second
-	// lockPatience is how long a client waits for a lock before it begins anew with another session.
+	// lockPatience is how long a client waits for a lock before it retries with a new session.
 	lockPatience = 15 * time.Second
 )
 
-// Locks takes one lock after the other with clientv3's concurrency package until ctx is done, and gives each hold to note: some are given
-// up, and some clients fall silent with the lock in their hands. Between fault and session every error is a new beginning.
+// Locks acquires locks in sequence with clientv3's concurrency package until ctx is done, and
+// passes each hold to note. Some locks are released; others are abandoned until their lease
+// expires. After any error, the client starts a new session.
 func (w *Workload) Locks(ctx context.Context, c Client, locks int, note func(history.Hold)) {
 	rng := w.rand(c.Name)
 	for ctx.Err() == nil {
@@ -30,9 +31,9 @@ func (w *Workload) Locks(ctx context.Context, c Client, locks int, note func(his
 	}
 }
 
-// lockOnce is the life of one session; it says whether it had the lock.
+// lockOnce runs one session and reports whether it acquired the lock.
 func (w *Workload) lockOnce(ctx context.Context, c Client, rng *rand.Rand, name string, note func(history.Hold)) bool {
-	// The session's keepalives end with this context, as those of a process that dies.
+	// Canceling this context stops the session's keepalives, as if the process had died.
 	living, die := context.WithCancel(ctx)
 	defer die()
 	granting, cancel := context.WithTimeout(living, OpTimeout)
@@ -47,7 +48,7 @@ func (w *Workload) lockOnce(ctx context.Context, c Client, rng *rand.Rand, name 
 		return false
 	}
 	l := &life{sent: sent, answered: sent, granted: time.Duration(granted.TTL) * time.Second, over: make(chan struct{})}
-	go l.follow(answers, w.Now) // ends with living
+	go l.follow(answers, w.Now) // exits when living is canceled
 	defer func() { die(); <-l.over }()
 	session, err := concurrency.NewSession(c.Client, concurrency.WithLease(granted.ID), concurrency.WithContext(living))
 	if err != nil {
@@ -65,9 +66,9 @@ func (w *Workload) lockOnce(ctx context.Context, c Client, rng *rand.Rand, name 
 		hold.Until = min(w.Now(), l.until())
 		unlocking, cancel := context.WithTimeout(living, OpTimeout)
 		defer cancel()
-		_ = mutex.Unlock(unlocking) // a lock that could not be given up ends with its lease
+		_ = mutex.Unlock(unlocking) // if Unlock fails, the lock ends with its lease
 	} else {
-		hold.Until = l.until() // it falls silent
+		hold.Until = l.until() // abandon the lock
 	}
 	if hold.Until > hold.From {
 		note(hold)
@@ -75,21 +76,23 @@ func (w *Workload) lockOnce(ctx context.Context, c Client, rng *rand.Rand, name 
 	return true
 }
 
-// together is how far apart answers are that may answer keepalives of before the last answer: clientv3 sends one each 500 ms while none is
-// answered, and one each third of lockTTL otherwise.
+// together is the window in which a response may belong to a keepalive sent before the previous
+// response. clientv3 sends a keepalive every 500 ms while none is answered, and otherwise every
+// third of lockTTL.
 const together = time.Second
 
-// life is what the holder of a lease knows of it for certain: the keepalive that was answered last was sent after the one before was
-// answered, unless both came together. That holds only of answers that are seen as they come, also while the client waits for its lock.
+// life tracks a lower bound on a lease's lifetime. The last answered keepalive was sent after the
+// previous response arrived, unless both responses fall within together. This requires responses to
+// be read as they arrive, including while the client waits for its lock.
 type life struct {
 	granted time.Duration
-	over    chan struct{} // closed when no answer comes any more
+	over    chan struct{} // closed when the keepalive responses end
 
 	mu             sync.Mutex
 	sent, answered time.Duration
 }
 
-// follow sees the answers until there are no more.
+// follow consumes keepalive responses until the channel is closed.
 func (l *life) follow(answers <-chan *clientv3.LeaseKeepAliveResponse, now func() time.Duration) {
 	defer close(l.over)
 	for range answers {
@@ -107,7 +110,7 @@ func (l *life) until() time.Duration {
 	return l.sent + l.granted
 }
 
-// keepFor keeps the lock for a while, as long as the lease is answered.
+// keepFor holds the lock for a random time, or until the keepalive responses end.
 func keepFor(ctx context.Context, rng *rand.Rand, l *life) {
 	timer := time.NewTimer(time.Duration(rng.Int64N(int64(lockTTL))))
 	defer timer.Stop()

@@ -13,15 +13,15 @@ import (
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
-// Everything is a watch from the first revision on.
+// Everything returns a watch of all keys from the first revision.
 func Everything(name string, prev bool) *history.Watch {
 	return &history.Watch{Name: name, Key: "\x00", End: "\x00", Start: 1, WantsPrev: prev}
 }
 
 var errEnded = errors.New("the watch ended")
 
-// Watch fills a watch by clientv3, which begins again where it was when a stream ends, until ctx is done. If progress is
-// not 0, a progress notice is asked for so often.
+// Watch records a watch until ctx is done. It uses clientv3, which resumes after a broken stream.
+// If progress is not 0, it requests a progress notification at that interval.
 func (w *Workload) Watch(ctx context.Context, c Client, h *history.Watch, progress time.Duration) {
 	w.AddWatch(h)
 	options := []clientv3.OpOption{clientv3.WithRev(h.Start)}
@@ -41,7 +41,7 @@ func (w *Workload) Watch(ctx context.Context, c Client, h *history.Watch, progre
 	if progress != 0 {
 		go func() {
 			for rest(ctx, progress) {
-				_ = c.RequestProgress(ctx) // nothing is promised for each single one
+				_ = c.RequestProgress(ctx) // an individual request may go unanswered
 			}
 		}()
 	}
@@ -79,7 +79,7 @@ func event(e *mvccpb.Event) history.Event {
 	return out
 }
 
-// Past watches everything from some revision of the last few on for a while, again and again, each a watch of its own.
+// Past repeatedly starts a new short-lived watch from a recent revision until ctx is done.
 func (w *Workload) Past(ctx context.Context, c Client) {
 	rng := w.rand(c.Name)
 	for n := 0; ctx.Err() == nil; n++ {
@@ -92,14 +92,14 @@ func (w *Workload) Past(ctx context.Context, c Client) {
 		h.NoPut, h.NoDelete = rng.IntN(5) == 0, rng.IntN(5) == 0
 		bounded, cancel := context.WithTimeout(ctx, time.Duration(rng.Int64N(longest)))
 		w.Watch(bounded, c, h, 200*time.Millisecond)
-		<-bounded.Done() // one that was compacted away must not spin
+		<-bounded.Done() // do not spin if the watch was compacted
 		cancel()
 	}
 }
 
-// Bare fills watches over a bare stream, with nothing between the record and the server: when the stream ends, a new watch
-// begins after the last revision that the old one covered. ended is told why one ended whose watch was there, and may be nil: to a process that
-// just started again there is no connection for a moment.
+// Bare records watches over a plain gRPC stream, without clientv3. When the stream ends, a new
+// watch resumes after the last covered revision. ended, which may be nil, receives the error only
+// if the watch had been created, because connecting to a restarted process fails briefly.
 func (w *Workload) Bare(ctx context.Context, c Client, prev bool, ended func(error)) {
 	next := int64(1)
 	for n := 0; ctx.Err() == nil; n++ {
@@ -151,7 +151,7 @@ func (w *Workload) bare(ctx context.Context, c Client, h *history.Watch) (create
 	}
 }
 
-// Compact compacts now and then, never beyond what the given watches have seen.
+// Compact compacts periodically, never beyond the revision that the given watches have seen.
 func (w *Workload) Compact(ctx context.Context, c Client, every time.Duration, watches []*history.Watch) {
 	const behind = 100
 	last := int64(0)

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
-// OpTimeout is how long a client waits for an answer before it takes the outcome as unknown.
+// OpTimeout is how long a client waits for a response before it records the outcome as unknown.
 const OpTimeout = 4 * time.Second
 
-// Workload is all clients of one record.
+// Workload is the set of clients that share one record.
 type Workload struct {
 	*history.Record
 	begun  time.Time
@@ -28,15 +28,15 @@ type Workload struct {
 	values atomic.Int64
 }
 
-// New begins a record now. Each client's chance follows from the seed and its name.
+// New starts a record. Each client's random source is derived from the seed and its name.
 func New(seed uint64) *Workload {
 	return &Workload{Record: &history.Record{}, begun: time.Now(), seed: seed}
 }
 
-// Now is the time since the beginning.
+// Now returns the time since the record started.
 func (w *Workload) Now() time.Duration { return time.Since(w.begun) }
 
-// value is one that is given out once.
+// value returns a unique value.
 func (w *Workload) value(client string) string {
 	return fmt.Sprintf("%s-%d", client, w.values.Add(1))
 }
@@ -49,7 +49,7 @@ func (w *Workload) rand(client string) *rand.Rand {
 	return rand.New(rand.NewPCG(w.seed, stream))
 }
 
-// rest waits, and says whether to go on.
+// rest sleeps for d. It returns false if ctx is done first.
 func rest(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -61,8 +61,8 @@ func rest(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// outcome is what an error says of the operation. Only a refusal says that it was not done: the request itself was wrong,
-// or the server would not take it.
+// outcome classifies an operation by its error. Only a rejection, of an invalid request or one that
+// the server would not accept, means that it was not done.
 func outcome(err error) history.Outcome {
 	if err == nil {
 		return history.Done
@@ -76,7 +76,7 @@ func outcome(err error) history.Outcome {
 	}
 }
 
-// Code is the code of an error that a client of etcd gave.
+// Code returns the gRPC code of an error from an etcd client.
 func Code(err error) codes.Code {
 	if etcd, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		return etcd.Code()
@@ -90,14 +90,14 @@ func Code(err error) codes.Code {
 	return status.Code(err)
 }
 
-// Client is a client with a name; Conn tells its connections apart.
+// Client is a named client. Conns identifies its connections.
 type Client struct {
 	*clientv3.Client
 	Name  string
-	Conns *Connections // nil: not told apart
+	Conns *Connections // nil if connections are not tracked
 }
 
-// Connections counts the connections that a client made. It is a handler for grpc.WithStatsHandler.
+// Connections counts a client's connections. It is a handler for grpc.WithStatsHandler.
 type Connections struct{ made, open atomic.Int64 }
 
 // TagRPC does nothing.
@@ -109,7 +109,7 @@ func (c *Connections) HandleRPC(context.Context, stats.RPCStats) {}
 // TagConn does nothing.
 func (c *Connections) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 
-// HandleConn counts.
+// HandleConn counts opened and closed connections.
 func (c *Connections) HandleConn(_ context.Context, s stats.ConnStats) {
 	switch s.(type) {
 	case *stats.ConnBegin:
@@ -120,7 +120,7 @@ func (c *Connections) HandleConn(_ context.Context, s stats.ConnStats) {
 	}
 }
 
-// current is the number of the only connection; 0 if there is none, or more than one.
+// current returns the number of the only open connection, or 0 if there is not exactly one.
 func (c *Connections) current() int64 {
 	if c == nil || c.open.Load() != 1 {
 		return 0
