@@ -33,5 +33,5 @@ func WithProfiles(enabled bool, next http.Handler) http.Handler {
 func cmdline(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = io.WriteString(w, strings.Join(config.RedactArgs(os.Args), "\x00"))
+	_, _ = io.WriteString(w, strings.Join(config.RedactArgs(os.Args), "\x00")) //nolint:gosec // sent as plain text, with nosniff
 }
