@@ -2,8 +2,6 @@ package app
 
 import (
 	"fmt"
-	"net"
-	"os"
 
 	"github.com/spf13/pflag"
 
@@ -99,29 +97,14 @@ func (c *Config) Finish() error {
 	if len(c.ConsensusEndpoints) == 0 {
 		return failure.New(failure.Config, "--consensus-endpoints is missing: set it to the peer URL of at least one consensus node")
 	}
-	if len(c.AdvertisePeerURLs.List()) == 0 {
-		return c.advertiseListened()
+	if len(c.AdvertisePeerURLs.List()) > 0 {
+		return nil
 	}
-	return nil
-}
-
-// advertiseListened advertises the listen address. It replaces a wildcard address, which proxies
-// cannot dial, with the host name.
-func (c *Config) advertiseListened() error {
-	listened := c.ListenPeerURLs.HostPorts()
-	if len(listened) == 0 {
-		return failure.New(failure.Config, "--listen-peer-urls is empty: set it to a URL on which proxies can connect")
-	}
-	host, port, err := net.SplitHostPort(listened[0])
+	address, err := config.DefaultPeerAddress(c.ListenPeerURLs)
 	if err != nil {
-		return failure.Wrap(failure.Config, "--listen-peer-urls is malformed", err)
+		return err
 	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		if host, err = os.Hostname(); err != nil {
-			return failure.Wrap(failure.Config, "--advertise-peer-urls is required because the host name is unavailable", err)
-		}
-	}
-	return c.AdvertisePeerURLs.Set("http://" + net.JoinHostPort(host, port))
+	return c.AdvertisePeerURLs.Set("http://" + address)
 }
 
 // address returns the advertised host:port.

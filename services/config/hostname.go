@@ -1,6 +1,7 @@
 package config
 
 import (
+	"net"
 	"os"
 	"strings"
 
@@ -15,4 +16,24 @@ func HostName(flag string) (string, error) {
 		return "", failure.Wrap(failure.Config, flag+" is required because the host name is unavailable", err)
 	}
 	return strings.ToValidUTF8(host, "?"), nil
+}
+
+// DefaultPeerAddress returns the host:port to advertise when --advertise-peer-urls is not set: the
+// first of listen (--listen-peer-urls), with the host name in place of a wildcard address, which
+// other hosts cannot dial. Errors are of kind failure.Config.
+func DefaultPeerAddress(listen *URLs) (string, error) {
+	listened := listen.HostPorts()
+	if len(listened) == 0 {
+		return "", failure.New(failure.Config, "--listen-peer-urls is empty: set it to a URL on which proxies can connect")
+	}
+	host, port, err := net.SplitHostPort(listened[0])
+	if err != nil {
+		return "", failure.Wrap(failure.Config, "--listen-peer-urls is malformed", err)
+	}
+	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
+		if host, err = HostName("--advertise-peer-urls"); err != nil {
+			return "", err
+		}
+	}
+	return net.JoinHostPort(host, port), nil
 }

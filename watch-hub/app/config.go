@@ -2,8 +2,6 @@ package app
 
 import (
 	"fmt"
-	"net"
-	"os"
 
 	"github.com/spf13/pflag"
 
@@ -104,26 +102,12 @@ func (c *Config) Finish() error {
 	return nil
 }
 
-// finishAddress sets the address at which proxies reach the hub. Other hosts cannot dial a wildcard
-// address, so it is replaced by the hostname.
-func (c *Config) finishAddress() error {
+// finishAddress sets the address at which proxies reach the hub.
+func (c *Config) finishAddress() (err error) {
 	if advertised := c.AdvertisePeerURLs.HostPorts(); len(advertised) > 0 {
 		c.Address = advertised[0]
 		return nil
 	}
-	listened := c.ListenPeerURLs.HostPorts()
-	if len(listened) == 0 {
-		return failure.New(failure.Config, "--listen-peer-urls is empty: set it to a URL on which proxies can connect")
-	}
-	host, port, err := net.SplitHostPort(listened[0])
-	if err != nil {
-		return failure.Wrap(failure.Config, "--listen-peer-urls is malformed", err)
-	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		if host, err = os.Hostname(); err != nil {
-			return failure.Wrap(failure.Config, "--advertise-peer-urls is required because the host name is unavailable", err)
-		}
-	}
-	c.Address = net.JoinHostPort(host, port)
-	return nil
+	c.Address, err = config.DefaultPeerAddress(c.ListenPeerURLs)
+	return err
 }
