@@ -3,7 +3,6 @@ package app
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -116,14 +116,7 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 		const timeout = 2 * time.Second
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		w.Header().Set("Content-Type", "application/json")
-		if err := n.Healthy(ctx); err != nil {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			reason, _ := json.Marshal(err.Error()) // a string always encodes
-			_, _ = fmt.Fprintf(w, `{"health":"false","reason":%s}`, reason)
-			return
-		}
-		_, _ = io.WriteString(w, `{"health":"true","reason":""}`)
+		health.Handler(func() error { return n.Healthy(ctx) }).ServeHTTP(w, r)
 	})
 	return telemetry.WithProfiles(n.cfg.Profiles, mux)
 }
