@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/network"
 )
@@ -102,20 +104,14 @@ func (c Config) withDefaults() Config {
 	if c.SnapshotBytesPerSecond > 0 { // at a lower rate, one chunk would look like a stall
 		c.SnapshotBytesPerSecond = max(c.SnapshotBytesPerSecond, 1<<20)
 	}
-	if c.StallTimeout == 0 {
-		c.StallTimeout = 10 * time.Second
-	}
-	if c.InstallTimeout == 0 {
-		c.InstallTimeout = 5 * time.Minute
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.StallTimeout = cmp.Or(c.StallTimeout, 10*time.Second)
+	c.InstallTimeout = cmp.Or(c.InstallTimeout, 5*time.Minute)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics()
 	}
 	if c.syncDir == nil {
-		c.syncDir = syncDir
+		c.syncDir = vfs.OS{}.SyncDir
 	}
 	return c
 }

@@ -29,7 +29,7 @@
 //     after the node has stopped.
 //   - Register the [Server] on a gRPC server that accepts messages of [ServerMessageBytes] for the
 //     largest allowed request.
-//   - Call AddPeer, UpdatePeer and RemovePeer as membership changes are applied.
+//   - Call AddPeer and RemovePeer as membership changes are applied.
 //   - Keep the snapshot directory on the database's file system, and clean it with
 //     raftnode.RemoveIncoming at startup.
 package transport

@@ -103,7 +103,7 @@ func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 			})
 			require.Empty(t, n.dbSnapshots)
 
-			require.NoError(t, out.UpdatePeer(2, []string{url}))
+			require.NoError(t, out.AddPeer(2, []string{url}))
 			eventually(t, "the next attempt", func() bool { return out.SendSnapshot(t.Context(), snapMessage(), img, calm) == nil })
 			require.Equal(t, data, n.dbSnapshots[0])
 		})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 const (
@@ -100,9 +101,7 @@ func (p *peer) run(ctx context.Context) {
 		}
 		var pause time.Duration
 		pause, backoff = backOff(backoff)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if clock.Pause(ctx, pause) != nil {
 			return
 		}
 	}

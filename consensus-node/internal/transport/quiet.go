@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -26,11 +27,7 @@ func (q *quiet) may(text string, now time.Time) bool {
 		return false
 	}
 	if len(q.loggedAt) >= quietKeysMax {
-		for key, at := range q.loggedAt {
-			if now.Sub(at) >= quietFor {
-				delete(q.loggedAt, key)
-			}
-		}
+		maps.DeleteFunc(q.loggedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= quietFor })
 		if len(q.loggedAt) >= quietKeysMax {
 			return false
 		}

@@ -10,7 +10,6 @@ import (
 	"hash/crc32"
 	"math"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -227,13 +226,4 @@ func (f *snapshotFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
 		return false, status.Error(codes.DataLoss, "the snapshot's checksum does not match")
 	}
 	return true, nil
-}
-
-// syncDir makes the entries of dir durable.
-func syncDir(dir string) error {
-	d, err := os.Open(filepath.Clean(dir))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

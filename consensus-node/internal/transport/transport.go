@@ -66,9 +66,6 @@ func (t *Transport) AddPeer(id uint64, urls []string) error {
 	return nil
 }
 
-// UpdatePeer replaces the URLs of member id.
-func (t *Transport) UpdatePeer(id uint64, urls []string) error { return t.AddPeer(id, urls) }
-
 // RemovePeer removes member id and waits for its goroutines to exit.
 func (t *Transport) RemovePeer(id uint64) {
 	t.mu.Lock()

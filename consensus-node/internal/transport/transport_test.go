@@ -296,7 +296,7 @@ func TestUpdatedPeerIsReachedAtItsNewURL(t *testing.T) {
 	p.connect(t)
 	n := &fakeNode{}
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster}, n, "127.0.0.1:0")
-	require.NoError(t, p.out.UpdatePeer(2, []string{url}))
+	require.NoError(t, p.out.AddPeer(2, []string{url}))
 	p.to = n
 	p.connect(t)
 	p.out.RemovePeer(2)
