@@ -50,8 +50,8 @@ func (s *Store) DBSnapshot(ctx context.Context) (*DBSnapshot, error) {
 	}, nil
 }
 
-// WriteTo writes the snapshot as a bbolt file that CreateFromSnapshot and Install accept. Pages are
-// copied unchecked; see Verify.
+// WriteTo writes the snapshot as a bbolt file that Open and Install accept. Pages are copied
+// unchecked; see Verify.
 func (i *DBSnapshot) WriteTo(w io.Writer) (int64, error) {
 	if i.closed.Load() {
 		return 0, ErrClosed

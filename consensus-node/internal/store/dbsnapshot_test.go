@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -64,7 +63,8 @@ func TestSnapshotUnderLoad(t *testing.T) {
 		dbSnapshot.Close()
 
 		path := filepath.Join(t.TempDir(), "db")
-		meta, err := CreateFromSnapshot(path, &b)
+		require.NoError(t, os.WriteFile(path, b.Bytes(), 0o600))
+		meta, err := ReadMeta(path)
 		require.NoError(t, err)
 		require.Equal(t, [2]uint64{dbSnapshot.Index, dbSnapshot.Term}, [2]uint64{meta.Index, meta.Term})
 		copied := open(t, path, testOptions())
@@ -146,33 +146,6 @@ func TestInstallRefuses(t *testing.T) {
 	require.NoError(t, s.Flush(t.Context()))
 	requirePrefix(t, s, 2)
 }
-
-func TestCreateFromSnapshotRefuses(t *testing.T) {
-	dir := t.TempDir()
-	s := open(t, filepath.Join(dir, "db"), testOptions())
-	require.NoError(t, s.Apply(crashEntry(1)))
-	path, _ := snapshotFile(t, s)
-	whole, err := os.ReadFile(path)
-	require.NoError(t, err)
-
-	_, err = CreateFromSnapshot(s.path, bytes.NewReader(whole))
-	require.ErrorIs(t, err, fs.ErrExist)
-	fresh := filepath.Join(dir, "fresh")
-	_, err = CreateFromSnapshot(fresh, bytes.NewReader(whole[:len(whole)-1]))
-	require.ErrorIs(t, err, ErrCorrupt)
-	broken := errors.New("connection lost")
-	_, err = CreateFromSnapshot(fresh, errorReader{broken})
-	require.ErrorIs(t, err, broken)
-	for _, name := range []string{fresh, fresh + newSuffix} {
-		require.NoFileExists(t, name)
-	}
-	_, err = CreateFromSnapshot(fresh, bytes.NewReader(whole))
-	require.NoError(t, err)
-}
-
-type errorReader struct{ err error }
-
-func (r errorReader) Read([]byte) (int, error) { return 0, r.err }
 
 func TestSnapshotAfterClose(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())
