@@ -77,9 +77,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	if deps.Tracers == nil {
 		deps.Tracers = noop.NewTracerProvider()
 	}
-	if deps.Incarnation == 0 {
-		deps.Incarnation = uint64(time.Now().UnixNano())
-	}
+	deps.Incarnation = cmp.Or(deps.Incarnation, uint64(time.Now().UnixNano()))
 	if deps.Address == nil {
 		deps.Address = config.address
 	}

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -108,9 +110,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if err != nil {
 		return nil, err
 	}
-	if deps.Run == 0 {
-		deps.Run = uint64(time.Now().UnixNano())
-	}
+	deps.Run = cmp.Or(deps.Run, uint64(time.Now().UnixNano()))
 	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
 	p.wire(deps, listeners)
 	sent, received := p.metrics.Bytes()
@@ -177,10 +177,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		own = p.config.Name
 	}
 	p.leases = lease.NewInstances(p.pool, p.topology, own, batch.DefaultLimits())
-	removal := p.config.RemovalTime
-	if removal == 0 {
-		removal = lease.RemovalTimeDefault
-	}
+	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	p.edge = edge.New(edge.Config{
 		Calls: p.calls,
 		Watches: fanout.NewServer(fanout.Config{
@@ -286,10 +283,7 @@ func (p *Proxy) clients() lifecycle.Part {
 	part.Stop = func(ctx context.Context) error {
 		p.http.Drain()
 		p.server.SetServing(false)
-		select {
-		case <-time.After(p.config.DrainDelay):
-		case <-ctx.Done():
-		}
+		_ = clock.Pause(ctx, p.config.DrainDelay) // stop runs even if ctx has ended
 		return stop(ctx)
 	}
 	return part

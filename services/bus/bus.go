@@ -29,6 +29,7 @@
 package bus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -164,15 +165,10 @@ type Limits struct {
 }
 
 func (l Limits) orDefault() Limits {
-	or := func(value *int, fallback int) {
-		if *value == 0 {
-			*value = fallback
-		}
-	}
-	or(&l.PublishMessagesMax, 8192)
-	or(&l.PublishBytesMax, 32<<20)
-	or(&l.PendingMessagesMax, 16384)
-	or(&l.PendingBytesMax, 64<<20)
+	l.PublishMessagesMax = cmp.Or(l.PublishMessagesMax, 8192)
+	l.PublishBytesMax = cmp.Or(l.PublishBytesMax, 32<<20)
+	l.PendingMessagesMax = cmp.Or(l.PendingMessagesMax, 16384)
+	l.PendingBytesMax = cmp.Or(l.PendingBytesMax, 64<<20)
 	return l
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -277,11 +278,7 @@ func (b *natsBus) current() []*natsSubscription {
 }
 
 func (b *natsBus) currentLocked() []*natsSubscription {
-	list := make([]*natsSubscription, 0, len(b.subscriptions))
-	for s := range b.subscriptions {
-		list = append(list, s)
-	}
-	return list
+	return slices.Collect(maps.Keys(b.subscriptions))
 }
 
 // write drains the send queue. No other goroutine publishes on the connection, because a slow

@@ -27,13 +27,8 @@ func (s *Set) fromFile(name string, read func(string) ([]byte, error)) ([]settin
 	if err != nil {
 		return nil, bad("the configuration file %s is not valid YAML: %s", name, flatten(err.Error()))
 	}
-	keys := make([]string, 0, len(values))
-	for key := range values {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
 	var settings []setting
-	for _, key := range keys {
+	for _, key := range slices.Sorted(maps.Keys(values)) {
 		flag := s.all.Lookup(key)
 		if flag == nil || key == flagConfigFile || askedFor(key) {
 			return nil, bad("unknown key %s in the configuration file %s (keys are flag names; see --help)", key, name)

@@ -7,6 +7,7 @@
 package grpcclient
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -84,10 +85,7 @@ func dial(target string, opts []grpc.DialOption) (*grpc.ClientConn, error) {
 }
 
 func options(c Config) []grpc.DialOption {
-	recv := c.RecvBytesMax
-	if recv == 0 {
-		recv = math.MaxInt32
-	}
+	recv := cmp.Or(c.RecvBytesMax, math.MaxInt32)
 	policy := "pick_first"
 	if c.RoundRobin {
 		policy = "round_robin"

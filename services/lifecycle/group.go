@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -33,9 +34,7 @@ type Group struct {
 // ones. stopWithin is the total stop timeout; 0 means StopWithinDefault. Each part gets at least
 // half a second to stop.
 func NewGroup(logger *slog.Logger, stopWithin time.Duration, parts ...Part) *Group {
-	if stopWithin == 0 {
-		stopWithin = StopWithinDefault
-	}
+	stopWithin = cmp.Or(stopWithin, StopWithinDefault)
 	g := &Group{
 		logger: logger, stopWithin: stopWithin,
 		ready: make(chan struct{}), failed: make(chan struct{}),

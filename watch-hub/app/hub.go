@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,9 +69,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
-	if deps.Run == 0 {
-		deps.Run = uint64(time.Now().UnixNano())
-	}
+	deps.Run = cmp.Or(deps.Run, uint64(time.Now().UnixNano()))
 	h := &Hub{config: config, deps: deps}
 	nodes := cluster.Config{
 		Endpoints: config.ConsensusEndpoints, Network: deps.Network, Health: h.status, Log: deps.Logger,

@@ -14,6 +14,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
 // file is an open database file. The Store and every base hold a reference. Releasing the last one
@@ -293,10 +294,4 @@ func syncFile(path string) error {
 }
 
 // syncDir fsyncs the directory that contains path.
-func syncDir(path string) error {
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
+func syncDir(path string) error { return vfs.OS{}.SyncDir(filepath.Dir(path)) }

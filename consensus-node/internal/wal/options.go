@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"time"
@@ -29,13 +30,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = DefaultSegmentBytes
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, DefaultSegmentBytes)
 	o.SegmentBytes = align(max(o.SegmentBytes, MinSegmentBytes))
-	if o.Spares == 0 {
-		o.Spares = 1
-	}
+	o.Spares = cmp.Or(o.Spares, 1)
 	if o.Salt == nil {
 		o.Salt = randomSalt
 	}

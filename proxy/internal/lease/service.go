@@ -16,6 +16,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // RemovalTimeDefault is how long an instance keeps its ownership lease, and so may acknowledge
@@ -108,9 +109,7 @@ func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
 				return -1, nil
 			}
 		}
-		select {
-		case <-time.After(askAgain):
-		case <-ctx.Done():
+		if clock.Pause(ctx, askAgain) != nil {
 			return 0, unreached
 		}
 	}

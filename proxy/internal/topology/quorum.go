@@ -3,6 +3,8 @@ package topology
 import (
 	"context"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 const (
@@ -24,10 +26,7 @@ func (m *Monitor) WhileQuorum(ctx context.Context, began time.Time) (context.Con
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(quorumPoll, func() { // most requests have ended by then and need no goroutine
 		for ctx.Err() == nil && !m.QuorumLost(began) {
-			select {
-			case <-time.After(quorumPoll):
-			case <-ctx.Done():
-			}
+			_ = clock.Pause(ctx, quorumPoll) // the loop checks ctx
 		}
 		cancel()
 	})

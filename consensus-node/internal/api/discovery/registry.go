@@ -152,12 +152,7 @@ func (r *Registry) list() []*consensusv1.Announcement {
 		}
 	}
 	r.mu.Unlock()
-	list := make([]*consensusv1.Announcement, 0, len(latest))
-	for _, a := range latest {
-		list = append(list, a)
-	}
-	slices.SortFunc(list, func(a, b *consensusv1.Announcement) int {
+	return slices.SortedFunc(maps.Values(latest), func(a, b *consensusv1.Announcement) int {
 		return cmp.Or(cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetName(), b.GetName()))
 	})
-	return list
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // Manager changes the member list, and implements the SetMember call of the Consensus service.
@@ -91,11 +92,7 @@ func (m *Manager) proposeChange(ctx context.Context, change *Change) propose.Out
 		if !errors.Is(outcome.Err, raftnode.ErrConfChangeRefused) {
 			return outcome
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if clock.Pause(ctx, wait) != nil {
 			outcome.Err = rpctypes.ErrGRPCTimeout
 			return outcome
 		}

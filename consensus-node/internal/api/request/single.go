@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
@@ -64,9 +65,7 @@ func (d *Dispatcher) retry(
 		if err != nil || !answer.GetNotProposed() {
 			break
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if clock.Pause(ctx, pause) != nil {
 			return nil, rpctypes.ErrGRPCTimeout
 		}
 	}
