@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
@@ -81,7 +82,7 @@ func (m *model) apply(t *testing.T, entry *raftpb.Entry) {
 	m.store(result.Batch)
 }
 
-func (m *model) store(b apply.Batch) {
+func (m *model) store(b dbformat.Batch) {
 	for i, w := range b.Writes {
 		m.rows[string(mvcc.AppendBucketKey(nil, w.Rev, w.Tombstone))] = b.Encoded[i]
 		m.values[w.Rev] = proto.CloneOf(w.KV)

@@ -95,7 +95,7 @@ func (s *step) alarm(req *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 		}
 		if alarms, changed := m.alarms.with(al); changed {
 			m.alarms = alarms
-			s.res.Batch.put(AlarmBucket, key, nil)
+			s.res.Batch.Put(AlarmBucket, key, nil)
 		}
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	case req.Action == pb.AlarmRequest_DEACTIVATE:
@@ -108,7 +108,7 @@ func (s *step) alarm(req *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 			return nil, err
 		}
 		m.alarms = alarms
-		s.res.Batch.remove(AlarmBucket, key)
+		s.res.Batch.Remove(AlarmBucket, key)
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	}
 	return resp, nil

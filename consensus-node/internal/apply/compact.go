@@ -3,6 +3,7 @@ package apply
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -23,7 +24,7 @@ func (s *step) compact(req *pb.CompactionRequest) (answer, error) {
 	if err := s.m.kv.Compact(req.Revision); err != nil {
 		return decided(err)
 	}
-	s.res.Batch.put(MetaBucket, []byte(ScheduledCompactKey), compactRow(req.Revision))
+	s.res.Batch.Put(MetaBucket, []byte(ScheduledCompactKey), compactRow(req.Revision))
 	resp := &pb.CompactionResponse{Header: s.header()}
 	return s.answered(resp, resp.Header), nil
 }
@@ -40,13 +41,13 @@ func (m *Machine) Compacted() int64 { return m.finished }
 // that drops the last obsolete revision of a compaction also records that compaction as finished.
 //
 // Views taken before the call still need the revisions that the Batch drops.
-func (m *Machine) CompactStep(limit int) (b Batch, done bool) {
+func (m *Machine) CompactStep(limit int) (b dbformat.Batch, done bool) {
 	m.view = nil
 	b.Index, b.Term = m.index, m.term
 	b.Drop, done = m.kv.CompactStep(limit)
 	if rev := m.kv.Compacted(); m.finished < rev {
 		m.finished = rev
-		b.put(MetaBucket, []byte(FinishedCompactKey), compactRow(rev))
+		b.Put(MetaBucket, []byte(FinishedCompactKey), compactRow(rev))
 	}
 	return b, done
 }

@@ -22,7 +22,7 @@ func (s *step) changed(change *feedv1.LeaseChange) {
 func (s *step) putLease(id int64) {
 	if l, ok := s.m.leases.Get(id); ok {
 		key, value := lease.Row(l)
-		s.res.Batch.put(lease.Bucket, key, value)
+		s.res.Batch.Put(lease.Bucket, key, value)
 	}
 }
 
@@ -69,7 +69,7 @@ func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 	}
 	s.changed(change)
 	for _, id := range ids {
-		s.res.Batch.remove(lease.Bucket, lease.RowKey(id))
+		s.res.Batch.Remove(lease.Bucket, lease.RowKey(id))
 	}
 	return nil
 }
@@ -145,6 +145,6 @@ func (s *step) changeView(cmd *journalv1.ViewChange) (answer, error) {
 		return answer{}, err
 	}
 	s.changed(change)
-	s.res.Batch.put(lease.ClusterBucket, []byte(lease.ViewKey), row)
+	s.res.Batch.Put(lease.ClusterBucket, []byte(lease.ViewKey), row)
 	return s.done(change.GetView()), nil
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
 // rowLoader is a database of rows alone.
-type rowLoader []Row
+type rowLoader []dbformat.Row
 
 func (rowLoader) Revisions(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
 
@@ -31,14 +32,14 @@ func TestEntryRaisesTheStoredLevel(t *testing.T) {
 	const next = feature.Supported + 1
 	m := New()
 	m.supported = next // a later release
-	rowsOf := func(level feature.Level) []Row {
+	rowsOf := func(level feature.Level) []dbformat.Row {
 		result, err := m.Apply(m.Index()+1, 1, &journalv1.Entry{Version: uint32(level)}, nil)
 		require.NoError(t, err)
 		return result.Batch.Rows
 	}
 	require.Empty(t, rowsOf(feature.Base))
 	rows := rowsOf(next)
-	require.Equal(t, []Row{{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: next.Row()}}, rows)
+	require.Equal(t, []dbformat.Row{{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: next.Row()}}, rows)
 	require.Empty(t, rowsOf(feature.Base), "the level never falls")
 	require.Equal(t, next, m.View().Level)
 

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
@@ -97,7 +98,7 @@ type Result struct {
 	// span context of its command.
 	Revisions    []packed.Run
 	LeaseChanges []*feedv1.LeaseChange
-	Batch        Batch
+	Batch        dbformat.Batch
 	// Ops counts the key operations of all commands.
 	Ops mvcc.Ops
 }
@@ -131,7 +132,7 @@ func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values
 	s := m.begin(index, term, vals)
 	if level := feature.Level(e.GetVersion()); level > m.level {
 		m.level = level
-		s.res.Batch.put(feature.Bucket, []byte(feature.Key), level.Row())
+		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), level.Row())
 	}
 	if n := len(e.GetCommands()); n > 0 {
 		// Most commands write one key each.
@@ -211,7 +212,7 @@ func (m *Machine) begin(index, term uint64, vals mvcc.Values) *step {
 
 func (s *step) finish() Result {
 	if now := s.m.leases.Sequence(); now != s.sequence {
-		s.res.Batch.put(lease.ClusterBucket, []byte(lease.SequenceKey), lease.SequenceRow(now))
+		s.res.Batch.Put(lease.ClusterBucket, []byte(lease.SequenceKey), lease.SequenceRow(now))
 	}
 	s.res.Revisions = s.feed.Runs()
 	return s.res

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -17,15 +18,15 @@ var ErrMembers = errors.New("apply: the cluster is already bootstrapped")
 
 // Bootstrap sets the initial members of a new cluster, as if by an entry at index, which must be
 // positive. Every initial member makes the same call.
-func (m *Machine) Bootstrap(index, term uint64, members []member.Member) (Batch, error) {
+func (m *Machine) Bootstrap(index, term uint64, members []member.Member) (dbformat.Batch, error) {
 	if m.index != 0 || index == 0 || len(m.members.Members()) != 0 {
-		return Batch{}, fmt.Errorf("%w: at index %d", ErrMembers, m.index)
+		return dbformat.Batch{}, fmt.Errorf("%w: at index %d", ErrMembers, m.index)
 	}
 	s := m.begin(index, term, nil)
 	m.members = member.NewList(append([]member.Member(nil), members...), nil, member.Version{})
 	for _, mb := range m.members.Members() {
 		if err := s.putMember(mb); err != nil {
-			return Batch{}, err
+			return dbformat.Batch{}, err
 		}
 	}
 	return s.finish().Batch, nil
@@ -36,7 +37,7 @@ func (s *step) putMember(mb member.Member) error {
 	if err != nil {
 		return err
 	}
-	s.res.Batch.put(member.Bucket, key, value)
+	s.res.Batch.Put(member.Bucket, key, value)
 	return nil
 }
 
@@ -50,7 +51,7 @@ type ConfResult struct {
 	// Change is the change to pass to Raft: the original, or a no-op if it was rejected.
 	Change *raftpb.ConfChangeV2
 	// Batch still needs the ConfState that Raft returns for Change.
-	Batch Batch
+	Batch dbformat.Batch
 }
 
 // ApplyConf applies the configuration change entry at index. A rejected change has no effect and is
@@ -87,8 +88,8 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 	s.m.members = list
 	res.Kind, res.Member = kind, mb
 	if kind == member.Remove {
-		s.res.Batch.remove(member.Bucket, member.RowKey(mb.ID))
-		s.res.Batch.put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedMark))
+		s.res.Batch.Remove(member.Bucket, member.RowKey(mb.ID))
+		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedMark))
 	} else if err := s.putMember(mb); err != nil {
 		return err
 	}
@@ -132,6 +133,6 @@ func (s *step) clusterVersion(text string) (answer, error) {
 		return refused(err), nil
 	}
 	s.m.members = list
-	s.res.Batch.put(member.ClusterBucket, []byte(member.VersionKey), []byte(version.String()))
+	s.res.Batch.Put(member.ClusterBucket, []byte(member.VersionKey), []byte(version.String()))
 	return s.done(nil), nil
 }

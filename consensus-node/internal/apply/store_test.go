@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -40,7 +41,7 @@ func (d *database) put(bucket string, key, value []byte) {
 }
 
 // store takes a batch in and fails the test for one that no store could take.
-func (d *database) store(t *testing.T, b apply.Batch) {
+func (d *database) store(t *testing.T, b dbformat.Batch) {
 	t.Helper()
 	d.put(apply.MetaBucket, []byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, b.Index))
 	d.put(apply.MetaBucket, []byte(apply.TermKey), binary.BigEndian.AppendUint64(nil, b.Term))
@@ -120,7 +121,7 @@ func (d *database) content() string {
 }
 
 // batchText is every byte of a batch.
-func batchText(b apply.Batch) string {
+func batchText(b dbformat.Batch) string {
 	var out bytes.Buffer
 	fmt.Fprintf(&out, "index %d term %d conf %v\n", b.Index, b.Term, b.ConfState)
 	for i, w := range b.Writes {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -248,7 +249,7 @@ func writeEvent(out *strings.Builder, ev *feedv1.Event) {
 	fmt.Fprintf(out, "  %s %q %s previous %d %s\n", verb, ev.Key, kvText(ev.Kv), ev.PreviousModRevision, kvText(ev.PreviousKv))
 }
 
-func writeBatch(out *strings.Builder, b apply.Batch) {
+func writeBatch(out *strings.Builder, b dbformat.Batch) {
 	fmt.Fprintf(out, "batch %d/%d\n", b.Term, b.Index)
 	for i, w := range b.Writes {
 		mark := ""

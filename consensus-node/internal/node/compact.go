@@ -1,6 +1,9 @@
 package node
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Default compaction pace, the same as etcd's.
 const (
@@ -24,9 +27,7 @@ func (c *Config) setDefaults() {
 	if c.CompactBatch <= 0 {
 		c.CompactBatch = DefaultCompactBatch
 	}
-	if c.CompactSleep == 0 {
-		c.CompactSleep = DefaultCompactSleep
-	}
+	c.CompactSleep = cmp.Or(c.CompactSleep, DefaultCompactSleep)
 	if c.Observer == nil {
 		c.Observer = unobserved{}
 	}
@@ -78,7 +79,7 @@ func (n *Node) compactStep() error {
 		n.waits, n.behind = 0, max(0, n.behind-n.cfg.CompactBatch)
 		before := n.machine.Compacted()
 		batch, done := n.machine.CompactStep(n.cfg.CompactBatch)
-		if err := n.cfg.Store.Apply(storeBatch(batch)); err != nil {
+		if err := n.cfg.Store.Apply(batch); err != nil {
 			return err
 		}
 		if err := n.publish(); err != nil {

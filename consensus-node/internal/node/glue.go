@@ -12,23 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
-
-// storeBatch converts a batch between apply and store, which do not import each other.
-func storeBatch(b apply.Batch) store.Batch {
-	out := store.Batch{
-		Index: b.Index, Term: b.Term, ConfState: b.ConfState,
-		Writes: b.Writes, Encoded: b.Encoded, Drop: b.Drop,
-	}
-	if len(b.Rows) > 0 {
-		out.Rows = make([]store.Row, len(b.Rows))
-	}
-	for i, r := range b.Rows {
-		out.Rows[i] = store.Row(r)
-	}
-	return out
-}
 
 // loader reads a store for apply.Restore.
 type loader struct {

@@ -207,7 +207,7 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
-	if err := n.cfg.Store.Apply(storeBatch(result.Batch)); err != nil {
+	if err := n.cfg.Store.Apply(result.Batch); err != nil {
 		return err
 	}
 	n.behind += workPerRevision * len(result.Batch.Writes)

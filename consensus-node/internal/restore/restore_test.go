@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
@@ -41,7 +42,7 @@ func sample(version string) rows {
 		kv := &mvccpb.KeyValue{
 			Key: []byte(key), Value: bytes.Repeat([]byte{byte(i)}, 500), ModRevision: i, CreateRevision: (i-2)%50 + 2, Version: (i-2)/50 + 1,
 		}
-		r.put("key", mvcc.AppendBucketKey(nil, mvcc.Revision{Main: i}, false), store.Encode(kv))
+		r.put("key", mvcc.AppendBucketKey(nil, mvcc.Revision{Main: i}, false), dbformat.Encode(kv))
 	}
 	leaseKey, leaseValue := lease.Row(lease.Lease{ID: 77, TTLS: 100, RemainingTTLS: 3, GrantedSequence: 9})
 	r.put("lease", leaseKey, leaseValue)

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"os"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
@@ -70,7 +71,7 @@ func (s *Status) sum(source *store.Foreign) error {
 		if err != nil {
 			return err
 		}
-		kv, err := store.Decode(value)
+		kv, err := dbformat.Decode(value)
 		if err == nil {
 			err = mvcc.CheckStored(last, rev, tombstone, kv)
 		}

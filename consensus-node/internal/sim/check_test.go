@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
@@ -111,7 +112,7 @@ func (c *checker) command(index uint64, command *journalv1.Command) {
 	c.calls[call], c.at[id] = id, index
 }
 
-func (c *checker) store(b apply.Batch) {
+func (c *checker) store(b dbformat.Batch) {
 	batch := store.Batch{Index: b.Index, Term: b.Term, Writes: b.Writes, Encoded: b.Encoded}
 	for _, r := range b.Rows {
 		batch.Rows = append(batch.Rows, store.Row{Bucket: r.Bucket, Key: r.Key, Value: r.Value, Delete: r.Delete})

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -106,7 +107,7 @@ func (b *base) value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 }
 
 func decodeCopy(data []byte) (*mvccpb.KeyValue, error) {
-	return Decode(append(make([]byte, 0, len(data)), data...))
+	return dbformat.Decode(append(make([]byte, 0, len(data)), data...))
 }
 
 // last returns the highest stored revision, or a revision below all valid ones if there is none.

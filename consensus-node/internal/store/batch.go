@@ -5,45 +5,22 @@ import (
 	"math"
 
 	"go.etcd.io/bbolt"
-	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
 // Batch holds the changes of one log entry. Apply takes ownership of its contents and shares the
 // key-values with Readers.
-type Batch struct {
-	// Index is the entry's index and must exceed that of all earlier batches. A batch with only
-	// drops and rows may repeat the last Index, because physical compaction does not belong to an
-	// entry.
-	Index uint64
-	// Term is the entry's term.
-	Term uint64
-	// ConfState is set if the entry changed it.
-	ConfState *raftpb.ConfState
-	// Writes must be in revision order and above all earlier revisions.
-	Writes []mvcc.Write
-	// Encoded optionally holds the result of Encode for each write.
-	Encoded [][]byte
-	// Drop lists the revisions that compaction removes, in any order.
-	Drop []mvcc.Drop
-	// Rows are applied in order, because an entry may revoke a lease and grant it again.
-	Rows []Row
-}
+type Batch = dbformat.Batch
 
-// Row puts or deletes a key in an etcd bucket other than BucketKey, or in a Holdfast bucket, which
-// is created if needed. Deleting a missing key is a no-op. The index, term and ConfState are fields
-// of Batch and cannot be written as rows.
-type Row struct {
-	Bucket     string
-	Key, Value []byte
-	Delete     bool
-}
+// Row is a change to a bucket other than BucketKey.
+type Row = dbformat.Row
 
-// check returns ErrBatch for a batch that would make a commit fail, when it would be too late to
-// reject it.
-func (b *Batch) check(applied uint64, last mvcc.Revision) error {
+// checkBatch returns ErrBatch for a batch that would make a commit fail, when it would be too late
+// to reject it.
+func checkBatch(b *Batch, applied uint64, last mvcc.Revision) error {
 	switch again := b.Index == applied; {
 	case b.Index < applied || b.Index == 0:
 		return fmt.Errorf("%w: index %d after %d", ErrBatch, b.Index, applied)
@@ -89,20 +66,20 @@ func checkLevel(rows []Row) error {
 	return nil
 }
 
-// encode returns the stored form of each write, in one allocation for all.
-func (b *Batch) encode() [][]byte {
+// encodeWrites returns the stored form of each write, in one allocation for all.
+func encodeWrites(b *Batch) [][]byte {
 	if b.Encoded != nil || len(b.Writes) == 0 {
 		return b.Encoded
 	}
 	total := 0
 	for i := range b.Writes {
-		total += EncodedSize(b.Writes[i].KeyValue())
+		total += dbformat.EncodedSize(b.Writes[i].KeyValue())
 	}
 	buf := make([]byte, 0, total)
 	encoded := make([][]byte, len(b.Writes))
 	for i := range b.Writes {
 		start := len(buf)
-		buf = AppendEncoded(buf, b.Writes[i].KeyValue())
+		buf = dbformat.AppendEncoded(buf, b.Writes[i].KeyValue())
 		encoded[i] = buf[start:len(buf):len(buf)]
 	}
 	return encoded

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -33,10 +34,10 @@ func TestEncodeIsProtobuf(t *testing.T) {
 		}
 		want, err := proto.Marshal(kv)
 		require.NoError(t, err)
-		got := Encode(kv)
+		got := dbformat.Encode(kv)
 		require.Equal(t, want, append([]byte{}, got...))
-		require.Len(t, got, EncodedSize(kv))
-		back, err := Decode(got)
+		require.Len(t, got, dbformat.EncodedSize(kv))
+		back, err := dbformat.Decode(got)
 		require.NoError(t, err)
 		require.True(t, proto.Equal(kv, back), "%v, not %v", back, kv)
 	}
@@ -44,7 +45,7 @@ func TestEncodeIsProtobuf(t *testing.T) {
 
 func TestDecodeOfAnyBytes(t *testing.T) {
 	rng := newRand(t)
-	valid := Encode(putAt(rev(7, 0), "some key", "some value").KV)
+	valid := dbformat.Encode(putAt(rev(7, 0), "some key", "some value").KV)
 	for range 5000 {
 		b := append([]byte{}, valid[:rng.IntN(len(valid)+1)]...)
 		if len(b) > 0 {
@@ -52,7 +53,7 @@ func TestDecodeOfAnyBytes(t *testing.T) {
 		}
 		// Where protobuf takes the bytes too, the answers agree.
 		var want mvccpb.KeyValue
-		got, err := Decode(b)
+		got, err := dbformat.Decode(b)
 		if proto.Unmarshal(b, &want) == nil && err == nil {
 			want.ProtoReflect().SetUnknown(nil)
 			require.True(t, proto.Equal(&want, got), "%x", b)
@@ -61,13 +62,13 @@ func TestDecodeOfAnyBytes(t *testing.T) {
 }
 
 func TestDecodeSkipsUnknownFields(t *testing.T) {
-	b := Encode(putAt(rev(7, 0), "k", "v").KV)
+	b := dbformat.Encode(putAt(rev(7, 0), "k", "v").KV)
 	b = protowire.AppendTag(b, 99, protowire.BytesType)
 	b = protowire.AppendBytes(b, []byte("later"))
-	kv, err := Decode(b)
+	kv, err := dbformat.Decode(b)
 	require.NoError(t, err)
 	require.Equal(t, "k", string(kv.Key))
-	_, err = Decode(b[:len(b)-1])
+	_, err = dbformat.Decode(b[:len(b)-1])
 	require.Error(t, err)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/services/leaks"
 )
@@ -94,7 +95,7 @@ func content(tb testing.TB, r *Reader) map[string]string {
 	all := map[string]string{}
 	var err error
 	for k, v := range r.Stored(&err) {
-		kv, decodeErr := Decode(v)
+		kv, decodeErr := dbformat.Decode(v)
 		require.NoError(tb, decodeErr)
 		all[string(k)] = fmt.Sprintf("%s=%s@%d", kv.Key, kv.Value, kv.ModRevision)
 	}

@@ -72,7 +72,7 @@ const (
 )
 
 // weigh estimates the size of a batch in memory and in the database.
-func (b *Batch) weigh(encoded [][]byte) (memory, stored int) {
+func weigh(b *Batch, encoded [][]byte) (memory, stored int) {
 	for _, data := range encoded {
 		memory += len(data) + recordOverhead
 		stored += len(data) + storedRevision + elementOverhead

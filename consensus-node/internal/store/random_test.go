@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -81,7 +82,9 @@ func (m *model) picture(t *testing.T, s *Store) picture {
 	return picture{r, m.index, maps.Clone(m.stored), slices.Clone(m.dropped)}
 }
 
-func sameKV(a, b *mvccpb.KeyValue) bool { return string(Encode(a)) == string(Encode(b)) }
+func sameKV(a, b *mvccpb.KeyValue) bool {
+	return string(dbformat.Encode(a)) == string(dbformat.Encode(b))
+}
 
 // check is called from other goroutines, so it returns what is wrong.
 func (p picture) check(rng *rand.Rand) error {
@@ -90,7 +93,7 @@ func (p picture) check(rng *rand.Rand) error {
 	}
 	revs := slices.SortedFunc(maps.Keys(p.stored), mvcc.Revision.Compare)
 	for _, r := range revs {
-		if data, err := p.reader.Encoded(r); err != nil || !bytes.Equal(data, Encode(p.stored[r].KV)) {
+		if data, err := p.reader.Encoded(r); err != nil || !bytes.Equal(data, dbformat.Encode(p.stored[r].KV)) {
 			return fmt.Errorf("encoded %v: %x, %w", r, data, err)
 		}
 		if kv, err := p.reader.Value(r); err != nil || !sameKV(kv, p.stored[r].KV) {

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -87,7 +88,7 @@ func (r *Reader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	}
 	if rec := r.v.pending(rev); rec != nil {
 		if rec.kv == nil {
-			return Decode(rec.data)
+			return dbformat.Decode(rec.data)
 		}
 		return rec.kv, nil
 	}
@@ -129,7 +130,7 @@ func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	}
 	scratch.Key, scratch.Value = nil, nil
 	scratch.CreateRevision, scratch.ModRevision, scratch.Version, scratch.Lease = 0, 0, 0, 0
-	return scratch, decodeInto(scratch, rec.data)
+	return scratch, dbformat.DecodeInto(scratch, rec.data)
 }
 
 // forgetBytes is how much Visit reads before releasing the mapped pages up to the highest address

@@ -170,11 +170,11 @@ func (s *Store) broadcast() {
 // ErrBatch for an invalid batch, none of which is applied, or ErrClosed or the Store's fatal error.
 func (s *Store) Apply(b Batch) error {
 	// Reading applied needs no lock here: only this goroutine changes it.
-	if err := b.check(s.applied, s.lastRev); err != nil {
+	if err := checkBatch(&b, s.applied, s.lastRev); err != nil {
 		return err
 	}
-	encoded := b.encode()
-	memory, stored := b.weigh(encoded)
+	encoded := encodeWrites(&b)
+	memory, stored := weigh(&b, encoded)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
@@ -99,7 +100,7 @@ func TestThePastIsReadOnce(t *testing.T) {
 	deletion := rest[2].GetEvents()[0]
 	require.True(t, deletion.GetDeleted())
 	require.EqualValues(t, 4, deletion.GetPreviousModRevision())
-	require.Equal(t, store.Encode(&mvccpb.KeyValue{Key: []byte("k"), ModRevision: 5}), deletion.GetKv())
+	require.Equal(t, dbformat.Encode(&mvccpb.KeyValue{Key: []byte("k"), ModRevision: 5}), deletion.GetKv())
 }
 
 // leaving is a database whose reader loses its client when it has given so many values.

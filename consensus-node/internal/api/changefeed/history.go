@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
@@ -196,7 +196,7 @@ func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revisio
 		event := &feedv1.Event{Key: buffers.Bytes(c.Key), Deleted: c.Deleted, PreviousModRevision: c.Prev.Main}
 		revision.Events[i] = event
 		if c.Deleted {
-			event.Kv = store.Encode(&mvccpb.KeyValue{Key: event.GetKey(), ModRevision: c.Rev.Main})
+			event.Kv = dbformat.Encode(&mvccpb.KeyValue{Key: event.GetKey(), ModRevision: c.Rev.Main})
 			continue
 		}
 		stored, err := values.Encoded(c.Rev)
@@ -213,7 +213,7 @@ func feedRevision(rev int64, events []mvcc.Event) *feedv1.Revision {
 	revision := &feedv1.Revision{Revision: rev, Events: make([]*feedv1.Event, len(events))}
 	for i, event := range events {
 		revision.Events[i] = &feedv1.Event{
-			Key: event.Kv.GetKey(), Deleted: event.Type == mvccpb.Event_DELETE, Kv: store.Encode(event.Kv),
+			Key: event.Kv.GetKey(), Deleted: event.Type == mvccpb.Event_DELETE, Kv: dbformat.Encode(event.Kv),
 			PreviousModRevision: event.Prev.Main,
 		}
 	}

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -73,12 +73,12 @@ func (d *Dispatcher) sendSorted(view *node.View, request *pb.RangeRequest, send 
 	}
 	first, size := 0, 0
 	for i, kv := range response.GetKvs() {
-		if size += store.EncodedSize(kv); size > d.backend.Limits.RequestBytesMax && i > first {
+		if size += dbformat.EncodedSize(kv); size > d.backend.Limits.RequestBytesMax && i > first {
 			page := &pb.RangeResponse{Kvs: response.GetKvs()[first:i]}
 			if err := send(&pb.RangeStreamResponse{RangeResponse: page}, revision); err != nil {
 				return err
 			}
-			first, size = i, store.EncodedSize(kv)
+			first, size = i, dbformat.EncodedSize(kv)
 		}
 	}
 	response.Header, response.Kvs = d.backend.Header(revision), response.GetKvs()[first:]
@@ -192,7 +192,7 @@ func (r *rangePages) read(view *node.View) (*pb.RangeResponse, *pageValues, erro
 func (r *rangePages) trim(response *pb.RangeResponse) {
 	left := 2 * r.targetBytes
 	for i, kv := range response.GetKvs() {
-		if left -= store.EncodedSize(kv); left < 0 && i > 0 {
+		if left -= dbformat.EncodedSize(kv); left < 0 && i > 0 {
 			response.Kvs, response.More = response.GetKvs()[:i], true
 			r.request.Limit = int64(i)
 			return

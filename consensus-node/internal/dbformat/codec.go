@@ -1,7 +1,8 @@
-package store
+package dbformat
 
 import (
 	"fmt"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -17,8 +18,9 @@ const (
 	fieldLease   protowire.Number = 6
 )
 
-// Encode returns the stored form of kv. The result is identical to proto.Marshal's but much cheaper
-// to produce.
+// Encode returns the stored form of kv. The encoder is hand-written, and tested against protobuf's,
+// because every node must produce the same bytes regardless of its protobuf version, and because it
+// runs for every write.
 func Encode(kv *mvccpb.KeyValue) []byte {
 	return AppendEncoded(make([]byte, 0, EncodedSize(kv)), kv)
 }
@@ -37,6 +39,32 @@ func AppendEncoded(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendInt(dst, fieldVersion, kv.GetVersion())
 	dst = appendBytes(dst, fieldValue, kv.GetValue())
 	return appendInt(dst, fieldLease, kv.GetLease())
+}
+
+// Share points kv's key and value into encoded, which must be Encode(kv), so that kv no longer keeps
+// their previous memory alive.
+func Share(kv *mvccpb.KeyValue, encoded []byte) {
+	keyEnd, valueEnd := sizeBytes(kv.Key), len(encoded)-sizeInt(kv.Lease)
+	kv.Key = encoded[keyEnd-len(kv.Key) : keyEnd : keyEnd]
+	if len(kv.Value) == 0 {
+		kv.Value = nil
+		return
+	}
+	kv.Value = encoded[valueEnd-len(kv.Value) : valueEnd : valueEnd]
+}
+
+// DeletedSize returns the encoded size of the key-value in a delete event, which holds only the key
+// and the revision.
+func DeletedSize(key string, rev int64) int {
+	return 1 + protowire.SizeBytes(len(key)) + sizeInt(rev)
+}
+
+// FillDeleted writes the key-value of a delete event into the spare capacity of dst, which must be
+// at least DeletedSize. It returns the stored form of the deletion, the prefix that holds the key.
+func FillDeleted(dst []byte, key string, rev int64) (stored []byte) {
+	stored = protowire.AppendString(protowire.AppendTag(dst, fieldKey, protowire.BytesType), key)
+	appendInt(stored, fieldMod, rev)
+	return slices.Clip(stored)
 }
 
 // All field numbers are below 16, so a tag takes one byte. proto3 omits zero values.
@@ -72,14 +100,14 @@ func appendInt(dst []byte, field protowire.Number, v int64) []byte {
 // Decode decodes a key-value written by Encode or by etcd. The result's key and value alias data.
 func Decode(data []byte) (*mvccpb.KeyValue, error) {
 	kv := &mvccpb.KeyValue{}
-	if err := decodeInto(kv, data); err != nil {
+	if err := DecodeInto(kv, data); err != nil {
 		return nil, err
 	}
 	return kv, nil
 }
 
-// decodeInto decodes data into kv, which must be zero. Unknown fields are skipped.
-func decodeInto(kv *mvccpb.KeyValue, data []byte) error {
+// DecodeInto decodes data into kv, which must be zero. Unknown fields are skipped.
+func DecodeInto(kv *mvccpb.KeyValue, data []byte) error {
 	for len(data) > 0 {
 		field, wire, n := protowire.ConsumeTag(data)
 		if n < 0 {
