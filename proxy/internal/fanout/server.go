@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 const (
@@ -217,10 +218,7 @@ func (cs *clientStream) fence(ctx context.Context) {
 		}
 		if err != nil {
 			cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
-			select {
-			case <-time.After(barrierRetry + rand.N(barrierRetry)):
-			case <-ctx.Done():
-			}
+			_ = clock.Pause(ctx, barrierRetry+rand.N(barrierRetry)) // the loop checks ctx
 			continue
 		}
 		// Without a quorum the fence is one member's revision, which may be behind what this connection has seen.

@@ -134,10 +134,7 @@ func (r *revoking) follow(ctx context.Context, epoch uint64) {
 		}
 		r.resume()
 		if r.epoch < epoch {
-			select {
-			case <-time.After(askAgain):
-			case <-ctx.Done():
-			}
+			_ = clock.Pause(ctx, askAgain) // the loop checks ctx
 		}
 	}
 }
@@ -184,10 +181,8 @@ func (r *revoking) stop(ctx context.Context) error {
 		case leasev1.Outcome_OUTCOME_UNSPECIFIED, leasev1.Outcome_OUTCOME_RENEWED, leasev1.Outcome_OUTCOME_NOT_OWNER,
 			leasev1.Outcome_OUTCOME_UNAVAILABLE:
 		}
-		select {
-		case <-time.After(askAgain):
+		if clock.Pause(bounded, askAgain) == nil {
 			continue
-		case <-bounded.Done():
 		}
 		if err := ctx.Err(); err != nil {
 			return status.FromContextError(err).Err()
