@@ -113,10 +113,7 @@ func (c *checker) command(index uint64, command *journalv1.Command) {
 }
 
 func (c *checker) store(b dbformat.Batch) {
-	batch := store.Batch{Index: b.Index, Term: b.Term, Writes: b.Writes, Encoded: b.Encoded}
-	for _, r := range b.Rows {
-		batch.Rows = append(batch.Rows, store.Row{Bucket: r.Bucket, Key: r.Key, Value: r.Value, Delete: r.Delete})
-	}
+	batch := store.Batch{Index: b.Index, Term: b.Term, Writes: b.Writes, Encoded: b.Encoded, Rows: b.Rows}
 	err := c.db.Apply(batch)
 	if err == nil {
 		err = c.db.commit(-1)
