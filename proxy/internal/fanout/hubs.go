@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -198,7 +199,8 @@ func (h *Hubs) placeWaiting(table *routing.Table) bool {
 		}
 		if tried++; tried%pieceMax == 0 {
 			h.mu.Unlock()
-			h.mu.Lock() // the map may have changed, which range allows
+			runtime.Gosched() // see drop
+			h.mu.Lock()       // the map may have changed, which range allows
 			hubs = h.candidates(table, time.Now())
 		}
 	}
@@ -338,6 +340,7 @@ func (h *Hubs) drop(ids []uint64) {
 		h.mu.Lock()
 		h.remove(piece)
 		h.mu.Unlock()
+		runtime.Gosched() // otherwise this goroutine takes the lock again before a waiter runs
 	}
 }
 
