@@ -82,7 +82,7 @@ func TestRowWithoutTmpfs(t *testing.T) {
 	var out bytes.Buffer
 	s := settings{tmpfs: "/proc", runs: 1, systems: systemNames(), out: filepath.Join(t.TempDir(), "results")}
 	require.NoError(t, compare(t.Context(), s, []row{rowNamed(t, "put-1-tmpfs")}, &out, &out))
-	require.Equal(t, "put-1-tmpfs              left out: /proc is no tmpfs (-tmpfs=FOLDER names one)\n", out.String())
+	require.Equal(t, "put-1-tmpfs              skipped: /proc is not a tmpfs (set -tmpfs=DIR)\n", out.String())
 }
 
 func TestGapColumns(t *testing.T) {

@@ -179,6 +179,9 @@ func (s *system) agree(t *testing.T, revision int64) {
 			if !assert.NoError(c, err) {
 				return
 			}
+			for _, lease := range table.GetLeases() { // the age is each node's own clock, not replicated state
+				lease.ProtoReflect().Clear(lease.ProtoReflect().Descriptor().Fields().ByName("checkpoint_age_ms"))
+			}
 			leases[fmt.Sprint(table.GetSequence(), table.GetLeases())] = true
 		}
 		assert.Len(c, hashes, 1, "%v", hashes)
