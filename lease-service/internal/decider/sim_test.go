@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seedFlag     = flag.Uint64("seed", 0, "seed of the simulation; 0 takes HOLDFAST_SEED or several of the time")
+	seedFlag     = flag.Uint64("seed", 0, "seed of the simulation; 0 uses HOLDFAST_SEED, or else 1 to 24 (seeds from the clock with -duration)")
 	durationFlag = flag.Duration("duration", 0, "how long the simulation goes on with seeds that follow; 0 runs each seed once")
 )
 
@@ -28,9 +28,13 @@ func seeds(t *testing.T) []uint64 {
 		require.NoError(t, err)
 		return []uint64{seed}
 	}
+	first := uint64(1)
+	if *durationFlag > 0 {
+		first = uint64(time.Now().UnixNano())
+	}
 	list := make([]uint64, 24)
 	for i := range list {
-		list[i] = uint64(time.Now().UnixNano()) + uint64(i)
+		list[i] = first + uint64(i)
 	}
 	return list
 }
