@@ -68,7 +68,7 @@ func (n *Network) Set(mode Mode, links ...Link) {
 	for _, l := range links {
 		n.links[l] = mode
 	}
-	n.tell()
+	n.notify()
 }
 
 // Mend restores all links to Passed.
@@ -76,11 +76,11 @@ func (n *Network) Mend() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.links)
-	n.tell()
+	n.notify()
 }
 
-// tell wakes waiting goroutines and closes the connections that use a refused link.
-func (n *Network) tell() {
+// notify wakes waiting goroutines and closes the connections that use a refused link.
+func (n *Network) notify() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 	for p := range n.conns {
@@ -104,7 +104,7 @@ func (n *Network) Close() {
 	for p := range n.conns {
 		p.close()
 	}
-	n.tell()
+	n.notify()
 	n.mu.Unlock()
 	n.wg.Wait()
 }

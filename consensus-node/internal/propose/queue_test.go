@@ -255,7 +255,7 @@ func TestUrgentWritesShareAnEntry(t *testing.T) {
 
 // The queue of urgent writes is bounded too.
 func TestUrgentQueueIsBounded(t *testing.T) {
-	packer := propose.New(propose.Config{Raft: &raft{}, Timeout: timeout, Now: func() time.Duration { return 0 }}) // nobody runs it
+	packer := propose.New(propose.Config{Raft: &raft{}, Timeout: timeout, Now: func() time.Duration { return 0 }}) // Run is never called
 	refused := 0
 	for range propose.UrgentBytesMax/(1<<20) + 3 {
 		packer.Submit(propose.Write{

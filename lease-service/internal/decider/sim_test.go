@@ -62,7 +62,7 @@ func TestSimulation(t *testing.T) {
 		runs += len(list)
 	}
 	t.Logf("%d runs: %d leases expired, %d decisions met a later lease, %d keepalives acknowledged, %d views; "+
-		"%d rests recorded, %d cleared, %d came late; %d revokes through the owner, %d of them under a change of views",
+		"%d checkpoints recorded, %d cleared, %d came late; %d revokes through the owner, %d of them under a change of views",
 		runs, all.expired, all.refused, all.acknowledged, views, all.recorded, all.cleared, all.late, all.stopped, all.again)
 	for _, count := range []int{all.expired, all.acknowledged, all.recorded, all.cleared, all.stopped} {
 		require.Positive(t, count)

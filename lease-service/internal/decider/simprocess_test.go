@@ -269,32 +269,32 @@ func (p *process) read() {
 	})
 }
 
-// checkpoints has rests recorded and cleared, one call of each at a time, which is given up after a while: what it proposed may come late
+// checkpoints records and clears checkpoints, one call of each at a time, which is given up after a while: what it proposed may come late
 // or twice.
 func (p *process) checkpoints(now time.Duration) {
 	limit := p.batchMax()
 	if epoch, ids := p.core.Clears(limit); len(ids) > 0 && !p.clearing {
 		p.clearing = true
-		var rests []*feedv1.LeaseCheckpoint
+		var entries []*feedv1.LeaseCheckpoint
 		for _, id := range ids {
-			rests = append(rests, &feedv1.LeaseCheckpoint{Id: id})
+			entries = append(entries, &feedv1.LeaseCheckpoint{Id: id})
 		}
-		p.checkpoint(epoch, 0, rests, &p.clearing)
+		p.checkpoint(epoch, 0, entries, &p.clearing)
 	}
 	if p.recording {
 		return
 	}
-	if epoch, sequence, rests := p.core.Checkpoints(now, limit); len(rests) > 0 {
+	if epoch, sequence, entries := p.core.Checkpoints(now, limit); len(entries) > 0 {
 		p.recording = true
-		p.checkpoint(epoch, sequence, rests, &p.recording)
+		p.checkpoint(epoch, sequence, entries, &p.recording)
 	}
 }
 
-func (p *process) checkpoint(epoch, sequence uint64, rests []*feedv1.LeaseCheckpoint, underWay *bool) {
+func (p *process) checkpoint(epoch, sequence uint64, entries []*feedv1.LeaseCheckpoint, underWay *bool) {
 	w, instance, start := p.world, p.instance, p.starts
 	apply := func() {
 		if w.majority {
-			w.checkpoint(instance, epoch, sequence, rests)
+			w.checkpoint(instance, epoch, sequence, entries)
 		}
 	}
 	p.toTier(apply)

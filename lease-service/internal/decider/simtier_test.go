@@ -20,7 +20,7 @@ const (
 	ttlMax = 8 * time.Second
 	// clocks run at rates that differ from the global one by up to half a percent.
 	rateOff = 0.005
-	// checkpointEvery is so short that most leases have their rests recorded now and then.
+	// checkpointEvery is so short that most leases get a checkpoint now and then.
 	checkpointEvery = 2500 * time.Millisecond
 )
 
@@ -351,14 +351,14 @@ func (w *world) judge(instance *feedv1.Instance) (stays, released bool) {
 	return true, false
 }
 
-// checkpoint applies rests as the tier does.
-func (w *world) checkpoint(p *feedv1.Instance, epoch, decided uint64, rests []*feedv1.LeaseCheckpoint) {
-	for _, rest := range rests {
+// checkpoint applies checkpoints as the tier does.
+func (w *world) checkpoint(p *feedv1.Instance, epoch, decided uint64, entries []*feedv1.LeaseCheckpoint) {
+	for _, rest := range entries {
 		if owner := w.owner(rest.GetId()); epoch != w.view.GetEpoch() || owner.GetIncarnation() != p.GetIncarnation() {
 			return
 		}
 	}
-	for _, rest := range rests {
+	for _, rest := range entries {
 		r := w.leases[rest.GetId()]
 		switch {
 		case r == nil:

@@ -226,11 +226,11 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 	case "resume":
 		core.Resume(a.duration("began", now), a.ids[0], a.number("seq"))
 		return s.mine(core)
-	case "rests":
-		epoch, sequence, rests := core.Checkpoints(now, 10)
+	case "due-checkpoints":
+		epoch, sequence, entries := core.Checkpoints(now, 10)
 		out := fmt.Sprintf("epoch=%d seq=%d", epoch, sequence)
-		for _, rest := range rests {
-			out += fmt.Sprintf(" %d:%d", rest.GetId(), rest.GetRemainingTtlS())
+		for _, entry := range entries {
+			out += fmt.Sprintf(" %d:%d", entry.GetId(), entry.GetRemainingTtlS())
 		}
 		return out
 	case "clears":

@@ -134,6 +134,6 @@ func TestStuckWorkersAreLeft(t *testing.T) {
 		time.Sleep(2 * stuckAfter)
 		synctest.Wait()
 		require.Empty(t, c.workers)
-		require.False(t, c.checking, "an idle crew costs nothing")
+		require.False(t, c.checking, "no check is scheduled while the workers are idle")
 	})
 }

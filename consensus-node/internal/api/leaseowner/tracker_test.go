@@ -17,8 +17,8 @@ import (
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
-// A leader that was deposed and leads again knows nothing of what another leader confirmed meanwhile: it counts from its new start,
-// whoever tells the keeper first.
+// A re-elected leader does not know what another leader confirmed in between, so it counts from
+// the start of its new term, whichever caller reaches the tracker first.
 func TestARegainedLeadershipStartsAnew(t *testing.T) {
 	var now time.Duration
 	l := newTracker(func() time.Duration { return now })
