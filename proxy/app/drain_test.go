@@ -21,9 +21,9 @@ import (
 // as its configuration says.
 func TestDrain(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
-		const patience = 8 * time.Second // a busy machine gets there too
+		const timeout = 8 * time.Second // a busy machine gets there too
 		r.config = app.NewConfig()
-		r.config.DrainDelay, r.config.DrainTimeout = patience, patience
+		r.config.DrainDelay, r.config.DrainTimeout = timeout, timeout
 		r.addNodes(1)
 		r.addHub("hub1")
 		r.ready()
@@ -51,7 +51,7 @@ func TestDrain(t *testing.T) {
 
 		begun := time.Now()
 		r.stop()
-		require.Eventually(t, func() bool { code, _ := health(); return code == http.StatusServiceUnavailable }, patience/2, time.Millisecond)
+		require.Eventually(t, func() bool { code, _ := health(); return code == http.StatusServiceUnavailable }, timeout/2, time.Millisecond)
 		_, body := health()
 		require.JSONEq(t, `{"health":"false","reason":"DRAINING"}`, body)
 		code, _ := ask("unhealthy=404")
@@ -59,19 +59,19 @@ func TestDrain(t *testing.T) {
 		// Until the delay is over nothing changes for those who come, and after it those who are there go on.
 		_, err = pb.NewKVClient(r.client).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 		require.NoError(t, err)
-		require.Less(t, time.Since(begun), patience)
+		require.Less(t, time.Since(begun), timeout)
 		require.Eventually(t, func() bool {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", r.proxy.Addresses()[0].String())
 			if err == nil {
 				require.NoError(t, conn.Close())
 			}
 			return err != nil
-		}, 4*patience, time.Millisecond)
-		require.GreaterOrEqual(t, time.Since(begun), patience)
+		}, 4*timeout, time.Millisecond)
+		require.GreaterOrEqual(t, time.Since(begun), timeout)
 		create(2)
 		_, err = watch.Recv()
 		require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
-		require.GreaterOrEqual(t, time.Since(begun), 2*patience)
+		require.GreaterOrEqual(t, time.Since(begun), 2*timeout)
 		_, err = pb.NewKVClient(r.client).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 		require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 	})

@@ -296,8 +296,8 @@ type hub struct {
 	mu            sync.Mutex
 	registrations int
 	cut           chan struct{}
-	// silent holds back all that Watch would say; stuck goes on saying that nothing is new; unfit is said with all changes.
-	silent, stuck, unfit atomic.Bool
+	// silent holds back all that Watch would say; stuck goes on saying that nothing is new; unhealthy is said with all changes.
+	silent, stuck, unhealthy atomic.Bool
 	// wanted is the revision that a proxy waited for last.
 	wanted atomic.Int64
 }
@@ -364,7 +364,7 @@ func (h *hub) Watch(stream watchv1.Hub_WatchServer) error {
 		}
 		if head > live && !h.stuck.Load() {
 			head = min(head, live+deliveryRevisionsMax)
-			response := &watchv1.HubResponse{Taken: taken, LiveFrom: live, LiveTo: head, HasLeader: true, Unfit: h.unfit.Load()}
+			response := &watchv1.HubResponse{Taken: taken, LiveFrom: live, LiveTo: head, HasLeader: true, Unfit: h.unhealthy.Load()}
 			response.Deliveries = deliveries(regs, history, live, head)
 			if err := stream.Send(response); err != nil {
 				return err
@@ -436,8 +436,8 @@ func deliveries(regs map[uint64]*watchv1.Registration, history []*feedv1.Revisio
 	return list
 }
 
-// keeper is a fake lease-service instance.
-type keeper struct {
+// leaseServer is a fake lease-service instance.
+type leaseServer struct {
 	leasev1.UnimplementedKeeperServer
 	world *world
 	name  string
@@ -448,13 +448,13 @@ type keeper struct {
 	revoke time.Duration // how long the revoke of the last stop may still succeed
 }
 
-func (k *keeper) on(decide func(lease int64) *leasev1.KeepAliveAnswer) {
+func (k *leaseServer) on(decide func(lease int64) *leasev1.KeepAliveAnswer) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.decide = decide
 }
 
-func (k *keeper) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
+func (k *leaseServer) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
 	taken := uint64(0)
 	for {
 		batch, err := stream.Recv()
@@ -489,7 +489,7 @@ func (k *keeper) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
 }
 
 // revoking answers what is told of a client's revoke.
-func (k *keeper) revoking(one *leasev1.KeepAlive) *leasev1.KeepAliveAnswer {
+func (k *leaseServer) revoking(one *leasev1.KeepAlive) *leasev1.KeepAliveAnswer {
 	if one.GetAsk() == leasev1.Ask_ASK_RESUME {
 		k.world.note("%s resume %d", k.name, one.GetLease())
 		return &leasev1.KeepAliveAnswer{Outcome: leasev1.Outcome_OUTCOME_DONE}
@@ -508,16 +508,16 @@ func (k *keeper) revoking(one *leasev1.KeepAlive) *leasev1.KeepAliveAnswer {
 	return answer
 }
 
-func (k *keeper) Remaining(_ context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
+func (k *leaseServer) Remaining(_ context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
 	if len(request.GetLeases()) == 0 { // a proxy that looks whether it is reached
 		return &leasev1.RemainingResponse{}, nil
 	}
 	id := request.GetLeases()[0]
-	rest := &leasev1.Remaining{Lease: id, Outcome: leasev1.Outcome_OUTCOME_RENEWED, RemainingTtlS: 42}
+	remaining := &leasev1.Remaining{Lease: id, Outcome: leasev1.Outcome_OUTCOME_RENEWED, RemainingTtlS: 42}
 	if id == 405 {
-		rest.Outcome = leasev1.Outcome_OUTCOME_NOT_FOUND
+		remaining.Outcome = leasev1.Outcome_OUTCOME_NOT_FOUND
 	}
-	return &leasev1.RemainingResponse{Remaining: []*leasev1.Remaining{rest}}, nil
+	return &leasev1.RemainingResponse{Remaining: []*leasev1.Remaining{remaining}}, nil
 }
 
 // binding makes a part reachable and gives it an address: over gRPC on a local port, or directly.

@@ -44,8 +44,8 @@ func (r *rig) beside() {
 	r.config.Own = strings.TrimPrefix(members[len(members)-1].GetPeerUrls()[0], "http://")
 }
 
-// says makes a node answer Status so.
-func (n *node) says(state *pb.StatusResponse) {
+// reportStatus makes a node answer Status so.
+func (n *node) reportStatus(state *pb.StatusResponse) {
 	n.on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
 		return ok(state, 1), call.GetMethod() == consensusv1.Method_METHOD_STATUS
 	})
@@ -92,13 +92,13 @@ func TestChecksWithoutANode(t *testing.T) {
 		r.addLearner()
 		r.addNodes(1)
 		r.world.update(func(t *consensusv1.Topology) { t.Leader = 2 })
-		r.nodes[1].says(&pb.StatusResponse{})
+		r.nodes[1].reportStatus(&pb.StatusResponse{})
 		r.ready()
 		code, body := r.probe("/readyz")
 		require.Equal(t, http.StatusOK, code, body)
 		require.Equal(t, "ok\n", body)
 
-		r.nodes[1].says(&pb.StatusResponse{Errors: []string{"memberID:5 alarm:CORRUPT"}})
+		r.nodes[1].reportStatus(&pb.StatusResponse{Errors: []string{"memberID:5 alarm:CORRUPT"}})
 		code, body = r.probe("/readyz/data_corruption")
 		require.Equal(t, http.StatusServiceUnavailable, code)
 		require.Equal(t, "[-]data_corruption failed: alarm activated: CORRUPT\n\n", body)
@@ -123,7 +123,7 @@ func TestAlarmsWithoutALeader(t *testing.T) {
 			_, body := r.probe("/health")
 			return strings.Contains(body, "RAFT NO LEADER")
 		}, within, time.Millisecond)
-		r.nodes[0].says(&pb.StatusResponse{Errors: []string{"etcdserver: no leader", "memberID:5  alarm:NOSPACE", "memberID:5  alarm:CORRUPT"}})
+		r.nodes[0].reportStatus(&pb.StatusResponse{Errors: []string{"etcdserver: no leader", "memberID:5  alarm:NOSPACE", "memberID:5  alarm:CORRUPT"}})
 		for path, want := range map[string]string{
 			"/health?serializable=true": "ALARM NOSPACE",
 			"/health":                   "ALARM NOSPACE",

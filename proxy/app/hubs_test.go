@@ -77,10 +77,10 @@ func TestAHubThatIsBehindIsLeft(t *testing.T) {
 	})
 }
 
-func TestAHubThatSaysItIsUnfitIsLeft(t *testing.T) {
+func TestAHubThatReportsUnhealthyIsLeft(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		stream, used, other := watchAtOneOfTwo(t, r)
-		used.unfit.Store(true)
+		used.unhealthy.Store(true)
 		require.Eventually(t, func() bool {
 			revision := r.world.put("a", "v", nil)
 			require.Equal(t, revision, recv(t, stream).Events[0].Kv.ModRevision)

@@ -19,8 +19,8 @@ func TestRepeatedKeepAlivesHoldUpNobody(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		const repeated = 1<<16 + 100 // more than a stream may have in flight
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
-		r.addKeeper("l2")
+		l1, _, _ := r.addLeaseServer("l1")
+		r.addLeaseServer("l2")
 		r.ready()
 		names := []string{"l1", "l2"}
 		mine, other := leasesOf("l1", names, 1)[0], leasesOf("l2", names, 1)[0]
@@ -69,8 +69,8 @@ func TestRepeatedKeepAlivesHoldUpNobody(t *testing.T) {
 func TestManyLeasesHoldUpNobody(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
-		r.addKeeper("l2")
+		l1, _, _ := r.addLeaseServer("l1")
+		r.addLeaseServer("l2")
 		r.ready()
 		names := []string{"l1", "l2"}
 		l1.on(func(int64) *leasev1.KeepAliveAnswer {

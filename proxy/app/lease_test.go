@@ -43,8 +43,8 @@ func leasesOf(owner string, names []string, count int) (leases []int64) {
 func TestKeepAlives(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
-		r.addKeeper("l2")
+		l1, _, _ := r.addLeaseServer("l1")
+		r.addLeaseServer("l2")
 		r.ready()
 		names := []string{"l1", "l2"}
 		stream, err := pb.NewLeaseClient(r.client).LeaseKeepAlive(t.Context())
@@ -110,7 +110,7 @@ func TestKeepAlives(t *testing.T) {
 func TestKeepAliveHeaders(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
+		l1, _, _ := r.addLeaseServer("l1")
 		r.ready()
 		known := atomic.Int64{}
 		known.Store(5)
@@ -160,8 +160,8 @@ func TestKeepAliveHeaders(t *testing.T) {
 func TestDeadOwner(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		_, _, stop1 := r.addKeeper("l1")
-		l2, _, stop2 := r.addKeeper("l2")
+		_, _, stop1 := r.addLeaseServer("l1")
+		l2, _, stop2 := r.addLeaseServer("l2")
 		r.ready()
 		names := []string{"l1", "l2"}
 		stream, err := pb.NewLeaseClient(r.client).LeaseKeepAlive(t.Context())
@@ -193,14 +193,14 @@ func TestDeadOwner(t *testing.T) {
 }
 
 // The asked instance's view counts if it is newer than what the nodes have told.
-func TestNotOwnerTellsTheView(t *testing.T) {
+func TestNotOwnerReportsTheMembership(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
+		l1, _, _ := r.addLeaseServer("l1")
 		r.ready()
 		// l2 is known to l1 alone.
-		k2 := &keeper{world: r.world, name: "l2"}
-		address := serveKeeper(t, r, k2)
+		k2 := &leaseServer{world: r.world, name: "l2"}
+		address := serveLeaseServer(t, r, k2)
 		l1.on(func(int64) *leasev1.KeepAliveAnswer {
 			return &leasev1.KeepAliveAnswer{Outcome: leasev1.Outcome_OUTCOME_NOT_OWNER, View: &feedv1.View{
 				Epoch: 99, Instances: []*feedv1.Instance{{Name: "l2", Incarnation: 1, Address: address}},
@@ -221,7 +221,7 @@ func TestAStopOutlastsItsRevoke(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.config = newConfig(10_000)
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
+		l1, _, _ := r.addLeaseServer("l1")
 		r.ready()
 		_, err := pb.NewLeaseClient(r.client).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
@@ -231,7 +231,7 @@ func TestAStopOutlastsItsRevoke(t *testing.T) {
 	})
 }
 
-func TestRevokeStopsTheOwnerFirst(t *testing.T) {
+func TestRevokeBlocksRenewalsFirst(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		const removal = 2 * time.Second
 		r.config = app.NewConfig()
@@ -243,7 +243,7 @@ func TestRevokeStopsTheOwnerFirst(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"n1 LEASE_REVOKE"}, r.world.notes(), "no instance lives: at once")
 
-		_, _, stop := r.addKeeper("l1")
+		_, _, stop := r.addLeaseServer("l1")
 		require.Eventually(t, func() bool {
 			_, err := leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 2})
 			require.NoError(t, err)
@@ -284,9 +284,9 @@ func TestRevokeStopsTheOwnerFirst(t *testing.T) {
 func TestARevokeFollowsTheLease(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		l1, _, _ := r.addKeeper("l1")
+		l1, _, _ := r.addLeaseServer("l1")
 		r.ready()
-		tell := func(leaseEpoch uint64, epochs ...uint64) []string {
+		revokeWith := func(leaseEpoch uint64, epochs ...uint64) []string {
 			r.world.mu.Lock()
 			r.world.leaseEpoch = leaseEpoch
 			r.world.mu.Unlock()
@@ -298,19 +298,19 @@ func TestARevokeFollowsTheLease(t *testing.T) {
 			require.NoError(t, err)
 			return slices.DeleteFunc(r.world.notes()[before:], func(note string) bool { return note == "l1 resume 7" }) // nobody waits for those
 		}
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, tell(5, 5))
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, tell(5, 6))
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7"}, tell(5, 4, 5))
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7", "l1 stop 7"}, tell(5, 4, 4, 6), "who lags is asked again")
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, tell(5), "an owner of an older version tells no epoch")
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, tell(0, 4), "nor does a node of one")
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5, 5))
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5, 6))
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7"}, revokeWith(5, 4, 5))
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7", "l1 stop 7"}, revokeWith(5, 4, 4, 6), "who lags is asked again")
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5), "an owner of an older version tells no epoch")
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(0, 4), "nor does a node of one")
 	})
 }
 
 func TestTimeToLive(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
-		r.addKeeper("l1")
+		r.addLeaseServer("l1")
 		r.ready()
 		leases := pb.NewLeaseClient(r.client)
 		for id, want := range map[int64]int64{1: 42, 404: -1, 405: -1} {

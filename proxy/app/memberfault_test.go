@@ -21,7 +21,7 @@ func TestChecksReportAFaultOfTheOwnMember(t *testing.T) {
 			health.LowDiskSpace:       {"/health": true, "/readyz": true},
 			"the database is damaged": {"/health": true, "/readyz": true, "/health?exclude=NOSPACE": true, "/readyz/data_corruption": true},
 		} {
-			r.nodes[1].says(&pb.StatusResponse{Errors: []string{health.MemberFaultPrefix + cause}})
+			r.nodes[1].reportStatus(&pb.StatusResponse{Errors: []string{health.MemberFaultPrefix + cause}})
 			for _, path := range []string{"/health", "/health?exclude=NOSPACE", "/readyz", "/readyz/data_corruption", "/livez"} {
 				code, body := r.probe(path)
 				if !failing[path] {
@@ -39,7 +39,7 @@ func TestSnapshotSkipsDamagedMembers(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(3)
 		r.ready()
-		fences(t, r.nodes[0])
+		barriers(t, r.nodes[0])
 		followersKnown(t, r)
 		damaged := status.Error(codes.DataLoss, "holdfast: the database is damaged")
 		r.nodes[1].onStream(sends(t, damaged))

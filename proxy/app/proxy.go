@@ -181,7 +181,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.edge = edge.New(edge.Config{
 		Calls: p.calls,
 		Watches: fanout.NewServer(fanout.Config{
-			Hubs: p.hubs, Fencer: fanout.NewFencer(p.fence), Limits: limits,
+			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits,
 			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,
 		}),
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, removal, timeout, p.log),
@@ -205,28 +205,28 @@ func (p *Proxy) status() (lag uint64, problem error) {
 	return p.observer.LastLag(), problem
 }
 
-// fence returns the revision of a linearizable read, or that of any member if there is no quorum.
-func (p *Proxy) fence(ctx context.Context) (watch.Fence, error) {
+// barrier returns the revision of a linearizable read, or that of any member if there is no quorum.
+func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
 	request, err := proto.Marshal(&consensusv1.FenceRequest{})
 	if err != nil {
-		return watch.Fence{}, fmt.Errorf("app: %w", err)
+		return watch.Barrier{}, fmt.Errorf("app: %w", err)
 	}
 	answer, err := p.calls.DoOrLocal(ctx, p.monitor, &calls.Call{
 		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Request: request,
 	})
 	if err != nil {
-		return watch.Fence{}, err
+		return watch.Barrier{}, err
 	}
-	var fence consensusv1.FenceResponse
-	if err := proto.Unmarshal(answer.GetResponse(), &fence); err != nil {
-		return watch.Fence{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
+	var barrier consensusv1.FenceResponse
+	if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
+		return watch.Barrier{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
 	}
-	return watch.Fence{
+	return watch.Barrier{
 		Header: wire.Header{
-			ClusterID: fence.GetClusterId(), MemberID: fence.GetMemberId(),
-			Revision: fence.GetRevision(), Term: fence.GetTerm(),
+			ClusterID: barrier.GetClusterId(), MemberID: barrier.GetMemberId(),
+			Revision: barrier.GetRevision(), Term: barrier.GetTerm(),
 		},
-		CompactRevision: fence.GetCompactRevision(),
+		CompactRevision: barrier.GetCompactRevision(),
 	}, nil
 }
 

@@ -119,10 +119,10 @@ func (r *rig) addHub(name string) (*hub, func()) {
 	return h, stop
 }
 
-// addKeeper puts a lease-service instance into the view.
-func (r *rig) addKeeper(name string) (*keeper, *feedv1.Instance, func()) {
+// addLeaseServer puts a lease-service instance into the view.
+func (r *rig) addLeaseServer(name string) (*leaseServer, *feedv1.Instance, func()) {
 	r.t.Helper()
-	k := &keeper{world: r.world, name: name}
+	k := &leaseServer{world: r.world, name: name}
 	address, stop := r.binding.serve(r.t, func(s grpc.ServiceRegistrar) { leasev1.RegisterKeeperServer(s, k) })
 	instance := &feedv1.Instance{Name: name, Incarnation: 1, Address: address}
 	r.view(func(v *feedv1.View) { v.Instances = append(v.Instances, instance) })
@@ -185,8 +185,8 @@ func (r *rig) ready() {
 	}
 }
 
-// serveKeeper serves an instance that is in no view.
-func serveKeeper(t *testing.T, r *rig, k *keeper) string {
+// serveLeaseServer serves an instance that is in no view.
+func serveLeaseServer(t *testing.T, r *rig, k *leaseServer) string {
 	t.Helper()
 	address, _ := r.binding.serve(t, func(s grpc.ServiceRegistrar) { leasev1.RegisterKeeperServer(s, k) })
 	return address

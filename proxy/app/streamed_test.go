@@ -59,8 +59,8 @@ func sends(t *testing.T, err error, blobs ...string) func(*consensusv1.Call, con
 	}
 }
 
-// fences answers fences with the world's revision.
-func fences(t *testing.T, n *node) {
+// barriers answers barriers with the world's revision.
+func barriers(t *testing.T, n *node) {
 	t.Helper()
 	n.on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
 		if call.GetMethod() != consensusv1.Method_METHOD_FENCE {
@@ -117,7 +117,7 @@ func TestSnapshotSparesTheLeader(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(3)
 		r.ready()
-		fences(t, r.nodes[0])
+		barriers(t, r.nodes[0])
 		before := followersKnown(t, r)
 		r.nodes[1].onStream(sends(t, nil, "a", "b"))
 		got, err := snapshot(r)
@@ -168,7 +168,7 @@ func TestSnapshotFromNodesThatFail(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(2)
 		r.ready()
-		fences(t, r.nodes[0])
+		barriers(t, r.nodes[0])
 		followersKnown(t, r)
 		r.nodes[1].onStream(func(_ *consensusv1.Call, stream consensusv1.Consensus_StreamServer) error {
 			<-stream.Context().Done()
@@ -196,7 +196,7 @@ func TestSlowReaderOfASnapshot(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
 		r.ready()
-		fences(t, r.nodes[0])
+		barriers(t, r.nodes[0])
 		var sent atomic.Int64
 		ended := make(chan struct{})
 		r.nodes[0].onStream(func(_ *consensusv1.Call, stream consensusv1.Consensus_StreamServer) error {

@@ -43,7 +43,7 @@ func TestAlarmsDoNotComeFromTheTextOfStatus(t *testing.T) {
 		r.world.update(func(t *consensusv1.Topology) {
 			t.Leader, t.Members = 1, []*consensusv1.Member{{Id: 1, PeerUrls: []string{"http://" + address}}}
 		})
-		n.says(&pb.StatusResponse{Errors: []string{"some other format, alarm:CORRUPT"}})
+		n.reportStatus(&pb.StatusResponse{Errors: []string{"some other format, alarm:CORRUPT"}})
 		r.ready()
 		r.awaitHealth(http.StatusServiceUnavailable, `"ALARM NOSPACE"`)
 		for _, path := range []string{"/health?exclude=NOSPACE", "/readyz/data_corruption"} {
@@ -73,13 +73,13 @@ func TestHealthNamesUnreachableServices(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
 		_, stopHub := r.addHub("hub1")
-		_, _, stopKeeper := r.addKeeper("lease1")
+		_, _, stopLeaseServer := r.addLeaseServer("lease1")
 		r.world.update(func(t *consensusv1.Topology) {
 			t.Services = append(t.Services, &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE, Name: "lease1"})
 		})
 		r.ready()
 		stopHub()
-		stopKeeper()
+		stopLeaseServer()
 		r.awaitHealth(http.StatusOK, `watch-hub \"hub1\" at `)
 		r.awaitHealth(http.StatusOK, `lease-service \"lease1\" at `)
 		r.world.update(func(t *consensusv1.Topology) { t.Services = nil })

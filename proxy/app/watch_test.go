@@ -85,10 +85,10 @@ func TestWatch(t *testing.T) {
 		// Other keys move the position along, and progress says so for all watches at once.
 		head := r.world.put("other", "x", nil)
 		progress(t, stream)
-		for told := false; !told; {
+		for notified := false; !notified; {
 			response := recv(t, stream)
 			require.Empty(t, response.Events)
-			told = response.WatchId == -1 && response.Header.Revision == head
+			notified = response.WatchId == -1 && response.Header.Revision == head
 		}
 
 		require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
@@ -114,11 +114,11 @@ func TestReadsAreNotBehindWatches(t *testing.T) {
 		create(t, stream, &pb.WatchCreateRequest{Key: []byte("a")})
 		require.True(t, recv(t, stream).Created)
 		for range 3 {
-			told := r.world.put("a", "v", nil)
-			require.Equal(t, told, recv(t, stream).Header.Revision)
+			notified := r.world.put("a", "v", nil)
+			require.Equal(t, notified, recv(t, stream).Header.Revision)
 			response, err := pb.NewKVClient(r.client).Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 			require.NoError(t, err)
-			require.GreaterOrEqual(t, response.Count, told, "the fake node counts the least revision that it was asked for")
+			require.GreaterOrEqual(t, response.Count, notified, "the fake node counts the least revision that it was asked for")
 		}
 	})
 }
@@ -271,10 +271,10 @@ func TestLeaderLossEndsDemandingStreams(t *testing.T) {
 		r.addNodes(1)
 		r.addHub("h1")
 		r.ready()
-		patient, err := pb.NewWatchClient(r.client).Watch(t.Context())
+		tolerant, err := pb.NewWatchClient(r.client).Watch(t.Context())
 		require.NoError(t, err)
-		create(t, patient, &pb.WatchCreateRequest{Key: []byte("a")})
-		require.True(t, recv(t, patient).Created)
+		create(t, tolerant, &pb.WatchCreateRequest{Key: []byte("a")})
+		require.True(t, recv(t, tolerant).Created)
 		demanding, err := pb.NewWatchClient(r.client).Watch(requireLeader(t.Context()))
 		require.NoError(t, err)
 		create(t, demanding, &pb.WatchCreateRequest{Key: []byte("a")})
@@ -287,7 +287,7 @@ func TestLeaderLossEndsDemandingStreams(t *testing.T) {
 		_, err = keep.Recv()
 		require.Equal(t, rpctypes.ErrGRPCNoLeader.Error(), err.Error())
 		r.world.put("a", "v", nil)
-		require.Len(t, recv(t, patient).Events, 1)
+		require.Len(t, recv(t, tolerant).Events, 1)
 	})
 }
 
@@ -358,7 +358,7 @@ func TestEventsBearThePresentTerm(t *testing.T) {
 }
 
 // The write went through another proxy, and the hub has not told of it.
-func TestAProgressRequestTellsTheHubWhatItWaitsFor(t *testing.T) {
+func TestAProgressRequestSendsItsRevisionToTheHub(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
 		h, _ := r.addHub("h1")

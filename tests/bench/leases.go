@@ -60,7 +60,7 @@ func leaseRows() []row {
 			about: "grants of 200,000 long-lived leases; bytes_each is the memory growth per lease once idle",
 		},
 		{
-			name: "lease-expiry", clients: 20, connections: 20, prepare: ending.grant, load: patientPuts, steps: ending.steps,
+			name: "lease-expiry", clients: 20, connections: 20, prepare: ending.grant, load: retryingPuts, steps: ending.steps,
 			about: "puts by 20 clients while 100,000 leases expire in the same second; gap_ms is the time to revoke them all, quiet_p99_ms the baseline p99",
 		},
 		{
@@ -201,7 +201,7 @@ func untilDone(things int) steps {
 		if err := errors.Join(st.shut(), <-profiled); err != nil {
 			return err
 		}
-		after, err := st.heldAtRest(context.WithoutCancel(ctx))
+		after, err := st.idleMemory(context.WithoutCancel(ctx))
 		st.bytesEach = float64(after.residentBytes-before.residentBytes) / float64(things)
 		return err
 	}
@@ -227,10 +227,10 @@ func grantMany(ctx context.Context, t *target, clients, count int, ttl func() in
 	return group.Wait()
 }
 
-// patientPuts is a load of puts that retry after "too many requests", which etcd returns under this
+// retryingPuts is a load of puts that retry after "too many requests", which etcd returns under this
 // load.
-func patientPuts(ctx context.Context, t *target, clients int, m *meter) error {
-	const rest = 10 * time.Millisecond
+func retryingPuts(ctx context.Context, t *target, clients int, m *meter) error {
+	const backoff = 10 * time.Millisecond
 	return closedLoop(func(conn *grpc.ClientConn, random *rand.Rand) call {
 		put := putAnyKey(conn, random)
 		return func(calling context.Context) error {
@@ -240,7 +240,7 @@ func patientPuts(ctx context.Context, t *target, clients int, m *meter) error {
 					return err
 				}
 				m.failed(err)
-				if pause(ctx, rest) != nil {
+				if pause(ctx, backoff) != nil {
 					return nil //nolint:nilerr // the end of the load is not an error
 				}
 			}

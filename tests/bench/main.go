@@ -189,7 +189,7 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 		}
 		possible = append(possible, r)
 	}
-	for _, t := range turns(possible, s.systems, s.runs) {
+	for _, t := range trials(possible, s.systems, s.runs) {
 		for _, b := range s.builds(t.system) {
 			got, err := measure(ctx, b.settings, t.row, t.system, t.run, stderr)
 			if err != nil {

@@ -82,13 +82,13 @@ func (st *stage) shut() error {
 	return err
 }
 
-// restTime is how long processes idle before their memory is read, so that garbage from earlier
+// idleTime is how long processes idle before their memory is read, so that garbage from earlier
 // work is not counted as data.
-const restTime = 10 * time.Second
+const idleTime = 10 * time.Second
 
-// heldAtRest returns the memory of all processes after restTime.
-func (st *stage) heldAtRest(ctx context.Context) (usage, error) {
-	if err := pause(ctx, restTime); err != nil {
+// idleMemory returns the memory of all processes after idleTime.
+func (st *stage) idleMemory(ctx context.Context) (usage, error) {
+	if err := pause(ctx, idleTime); err != nil {
 		return usage{}, err
 	}
 	return st.held("")
@@ -162,7 +162,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	}
 	got, err = figures(st.meter, st.spans)
 	got.GapMs, got.GapMedianMs = gapFigures(st.gaps)
-	got.upkeepFigures(st)
+	got.maintenanceFigures(st)
 	got.Row, got.System, got.Run, got.Time = r.name, name, n, time.Now().UTC().Truncate(time.Second)
 	got.Base, got.Connections = r.base, connections
 	if name == split && err == nil {

@@ -52,7 +52,7 @@ func fillOneByOne(ctx context.Context, t *target) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for client := range clients {
 		group.Go(func() error {
-			put := t.patient(putAnyKey)(t.conn(client), rand.New(rand.NewPCG(2, uint64(client))))
+			put := t.retrying(putAnyKey)(t.conn(client), rand.New(rand.NewPCG(2, uint64(client))))
 			for range million / clients {
 				if err := put(ctx); err != nil {
 					return err
@@ -100,16 +100,16 @@ func streamMillion(conn *grpc.ClientConn, _ *rand.Rand) call {
 	}
 }
 
-// patient wraps an operation to retry on "too many requests", which etcd returns while it
+// retrying wraps an operation to retry on "too many requests", which etcd returns while it
 // defragments, and on timeouts if t.pauses is set. The operation's latency includes the retries.
-func (t *target) patient(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
+func (t *target) retrying(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
 	const every = 5 * time.Millisecond
 	return func(conn *grpc.ClientConn, random *rand.Rand) call {
 		once := operation(conn, random)
 		return func(ctx context.Context) error {
 			for {
 				err := once(ctx)
-				if said := rpctypes.Error(err); !errors.Is(said, rpctypes.ErrTooManyRequests) && (!t.pauses || !errors.Is(said, rpctypes.ErrTimeout)) {
+				if cause := rpctypes.Error(err); !errors.Is(cause, rpctypes.ErrTooManyRequests) && (!t.pauses || !errors.Is(cause, rpctypes.ErrTimeout)) {
 					return err
 				}
 				if err := pause(ctx, every); err != nil {
@@ -138,7 +138,7 @@ func millionRows() []row {
 		},
 	}
 	puts := func(ctx context.Context, t *target, clients int, m *meter) error {
-		return closedLoop(t.patient(putAnyKey))(ctx, t, clients, m)
+		return closedLoop(t.retrying(putAnyKey))(ctx, t, clients, m)
 	}
 	for _, r := range []struct {
 		name, about string

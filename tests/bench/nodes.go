@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// patience is the timeout of each wait for a node state.
-	patience = 60 * time.Second
+	// waitTimeout is the timeout of each wait for a node state.
+	waitTimeout = 60 * time.Second
 	// statusTimeout limits one status request, and statusEvery is the polling interval.
 	statusTimeout = time.Second
 	statusEvery   = 20 * time.Millisecond
@@ -108,7 +108,7 @@ func (n nodes) ask(ctx context.Context, name string) (*pb.StatusResponse, error)
 
 // await polls ask until it succeeds. On timeout, the error wraps ask's last error.
 func await(ctx context.Context, ask func() error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("waited %v", patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("waited %v", waitTimeout))
 	defer cancel()
 	for {
 		err := ask()

@@ -8,7 +8,7 @@ import (
 
 // besideQuiet returns steps that measure the same load twice: alone, and then for the duration of a
 // maintenance operation.
-func besideQuiet(work upkeep) steps {
+func besideQuiet(work maintenance) steps {
 	return func(ctx context.Context, st *stage) error {
 		if err := quiet(ctx, st); err != nil {
 			return err
@@ -20,7 +20,7 @@ func besideQuiet(work upkeep) steps {
 // besideQuietOften is besideQuiet for short operations. It repeats the operation, with pauses,
 // until the total time matches the baseline interval. Over only half a second, the p99 would
 // reflect a single database commit.
-func besideQuietOften(work upkeep) steps {
+func besideQuietOften(work maintenance) steps {
 	return func(ctx context.Context, st *stage) error {
 		if err := quiet(ctx, st); err != nil {
 			return err
@@ -49,7 +49,7 @@ func quiet(ctx context.Context, st *stage) error {
 }
 
 // during measures the load while work runs.
-func during(ctx context.Context, st *stage, work upkeep) error {
+func during(ctx context.Context, st *stage, work maintenance) error {
 	if err := st.open(); err != nil {
 		return err
 	}

@@ -72,8 +72,8 @@ const othersLimit = 0.1
 // disturbed reports whether other programs competed for the servers' CPU.
 func (r result) disturbed() bool { return r.OthersCPU >= othersLimit }
 
-// upkeepFigures fills in the fields that only some rows have.
-func (r *result) upkeepFigures(st *stage) {
+// maintenanceFigures fills in the fields that only some rows have.
+func (r *result) maintenanceFigures(st *stage) {
 	if st.quietP99 > 0 {
 		r.QuietP99Ms = milliseconds(st.quietP99)
 		r.XQuiet = r.P99Ms / r.QuietP99Ms

@@ -106,22 +106,22 @@ func chooseRows(name *regexp.Regexp) []row {
 	return slices.DeleteFunc(rows(), func(r row) bool { return !name.MatchString(r.name) })
 }
 
-// turn is one scheduled measurement.
-type turn struct {
+// trial is one scheduled measurement.
+type trial struct {
 	row    row
 	system string
 	run    int // from 1
 }
 
-// turns orders the measurements. Machine speed drifts within minutes, so compared measurements are
+// trials orders the measurements. Machine speed drifts within minutes, so compared measurements are
 // adjacent: a row and its base alternate fastest, then the systems, then the runs.
-func turns(chosen []row, systems []string, runs int) []turn {
-	var all []turn
+func trials(chosen []row, systems []string, runs int) []trial {
+	var all []trial
 	for _, family := range families(chosen) {
 		for run := 1; run <= runs; run++ {
 			for _, system := range family[0].systems(systems) {
 				for _, r := range family {
-					all = append(all, turn{r, system, run})
+					all = append(all, trial{r, system, run})
 				}
 			}
 		}

@@ -21,7 +21,7 @@ func rowNamed(t *testing.T, name string) row {
 	return chosen[0]
 }
 
-func TestFiveRunsUnlessTold(t *testing.T) {
+func TestFiveRunsByDefault(t *testing.T) {
 	s, err := parse(nil, &bytes.Buffer{})
 	require.NoError(t, err)
 	require.Equal(t, 5, s.runs)
@@ -112,7 +112,7 @@ func TestGapColumns(t *testing.T) {
 	require.Contains(t, put.String(), "gap 7 ms (median 5 ms)")
 }
 
-func TestLoadAtItsLimitIsSaid(t *testing.T) {
+func TestLoadAtItsLimitIsReported(t *testing.T) {
 	for load, limited := range map[float64]bool{0.89: false, 0.9: true, 1: true} {
 		r := result{Row: "put-1", System: etcd, LoadCPU: load, ServerCPU: 1}
 		require.Equal(t, limited, strings.Contains(r.String(), "THE LOAD WAS THE LIMIT"), load)

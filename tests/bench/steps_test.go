@@ -94,14 +94,14 @@ func TestLeaderIsTheOneThatAllFollow(t *testing.T) {
 	require.ErrorContains(t, err, "status of n3: refused")
 }
 
-func TestWaitsSayAtLastWhy(t *testing.T) {
+func TestWaitsReportTheLastError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeNodes()
 		f.leader = 0
 		began := time.Now()
 		_, err := f.nodes().leader(t.Context(), nodeNames())
 		require.ErrorContains(t, err, "waited 1m0s; at last: none of")
-		require.InDelta(t, patience, time.Since(began), float64(time.Second))
+		require.InDelta(t, waitTimeout, time.Since(began), float64(time.Second))
 	})
 }
 

@@ -96,8 +96,8 @@ func TestTableComparesARowWithItsBase(t *testing.T) {
 func TestARowIsMeasuredNextToItsBase(t *testing.T) {
 	var got []string
 	chosen := []row{{name: "alone", nodes: 3}, {name: "other", nodes: 3, oursOnly: true}, {name: "beside", base: "alone", nodes: 3}}
-	for _, turn := range turns(chosen, []string{etcd, split}, 2) {
-		got = append(got, fmt.Sprintf("%s %s %d", turn.row.name, turn.system, turn.run))
+	for _, trial := range trials(chosen, []string{etcd, split}, 2) {
+		got = append(got, fmt.Sprintf("%s %s %d", trial.row.name, trial.system, trial.run))
 	}
 	require.Equal(t, []string{
 		"alone etcd 1", "beside etcd 1", "alone split 1", "beside split 1",
@@ -161,9 +161,9 @@ func TestKeysAreDistinct(t *testing.T) {
 }
 
 // A system that has too many requests is asked again, any other error is the operation's.
-func TestPatientOperation(t *testing.T) {
+func TestRetryingOperation(t *testing.T) {
 	answers := []error{rpctypes.ErrGRPCRequestTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests, nil, rpctypes.ErrGRPCNoSpace}
-	operation := new(target).patient(func(*grpc.ClientConn, *rand.Rand) call {
+	operation := new(target).retrying(func(*grpc.ClientConn, *rand.Rand) call {
 		return func(context.Context) error {
 			err := answers[0]
 			answers = answers[1:]
@@ -178,7 +178,7 @@ func TestPatientOperation(t *testing.T) {
 func TestOnlyASystemThatPausesMayTimeOut(t *testing.T) {
 	for pauses, want := range map[bool]error{true: nil, false: rpctypes.ErrGRPCTimeout} {
 		next := rpctypes.ErrGRPCTimeout
-		operation := (&target{pauses: pauses}).patient(func(*grpc.ClientConn, *rand.Rand) call {
+		operation := (&target{pauses: pauses}).retrying(func(*grpc.ClientConn, *rand.Rand) call {
 			return func(context.Context) (err error) {
 				err, next = next, nil
 				return err

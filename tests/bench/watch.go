@@ -138,12 +138,12 @@ func askForProgress(ctx context.Context, t *target, _ int, m *meter) error {
 		if err := stream.Send(ask); err != nil {
 			return err
 		}
-		for told := int64(0); told < put.Header.Revision; {
+		for notified := int64(0); notified < put.Header.Revision; {
 			notice, err := stream.Recv()
 			if err != nil {
 				return fmt.Errorf("wait for a notice at %d: %w", put.Header.Revision, err)
 			}
-			told = notice.Header.Revision
+			notified = notice.Header.Revision
 		}
 		m.record(time.Since(began))
 	}

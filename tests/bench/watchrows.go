@@ -215,7 +215,7 @@ func besideStopped(l load, watches int) load {
 
 // eachSecond limits work to one run per second. In a closed loop, a faster system would be given
 // more work.
-func eachSecond(work upkeep) upkeep {
+func eachSecond(work maintenance) maintenance {
 	return func(ctx context.Context, t *target) error {
 		next := time.Now().Add(time.Second)
 		if err := work(ctx, t); err != nil {
@@ -269,7 +269,7 @@ func warmedUp(clients, watches int) func(context.Context, *target) error {
 		if err := idling(watches)(ctx, t, clients, &meter{}); !errors.Is(err, errAllDone) {
 			return err
 		}
-		return pause(ctx, restTime)
+		return pause(ctx, idleTime)
 	}
 }
 

@@ -60,7 +60,7 @@ func (s *stalled) Recv() (*consensusv1.CallBatch, error) {
 	}
 }
 
-// An answer that finds no room ends the stream at once, although its peer says nothing any more.
+// An answer that finds no capacity ends the stream at once, although its peer says nothing any more.
 func TestOverflowEndsASilentStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, overflow := narrowStream(t)
@@ -73,7 +73,7 @@ func TestOverflowEndsASilentStream(t *testing.T) {
 	})
 }
 
-// narrowStream has room for one answer, and three calls in flight.
+// narrowStream has capacity for one answer, and three calls in flight.
 func narrowStream(t *testing.T) (*callStream, <-chan error) {
 	t.Helper()
 	overflow := make(chan error, 1)
@@ -84,7 +84,7 @@ func narrowStream(t *testing.T) (*callStream, <-chan error) {
 }
 
 // Answers that come faster than the proxy reads wait for it, and nobody's call is lost for that.
-func TestAnswersWaitForRoom(t *testing.T) {
+func TestAnswersWaitForCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, overflow := narrowStream(t)
 		for id := range uint64(3) {
@@ -120,13 +120,13 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 // megabyte is the response of all large answers of a test: what they are counted for need not be there.
 var megabyte = make([]byte, 1<<20)
 
-// queueAnswers and deferredAnswers are about how many large answers have room in the queue and behind it.
+// queueAnswers and deferredAnswers are about how many large answers have capacity in the queue and behind it.
 const (
 	queueAnswers    = 256
 	deferredAnswers = deferredBytesMax / (1<<20 + deferredOverhead)
 )
 
-// wideStream has the room that a stream of a real server has.
+// wideStream has the capacity that a stream of a real server has.
 func wideStream(t *testing.T, server *Server) (*callStream, <-chan error) {
 	t.Helper()
 	overflow := make(chan error, 1)
@@ -164,7 +164,7 @@ func (c *callStream) readOut(t *testing.T, n int) (large, small, refused int) {
 	return large, small, refused
 }
 
-// A proxy whose clients read more than there is room for loses neither its stream nor the answer to any write.
+// A proxy whose clients read more than there is capacity for loses neither its stream nor the answer to any write.
 func TestSmallAnswersPassLargeOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, overflow := wideStream(t, &Server{})
@@ -180,8 +180,8 @@ func TestSmallAnswersPassLargeOnes(t *testing.T) {
 	})
 }
 
-// Whoever is told that there was no room for a write may make it again. So that is not said of one that was carried out.
-func TestAWriteWithoutRoomForItsAnswerIsNotRefused(t *testing.T) {
+// Whoever is told that there was no capacity for a write may make it again. So that is not said of one that was carried out.
+func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 	txn := func(op *pb.RequestOp) []byte {
 		request, err := proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{op}})
 		require.NoError(t, err)
@@ -224,7 +224,7 @@ func TestAWriteWithoutRoomForItsAnswerIsNotRefused(t *testing.T) {
 }
 
 // However many proxies do not read, what waits for them is bounded for the whole process.
-func TestStreamsShareTheRoomBehindTheirQueues(t *testing.T) {
+func TestStreamsShareTheCapacityBehindTheirQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := &Server{}
 		a, _ := wideStream(t, server)
@@ -259,7 +259,7 @@ func TestAnswersWaitForLargeOnesOnASlowLink(t *testing.T) {
 		large := make([]byte, linkBytesPerSecondMin*int(takes/time.Second)/2)
 		c.answerMany(1, large)
 		c.answerMany(1, large)
-		c.answerMany(2, nil) // one fills the queue, and one waits for room
+		c.answerMany(2, nil) // one fills the queue, and one waits for capacity
 		time.Sleep(takes - time.Second)
 		require.Empty(t, overflow)
 		c.queue.Taken(2)

@@ -39,41 +39,41 @@ type heard struct {
 	leaving  bool
 }
 
-// Keeper tracks lease-service heartbeats on one node. It is not safe for concurrent use.
-type Keeper struct {
+// Detector tracks lease-service heartbeats on one node. It is not safe for concurrent use.
+type Detector struct {
 	leading bool
 	led     time.Duration    // when this node became leader
 	since   time.Duration    // no previous leader confirmed a heartbeat received after this
 	heard   map[uint64]heard // by incarnation
 }
 
-// New returns a Keeper for a node that is not the leader.
-func New() *Keeper {
-	return &Keeper{heard: map[uint64]heard{}}
+// New returns a Detector for a node that is not the leader.
+func New() *Detector {
+	return &Detector{heard: map[uint64]heard{}}
 }
 
 // Lead records that this node became leader at now, and discards all earlier heartbeats.
-func (k *Keeper) Lead(now time.Duration) {
+func (k *Detector) Lead(now time.Duration) {
 	k.leading, k.led, k.since = true, now, now
 	clear(k.heard)
 }
 
 // Inherit records that no previous leader can have confirmed a heartbeat received after at.
-func (k *Keeper) Inherit(at time.Duration) {
+func (k *Detector) Inherit(at time.Duration) {
 	if k.leading {
 		k.since = min(k.since, at)
 	}
 }
 
 // Follow records that this node is no longer the leader.
-func (k *Keeper) Follow() {
+func (k *Detector) Follow() {
 	k.leading = false
 	clear(k.heard)
 }
 
 // Heartbeat records a heartbeat received at now. Once an incarnation has announced that it is
 // leaving, its later heartbeats are ignored.
-func (k *Keeper) Heartbeat(now time.Duration, instance *feedv1.Instance, leaving bool) {
+func (k *Detector) Heartbeat(now time.Duration, instance *feedv1.Instance, leaving bool) {
 	if !k.leading {
 		return
 	}
@@ -84,7 +84,7 @@ func (k *Keeper) Heartbeat(now time.Duration, instance *feedv1.Instance, leaving
 }
 
 // Decide returns the membership change that is due at now, or nil if there is none.
-func (k *Keeper) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewChange {
+func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewChange {
 	if !k.leading {
 		return nil
 	}
@@ -115,7 +115,7 @@ func (k *Keeper) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewCha
 
 // prune forgets incarnations that are not members and have been silent for so long that none of
 // their messages can still be in flight.
-func (k *Keeper) prune(now time.Duration, view *feedv1.View) {
+func (k *Detector) prune(now time.Duration, view *feedv1.View) {
 	const silence = 30 * Removal
 	for incarnation, h := range k.heard {
 		inView := slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool { return i.GetIncarnation() == incarnation })
@@ -127,7 +127,7 @@ func (k *Keeper) prune(now time.Duration, view *feedv1.View) {
 
 // judge reports whether a member stays and, if not, whether its ownership lease has certainly
 // ended.
-func (k *Keeper) judge(now time.Duration, instance *feedv1.Instance) (stays, released bool) {
+func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, released bool) {
 	h, ok := k.heard[instance.GetIncarnation()]
 	last := k.since
 	if ok {
@@ -147,7 +147,7 @@ func (k *Keeper) judge(now time.Duration, instance *feedv1.Instance) (stays, rel
 // succeeded reports whether a newer incarnation of the instance is sending heartbeats. A silent
 // incarnation does not count, however high its number, because the numbers come from a clock that
 // may have been set back since.
-func (k *Keeper) succeeded(now time.Duration, instance *feedv1.Instance) bool {
+func (k *Detector) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 	for incarnation, h := range k.heard {
 		if h.instance.GetName() == instance.GetName() && incarnation > instance.GetIncarnation() && !h.leaving && now-h.at <= Removal {
 			return true
@@ -158,7 +158,7 @@ func (k *Keeper) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 
 // joining returns the live instances that are not members, with only the newest incarnation of
 // each name.
-func (k *Keeper) joining(now time.Duration, view *feedv1.View, present map[string]bool) []*feedv1.Instance {
+func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[string]bool) []*feedv1.Instance {
 	known := map[uint64]bool{}
 	for _, instance := range view.GetInstances() {
 		known[instance.GetIncarnation()] = true

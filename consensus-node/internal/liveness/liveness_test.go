@@ -15,7 +15,7 @@ import (
 // TestTranscripts plays leaderships, heartbeats and decisions at given instants; each decision is applied.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		keeper, view := liveness.New(), &feedv1.View{}
+		detector, view := liveness.New(), &feedv1.View{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			var at int
@@ -23,13 +23,13 @@ func TestTranscripts(t *testing.T) {
 			now := time.Duration(at) * time.Millisecond
 			switch d.Cmd {
 			case "lead":
-				keeper.Lead(now)
+				detector.Lead(now)
 			case "inherit":
 				var since int
 				d.ScanArgs(t, "since-ms", &since)
-				keeper.Inherit(time.Duration(since) * time.Millisecond)
+				detector.Inherit(time.Duration(since) * time.Millisecond)
 			case "follow":
-				keeper.Follow()
+				detector.Follow()
 			case "heartbeat":
 				var name string
 				var incarnation uint64
@@ -37,9 +37,9 @@ func TestTranscripts(t *testing.T) {
 				d.ScanArgs(t, "incarnation", &incarnation)
 				address := ""
 				d.MaybeScanArgs(t, "address", &address)
-				keeper.Heartbeat(now, &feedv1.Instance{Name: name, Incarnation: incarnation, Address: address}, d.HasArg("leave"))
+				detector.Heartbeat(now, &feedv1.Instance{Name: name, Incarnation: incarnation, Address: address}, d.HasArg("leave"))
 			case "decide":
-				change := keeper.Decide(now, view)
+				change := detector.Decide(now, view)
 				if change == nil {
 					return "no change\n"
 				}

@@ -49,7 +49,7 @@ func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View
 	t.trackOutage(now, !hasLeader || len(view.GetInstances()) == 0)
 	settled := t.settled
 	if last == nil || view.GetEpoch() != t.view.GetEpoch() {
-		if t.leavesRights(sequence, view) {
+		if t.leavesOwnership(sequence, view) {
 			t.settled = now + Removal
 		}
 		t.view = view
@@ -66,8 +66,8 @@ func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View
 	}
 }
 
-// leavesRights reports whether an instance may have lost leases on the way to view while it could still acknowledge their keepalives.
-func (t *Timeline) leavesRights(sequence uint64, view *feedv1.View) bool {
+// leavesOwnership reports whether an instance may have lost leases on the way to view while it could still acknowledge their keepalives.
+func (t *Timeline) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 	switch {
 	case sequence == view.GetEpoch():
 		return false // nothing but views so far: there has never been a lease

@@ -70,13 +70,13 @@ func DefaultLimits() Limits {
 
 // Stream is one open stream. Create one with Open. All methods are safe for concurrent use.
 type Stream[Q any, A Answer] struct {
-	lane    *credit.Lane[*entry[Q, A]]
-	binding Binding[Q, A]
-	limits  Limits
-	setID   func(Q, uint64)
-	cancel  context.CancelFunc
-	done    chan struct{}
-	ended   atomic.Bool // true once err is set
+	sendQueue *credit.Lane[*entry[Q, A]]
+	binding   Binding[Q, A]
+	limits    Limits
+	setID     func(Q, uint64)
+	cancel    context.CancelFunc
+	done      chan struct{}
+	ended     atomic.Bool // true once err is set
 
 	mu        sync.Mutex
 	nextID    uint64
@@ -102,8 +102,8 @@ func Open[Q any, A Answer](
 	binding Binding[Q, A], cancel context.CancelFunc, limits Limits, setID func(call Q, id uint64),
 ) *Stream[Q, A] {
 	s := &Stream[Q, A]{
-		lane:    credit.NewLane(limits.Limits, func(e *entry[Q, A]) int { return e.bytes }),
-		binding: binding, limits: limits, setID: setID, cancel: cancel,
+		sendQueue: credit.NewLane(limits.Limits, func(e *entry[Q, A]) int { return e.bytes }),
+		binding:   binding, limits: limits, setID: setID, cancel: cancel,
 		done: make(chan struct{}), waiting: map[uint64]*entry[Q, A]{},
 	}
 	var loops sync.WaitGroup
@@ -133,7 +133,7 @@ func (s *Stream[Q, A]) Go(call Q, bytes int, waiter Waiter[A]) (uint64, error) {
 	e := &entry[Q, A]{call: call, id: s.nextID, bytes: bytes, waiter: waiter}
 	s.setID(call, e.id)
 	// Queue under the lock so that IDs are sent in increasing order.
-	if err := s.lane.Put(e); err != nil {
+	if err := s.sendQueue.Put(e); err != nil {
 		if errors.Is(err, credit.ErrFull) {
 			return 0, ErrFull
 		}
@@ -175,7 +175,7 @@ func (s *Stream[Q, A]) sendCancels() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.cancelled) > 0 {
-		s.lane.Nudge()
+		s.sendQueue.Nudge()
 	}
 }
 
@@ -214,13 +214,13 @@ func (s *Stream[Q, A]) Close() {
 
 func (s *Stream[Q, A]) send() error {
 	for {
-		batch, err := s.lane.Next(context.Background())
+		batch, err := s.sendQueue.Next(context.Background())
 		if err != nil {
 			return err
 		}
 		calls, cancelled := s.depart(batch.Items)
 		if len(calls) == 0 && len(batch.Items) > 0 {
-			s.lane.Emptied()
+			s.sendQueue.Emptied()
 		}
 		if err := s.binding.Send(calls, cancelled, batch.Taken); err != nil {
 			return fmt.Errorf("send: %w", err)
@@ -253,11 +253,11 @@ func (s *Stream[Q, A]) receive() error {
 		if err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		s.lane.Taken(taken)
+		s.sendQueue.Taken(taken)
 		if len(answers) == 0 {
 			continue
 		}
-		s.lane.Received()
+		s.sendQueue.Received()
 		waiters = s.matched(waiters[:0], answers)
 		for i, answer := range answers {
 			if waiters[i] != nil {
@@ -292,7 +292,7 @@ func (s *Stream[Q, A]) fail(err error) {
 		s.ended.Store(true)
 	}
 	s.mu.Unlock()
-	s.lane.Close()
+	s.sendQueue.Close()
 	s.cancel()
 }
 

@@ -125,7 +125,7 @@ func TestLoadFormsBatchesAndAnswersMatch(t *testing.T) {
 	})
 }
 
-func TestBreakTellsSentFromUnsent(t *testing.T) {
+func TestBreakDistinguishesSentFromUnsent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		for _, name := range []string{"a", "b", "c"} {
@@ -225,7 +225,7 @@ func TestInFlightIsBounded(t *testing.T) {
 }
 
 // Calls that were sent count until they are answered: the other side takes no batch while it is full, and small calls would wait for that.
-func TestSmallCallsFindRoomBesideLargeOnes(t *testing.T) {
+func TestSmallCallsFindCapacityBesideLargeOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := batch.DefaultLimits()
 		r := open(t, limits)

@@ -16,36 +16,36 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
-// crowded is a node that has room for so many calls, and answers them at once.
+// crowded is a node that has capacity for so many calls, and answers them at once.
 type crowded struct {
 	member
-	line *admissionQueue
+	admission *admissionQueue
 
-	mu    sync.Mutex
-	room  int
-	taken []string
+	mu       sync.Mutex
+	capacity int
+	taken    []string
 }
 
-func newCrowded() *crowded { return &crowded{line: newAdmissionQueue()} }
+func newCrowded() *crowded { return &crowded{admission: newAdmissionQueue()} }
 
 func (c *crowded) transport(bool) (transport, error) { return c, nil }
-func (c *crowded) queue() *admissionQueue            { return c.line }
+func (c *crowded) queue() *admissionQueue            { return c.admission }
 
 func (c *crowded) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.room == 0 {
+	if c.capacity == 0 {
 		return 0, batch.ErrFull
 	}
-	c.room--
+	c.capacity--
 	c.taken = append(c.taken, string(call.GetRequest()[:1]))
 	waiter.Done(&consensusv1.Answer{}, nil)
 	return 0, nil
 }
 
-func (c *crowded) free(room int) {
+func (c *crowded) free(capacity int) {
 	c.mu.Lock()
-	c.room += room
+	c.capacity += capacity
 	c.mu.Unlock()
 	time.Sleep(capacityPoll)
 	synctest.Wait()
@@ -62,13 +62,13 @@ func write(ctx context.Context, c *Client, name string) <-chan error {
 	return ended
 }
 
-// Writes that find no room wait for it for half of their time, and get it in the order in which they came.
-func TestWritesWaitForRoomInTheirOrder(t *testing.T) {
+// Writes that find no capacity wait for it for half of their time, and get it in the order in which they came.
+func TestWritesWaitForCapacityInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := newCrowded()
 		c.nodes.Store("old", node)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		ctx, leave := context.WithCancel(t.Context())
 		a, b, gone := write(t.Context(), c, "a"), write(t.Context(), c, "b"), write(ctx, c, "x")
 		time.Sleep(3 * time.Second)
@@ -88,18 +88,18 @@ func TestWritesWaitForRoomInTheirOrder(t *testing.T) {
 	})
 }
 
-// Who waits for room at a leader that was deposed goes to the next one.
-func TestNobodyWaitsForRoomAtADeposedLeader(t *testing.T) {
+// Who waits for capacity at a leader that was deposed goes to the next one.
+func TestNoCallWaitsForCapacityAtADeposedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		before, after := newCrowded(), newCrowded()
 		c.nodes.Store("old", before)
 		c.nodes.Store("new", after)
-		voters["old"].say(1, 1)
-		voters["new"].say(1, 1)
+		voters["old"].report(1, 1)
+		voters["new"].report(1, 1)
 		a, b := write(t.Context(), c, "a"), write(t.Context(), c, "b")
 		after.free(2)
-		voters["new"].say(2, 2)
+		voters["new"].report(2, 2)
 		after.free(0)
 		require.Empty(t, before.taken)
 		require.ElementsMatch(t, []string{"a", "b"}, after.taken)
@@ -124,15 +124,15 @@ func (p *packed) Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*cons
 	return 0, nil
 }
 
-// A write that the leader had no room for, and surely did not propose, waits too. It is carried out once.
-func TestWritesWaitForRoomInTheLeadersQueue(t *testing.T) {
+// A write that the leader had no capacity for, and surely did not propose, waits too. It is carried out once.
+func TestWritesWaitForCapacityInTheLeadersQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := &packed{}
-		node.line, node.room = newAdmissionQueue(), 10
+		node.admission, node.capacity = newAdmissionQueue(), 10
 		node.refuses.Store(10)
 		c.nodes.Store("old", node)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		require.NoError(t, <-write(t.Context(), c, "a"))
 		require.Equal(t, []string{"a"}, node.taken)
 		node.refuses.Store(1000)
@@ -143,16 +143,16 @@ func TestWritesWaitForRoomInTheLeadersQueue(t *testing.T) {
 	})
 }
 
-// Large writes that the leader refuses are not sent again and again, whole, by everybody who waits: one at a time asks for room.
+// Large writes that the leader refuses are not sent again and again, whole, by everybody who waits: one at a time asks for capacity.
 func TestOneWriteAtATimeAsksAFullLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		const writers, refuses = 90, 1000
 		node := &packed{}
-		node.line, node.room = newAdmissionQueue(), writers
+		node.admission, node.capacity = newAdmissionQueue(), writers
 		node.refuses.Store(refuses)
 		c.nodes.Store("old", node)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		var ended []<-chan error
 		for range writers {
 			ended = append(ended, write(t.Context(), c, "a"))
@@ -169,12 +169,12 @@ func TestOneWriteAtATimeAsksAFullLeader(t *testing.T) {
 }
 
 // What waits in line is held here whole, so there is a bound to it: who comes later is refused at once.
-func TestTheLineIsBounded(t *testing.T) {
+func TestAdmissionQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := newCrowded()
 		c.nodes.Store("old", node)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		request := make([]byte, 1<<20-callOverhead)
 		const waits, more = waitingBytesMax >> 20, 10
 		ended := make(chan error, waits+more)
@@ -197,11 +197,11 @@ func TestTheLineIsBounded(t *testing.T) {
 	})
 }
 
-// slow is a node that carries out one write after the other, also those that nobody waits for any more, although their room is free again.
+// slow is a node that carries out one write after the other, also those that nobody waits for any more, although their capacity is free again.
 type slow struct {
 	member
-	line *admissionQueue
-	work chan func()
+	admission *admissionQueue
+	work      chan func()
 
 	mu      sync.Mutex
 	lastID  uint64
@@ -209,7 +209,7 @@ type slow struct {
 }
 
 func (s *slow) transport(bool) (transport, error) { return s, nil }
-func (s *slow) queue() *admissionQueue            { return s.line }
+func (s *slow) queue() *admissionQueue            { return s.admission }
 
 func (s *slow) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	s.mu.Lock()
@@ -243,9 +243,9 @@ func TestTooManyWritersGetWhatTheNodeCanDo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		const takes, lasts = 100 * time.Millisecond, 30 * time.Second
-		node := &slow{line: newAdmissionQueue(), work: make(chan func(), 1000), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
+		node := &slow{admission: newAdmissionQueue(), work: make(chan func(), 1000), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
 		c.nodes.Store("old", node)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		ctx, stop := context.WithCancel(t.Context())
 		var writers sync.WaitGroup
 		var written atomic.Int64
@@ -268,14 +268,14 @@ func TestTooManyWritersGetWhatTheNodeCanDo(t *testing.T) {
 	})
 }
 
-// A transaction that only reads goes the way of writes and may take any time there. Writes that wait for room do not wait for its end.
+// A transaction that only reads goes the way of writes and may take any time there. Writes that wait for capacity do not wait for its end.
 func TestALongTransactionHoldsUpNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
-		node := &slow{line: newAdmissionQueue(), work: make(chan func(), 2), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
-		node.line.refused.Store(true)
+		node := &slow{admission: newAdmissionQueue(), work: make(chan func(), 2), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
+		node.admission.refused.Store(true)
 		c.nodes.Store("old", node)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		read := make(chan error, 1)
 		go func() {
 			_, err := c.Do(t.Context(), &Call{Class: routing.Write, NoServerTimeout: true, Request: make([]byte, 2<<10)})

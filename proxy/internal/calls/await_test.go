@@ -122,7 +122,7 @@ func TestAwaitLeavesNothingBehind(t *testing.T) {
 }
 
 // A call that may take any time ends soon all the same where no node takes it.
-func TestPatienceIsForWork(t *testing.T) {
+func TestTimeoutIsForWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient()
 		c.config.Timeout = 7 * time.Second
@@ -156,7 +156,7 @@ func TestALongReadIsMadeAgainWhenItsNodeEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		c.nodes.Store("old", &restarted{after: c.config.Timeout + time.Second})
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		_, err := c.Do(t.Context(), &Call{Class: routing.Linearizable, Large: true, NoServerTimeout: true})
 		require.NoError(t, err)
 	})

@@ -40,7 +40,7 @@ func TestCallsAreCheckedWithoutALeader(t *testing.T) {
 		follower, leader := &strict{}, &strict{}
 		c.nodes.Store("old", follower)
 		c.nodes.Store("new", leader)
-		voters["old"].say(1, 0)
+		voters["old"].report(1, 0)
 		_, err := c.Do(t.Context(), &Call{Method: consensusv1.Method_METHOD_PUT})
 		require.Equal(t, status.Error(codes.InvalidArgument, "METHOD_PUT"), err)
 
@@ -51,7 +51,7 @@ func TestCallsAreCheckedWithoutALeader(t *testing.T) {
 		check := consensusv1.Method_METHOD_CHECK
 		require.Equal(t, []consensusv1.Method{check, check}, follower.got)
 		require.Empty(t, ended)
-		voters["new"].say(2, 2)
+		voters["new"].report(2, 2)
 		require.NoError(t, <-ended)
 		require.Equal(t, []consensusv1.Method{consensusv1.Method_METHOD_PUT}, leader.got)
 		require.Len(t, follower.got, 2)

@@ -34,15 +34,15 @@ func (a answering) Recv() (*consensusv1.AnswerBatch, error) {
 }
 
 // The memory of an answer that was sent is used again, and its neighbours in the batch may still wait to be sent.
-func TestAnswersOfOneBatchShareNoRoom(t *testing.T) {
+func TestAnswersOfOneBatchShareNoCapacity(t *testing.T) {
 	first, second := bytes.Repeat([]byte{'a'}, 10<<10), bytes.Repeat([]byte{'b'}, 10<<10)
 	b := &binding{greeted: true, stream: answering{batch: &consensusv1.AnswerBatch{
 		Answers: []*consensusv1.Answer{{Id: 1, Response: first}, {Id: 2, Response: second}},
 	}}}
 	answers, _, err := b.Recv()
 	require.NoError(t, err)
-	room := answers[0].GetResponse()
-	clear(room[:cap(room)])
+	capacity := answers[0].GetResponse()
+	clear(capacity[:cap(capacity)])
 	require.Equal(t, second, answers[1].GetResponse())
 }
 
@@ -50,7 +50,7 @@ func TestAnswersOfOneBatchShareNoRoom(t *testing.T) {
 func TestReplacedAddressesAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
-		voters["old"].say(1, 1)
+		voters["old"].report(1, 1)
 		for _, endpoint := range []string{"replaced", "new"} {
 			c.nodes.Store(endpoint, &strict{})
 			c.lag.timedOut.Store(endpoint, time.Now())

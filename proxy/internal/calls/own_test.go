@@ -55,7 +55,7 @@ func TestTheOwnNodeHearsOfCancelledCalls(t *testing.T) {
 }
 
 // Puts that fill the node of this process keep out further ones, and no read: health checks are reads too.
-func TestSmallCallsFindRoomBesideLargeOnes(t *testing.T) {
+func TestSmallCallsFindCapacityBesideLargeOnes(t *testing.T) {
 	limits := batch.DefaultLimits()
 	node := &own{taker: &reading{}, limits: &limits}
 	_, err := node.Go(&consensusv1.Call{}, limits.QueueBytes, newWaiter())

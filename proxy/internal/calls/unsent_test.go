@@ -22,14 +22,14 @@ import (
 // voter is a member that says who leads when it is told to, and the same again every second.
 type voter struct {
 	consensusv1.UnimplementedConsensusServer
-	id   uint64
-	says chan *consensusv1.Topology
+	id      uint64
+	reports chan *consensusv1.Topology
 }
 
-func newVoter(id uint64) *voter { return &voter{id: id, says: make(chan *consensusv1.Topology)} }
+func newVoter(id uint64) *voter { return &voter{id: id, reports: make(chan *consensusv1.Topology)} }
 
-func (v *voter) say(term, leader uint64) {
-	v.says <- &consensusv1.Topology{ClusterId: 1, MemberId: v.id, Term: term, Leader: leader, Members: []*consensusv1.Member{
+func (v *voter) report(term, leader uint64) {
+	v.reports <- &consensusv1.Topology{ClusterId: 1, MemberId: v.id, Term: term, Leader: leader, Members: []*consensusv1.Member{
 		{Id: 1, PeerUrls: []string{"old"}}, {Id: 2, PeerUrls: []string{"new"}},
 	}}
 	synctest.Wait()
@@ -39,7 +39,7 @@ func (v *voter) Join(stream consensusv1.Consensus_JoinServer) error {
 	var topology *consensusv1.Topology
 	for {
 		select {
-		case topology = <-v.says:
+		case topology = <-v.reports:
 		case <-time.After(time.Second):
 		case <-stream.Context().Done():
 			return nil
@@ -124,8 +124,8 @@ func TestUnsentWritesGoToTheNextLeader(t *testing.T) {
 			return w
 		}
 		before, after := connect("old", false), connect("new", true)
-		voters["old"].say(1, 1)
-		voters["new"].say(1, 1)
+		voters["old"].report(1, 1)
+		voters["new"].report(1, 1)
 
 		outcomes := map[string]chan error{}
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
@@ -138,7 +138,7 @@ func TestUnsentWritesGoToTheNextLeader(t *testing.T) {
 			synctest.Wait()
 		}
 		require.Equal(t, []string{"a", "b"}, before.carried)
-		voters["new"].say(2, 2)
+		voters["new"].report(2, 2)
 		for _, name := range []string{"a", "b"} {
 			require.Equal(t, rpctypes.ErrGRPCTimeoutDueToLeaderFail, <-outcomes[name])
 		}

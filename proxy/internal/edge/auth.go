@@ -54,13 +54,13 @@ func (e *Edge) headed(response func(*pb.ResponseHeader) proto.Message) answering
 		if err != nil {
 			return nil, err
 		}
-		var fence consensusv1.FenceResponse
-		if err := proto.Unmarshal(answer.GetResponse(), &fence); err != nil {
+		var barrier consensusv1.FenceResponse
+		if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
 			return nil, err
 		}
 		data, err := proto.Marshal(response(&pb.ResponseHeader{
-			ClusterId: fence.GetClusterId(), MemberId: fence.GetMemberId(), Revision: fence.GetRevision(), RaftTerm: fence.GetTerm(),
+			ClusterId: barrier.GetClusterId(), MemberId: barrier.GetMemberId(), Revision: barrier.GetRevision(), RaftTerm: barrier.GetTerm(),
 		}))
-		return &consensusv1.Answer{Response: data, Revision: fence.GetRevision()}, err
+		return &consensusv1.Answer{Response: data, Revision: barrier.GetRevision()}, err
 	}
 }

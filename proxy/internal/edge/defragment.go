@@ -46,12 +46,12 @@ func defragment(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer
 		if r == nil {
 			r = &round{done: make(chan struct{})}
 			now = r
-			lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), defragmentMax)
+			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), defragmentMax)
 			own := *call // the original request is valid only until its handler returns
 			own.Request = bytes.Clone(call.Request)
 			go func() {
 				defer cancel()
-				r.answer, r.err = e.defragmentAll(lasting, &own)
+				r.answer, r.err = e.defragmentAll(detached, &own)
 				mu.Lock()
 				now = nil
 				mu.Unlock()

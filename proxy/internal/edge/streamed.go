@@ -51,7 +51,7 @@ func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.
 		return func(*routing.Table) []string { return []string{own} }, nil
 	}
 	if e.config.Topology.Table().HasLeader() {
-		revision, err := e.fence(ctx, call.RequireLeader)
+		revision, err := e.barrier(ctx, call.RequireLeader)
 		switch {
 		case err == nil:
 			call.MinRevision = max(call.MinRevision, revision)
@@ -62,9 +62,9 @@ func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.
 	return (*routing.Table).Spare, nil
 }
 
-// fence returns a revision that covers all writes acknowledged so far or, without a quorum, one
+// barrier returns a revision that covers all writes acknowledged so far or, without a quorum, one
 // member's revision.
-func (e *Edge) fence(ctx context.Context, requireLeader bool) (int64, error) {
+func (e *Edge) barrier(ctx context.Context, requireLeader bool) (int64, error) {
 	answer, err := e.orLocal(ctx, &calls.Call{
 		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, RequireLeader: requireLeader,
 	})

@@ -56,14 +56,14 @@ func TestTheOwnNodesHubIsPreferred(t *testing.T) {
 	c.hears(5, b)
 	require.Equal(t, []routing.Hub{a, b}, c.candidates(split, time.Now()))
 
-	require.False(t, c.sweep(split))
+	require.False(t, c.reconcile(split))
 	require.Empty(t, c.left)
 	c.avoid[b] = time.Now().Add(time.Hour)
-	require.False(t, c.sweep(beside))
+	require.False(t, c.reconcile(beside))
 	require.Equal(t, []routing.Hub{a}, c.candidates(beside, time.Now()))
 	require.Empty(t, c.left, "the other is better than none")
 	delete(c.avoid, b)
-	require.False(t, c.sweep(beside))
+	require.False(t, c.reconcile(beside))
 	require.Equal(t, map[string]int{"a": 1}, c.left)
 }
 
@@ -76,7 +76,7 @@ func TestAHubThatIsBehind(t *testing.T) {
 			time.Sleep(time.Second)
 			c.hears(a, c.a)
 			c.hears(b, c.b)
-			c.sweep(table)
+			c.reconcile(table)
 			return c.candidates(table, time.Now())
 		}
 		for r := range int64(6) {
@@ -87,7 +87,7 @@ func TestAHubThatIsBehind(t *testing.T) {
 		}
 		require.Equal(t, []routing.Hub{c.a}, runOnce(9, 7))
 		require.Len(t, runOnce(9, 9), 2, "it caught up")
-		c.know(20) // by a fence
+		c.know(20) // by a barrier
 		for range 6 {
 			runOnce(9, 9)
 		}
@@ -108,7 +108,7 @@ func TestAHubThatHoldsChangesBackIsNotBehind(t *testing.T) {
 			c.hears(9, c.a)
 			c.links[c.b].heard.Store(c.links[c.b].now())
 			c.links[c.b].take(&watchv1.HubResponse{LiveFrom: 6, LiveTo: 7})
-			c.sweep(table)
+			c.reconcile(table)
 			require.Len(t, c.candidates(table, time.Now()), 2)
 		}
 		c.hears(7, c.b)
@@ -117,7 +117,7 @@ func TestAHubThatHoldsChangesBackIsNotBehind(t *testing.T) {
 }
 
 // A hub that is silent gets no new watches.
-func TestAHubThatIsMute(t *testing.T) {
+func TestUnresponsiveHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
@@ -130,8 +130,8 @@ func TestAHubThatIsMute(t *testing.T) {
 	})
 }
 
-// What was with a hub comes back to it, however short the time was in which it was unfit.
-func TestAHubThatWasUnfitForAMomentTakesItsShare(t *testing.T) {
+// What was with a hub comes back to it, however short the time was in which it was unhealthy.
+func TestBrieflyUnhealthyHubTakesItsShare(t *testing.T) {
 	c := newChoices(t.Context())
 	both, now := []routing.Hub{c.a, c.b}, time.Now()
 	require.Empty(t, c.balance(both, now))
@@ -153,17 +153,17 @@ func TestAHubThatWasUnfitForAMomentTakesItsShare(t *testing.T) {
 }
 
 // What befalls all hubs shows at one after the other, and ends so.
-func TestWatchesLeaveAnUnfitHubOnlyForOneThatStaysFit(t *testing.T) {
+func TestWatchesLeaveAnUnhealthyHubOnlyForOneThatStaysHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.links[c.a].regs[1] = registration{watch: &watch.Watch{}}
-		moved := func(seconds int, aUnfit, bUnfit bool) (all []held) {
+		moved := func(seconds int, aUnhealthy, bUnhealthy bool) (all []placement) {
 			for range seconds {
 				time.Sleep(time.Second)
 				c.hears(5, c.a, c.b)
-				c.links[c.a].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: aUnfit})
-				c.links[c.b].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: bUnfit})
+				c.links[c.a].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: aUnhealthy})
+				c.links[c.b].take(&watchv1.HubResponse{LiveFrom: 5, LiveTo: 5, Unfit: bUnhealthy})
 				moves, _ := c.check(table)
 				all = append(all, moves...)
 			}

@@ -4,8 +4,8 @@
 // Hubs keeps one stream to each watch-hub in use and distributes registrations over the hubs by
 // key. When a hub leaves, fails or skips revisions, Hubs registers its watches again from the
 // position that they have reached. A delivery is encoded once and shared by all of its streams.
-// Server is the client-facing gRPC side. Fencer lets watch creations on many streams share one
-// linearizable read (a fence).
+// Server is the client-facing gRPC side. Barriers lets watch creations on many streams share one
+// linearizable read barrier.
 //
 // Client streams stay open whatever happens to the hubs. A slow client does not delay other
 // clients, and the data buffered for one client is limited by its watch.Limits.

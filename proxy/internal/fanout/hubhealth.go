@@ -132,7 +132,7 @@ func (h *Hubs) probe(table *routing.Table, healthyHubs []routing.Hub) {
 // balance returns the next batch of registrations that map to a different healthy hub than their
 // current one, so that a new hub takes its share. It waits until the set of healthy hubs has been
 // stable for balanceAfter. The caller holds h.mu.
-func (h *Hubs) balance(healthyHubs []routing.Hub, now time.Time) []held {
+func (h *Hubs) balance(healthyHubs []routing.Hub, now time.Time) []placement {
 	if !slices.Equal(healthyHubs, h.present) {
 		h.present, h.steady, h.balanced = healthyHubs, now, false
 	}
@@ -143,7 +143,7 @@ func (h *Hubs) balance(healthyHubs []routing.Hub, now time.Time) []held {
 			if !slices.Contains(healthyHubs, hub) {
 				continue
 			}
-			for _, reg := range l.held() {
+			for _, reg := range l.registrations() {
 				if healthyHubs[chooseNamed(reg.watch.Key, names)] != hub {
 					h.misplaced = append(h.misplaced, reg)
 				}

@@ -88,7 +88,7 @@ type Hubs struct {
 	wake    chan struct{}
 	running sync.WaitGroup
 
-	// known is the highest revision learned from any hub or fence. It and the fields below are
+	// known is the highest revision learned from any hub or barrier. It and the fields below are
 	// maintained by hubhealth.go.
 	known atomic.Int64
 	// due is the revision that was known behindAfter ago. An idle hub that has not reached it is
@@ -101,7 +101,7 @@ type Hubs struct {
 	present   []routing.Hub
 	steady    time.Time
 	balanced  bool
-	misplaced []held
+	misplaced []placement
 }
 
 // registration is a watch served by a hub, and the client stream that it belongs to.
@@ -110,14 +110,16 @@ type registration struct {
 	owner *clientStream
 }
 
-// held is a registration at a hub, with its ID.
-type held struct {
+// placement is a registration at a hub, with its ID.
+type placement struct {
 	id uint64
 	registration
 }
 
 // broken makes the watch register again, unless it already has.
-func (r held) broken() { r.owner.with(false, func(c *watch.Core) { c.Broken(r.watch, r.id) }) }
+func (r placement) broken() {
+	r.owner.with(false, func(c *watch.Core) { c.Broken(r.watch, r.id) })
+}
 
 // request is a registration to be made.
 type request struct {
@@ -152,7 +154,7 @@ func (h *Hubs) Run(ctx context.Context) {
 	for {
 		table, changed := h.config.Topology.Changed()
 		next := checkInterval
-		if h.sweep(table) { //nolint:contextcheck // h.ctx is this context
+		if h.reconcile(table) { //nolint:contextcheck // h.ctx is this context
 			next = placeShortest + rand.N(placeLongest-placeShortest)
 		}
 		again := time.After(next)
@@ -175,9 +177,9 @@ func (h *Hubs) Run(ctx context.Context) {
 	}
 }
 
-// sweep places waiting registrations, keeps a stream open to each hub, and moves registrations as
+// reconcile places waiting registrations, keeps a stream open to each hub, and moves registrations as
 // needed. It reports whether it should run again soon.
-func (h *Hubs) sweep(table *routing.Table) bool {
+func (h *Hubs) reconcile(table *routing.Table) bool {
 	moves, soon := h.check(table)
 	for _, reg := range moves {
 		reg.broken()
@@ -211,7 +213,7 @@ func (h *Hubs) placeWaiting(table *routing.Table) bool {
 }
 
 // check returns the registrations that should move. The caller must move them without holding h.mu.
-func (h *Hubs) check(table *routing.Table) (moves []held, soon bool) {
+func (h *Hubs) check(table *routing.Table) (moves []placement, soon bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now()
@@ -229,7 +231,7 @@ func (h *Hubs) check(table *routing.Table) (moves []held, soon bool) {
 		case !stays, l.leaving.Load(), healthyHubs[0].Address == table.Own && hub != healthyHubs[0]:
 			l.cancel()
 		case l.behind.Load(), l.unresponsive(now), l.unhealthy.Load() && !slices.Contains(healthyHubs, hub) && now.Sub(h.steady) >= unhealthyAfter:
-			moves = append(moves, l.held()...)
+			moves = append(moves, l.registrations()...)
 		}
 	}
 	h.moved(HubUnhealthy, len(moves))
@@ -314,7 +316,7 @@ func (h *Hubs) lost(l *link, err error) {
 }
 
 // apply executes a Core's effects. The caller holds the stream's lock, so that effects stay in
-// order. If later is set, new registrations wait for the next sweep.
+// order. If later is set, new registrations wait for the next call of reconcile.
 func (h *Hubs) apply(o *clientStream, effects watch.Effects, later bool) {
 	if len(effects.Drop) == 0 && len(effects.Register) == 0 {
 		return

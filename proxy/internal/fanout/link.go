@@ -88,11 +88,11 @@ func (r *hubRequest) register(c change) {
 
 // link is one stream to one hub.
 type link struct {
-	hubs   *Hubs
-	hub    routing.Hub
-	cancel context.CancelFunc
-	lane   *credit.Lane[change]
-	began  time.Time
+	hubs      *Hubs
+	hub       routing.Hub
+	cancel    context.CancelFunc
+	sendQueue *credit.Lane[change]
+	began     time.Time
 	// leaving is set if the hub is draining, behind if it was idle but below Hubs.due, and unfit if
 	// it reports itself unhealthy.
 	leaving, behind, unhealthy atomic.Bool
@@ -115,7 +115,7 @@ type link struct {
 func newLink(h *Hubs, hub routing.Hub, cancel context.CancelFunc) *link {
 	return &link{
 		hubs: h, hub: hub, cancel: cancel, began: time.Now(), regs: map[uint64]registration{},
-		lane: credit.NewLane(linkLimits(), change.size),
+		sendQueue: credit.NewLane(linkLimits(), change.size),
 	}
 }
 
@@ -141,13 +141,13 @@ func (l *link) watched() bool {
 	return len(l.regs) > 0
 }
 
-// held returns the registrations at this hub.
-func (l *link) held() []held {
+// registrations returns the registrations at this hub.
+func (l *link) registrations() []placement {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := make([]held, 0, len(l.regs))
+	all := make([]placement, 0, len(l.regs))
 	for id, reg := range l.regs {
-		all = append(all, held{id, reg})
+		all = append(all, placement{id, reg})
 	}
 	return all
 }
@@ -156,7 +156,7 @@ func (l *link) held() []held {
 func (l *link) add(r request) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lane.Put(change{r.ID, r.Watch, r.Next}) != nil {
+	if l.sendQueue.Put(change{r.ID, r.Watch, r.Next}) != nil {
 		return false
 	}
 	l.regs[r.ID] = registration{r.Watch, r.owner}
@@ -170,14 +170,14 @@ func (l *link) remove(id uint64) {
 	delete(l.regs, id)
 	l.mu.Unlock()
 	if ok {
-		_ = l.lane.Put(change{id: id}) // it fails only if the link has ended, and with it the registration
+		_ = l.sendQueue.Put(change{id: id}) // it fails only if the link has ended, and with it the registration
 	}
 }
 
 // close ends the link and returns the registrations that it still held.
-func (l *link) close() []held {
-	l.lane.Close() // add fails from now on
-	return l.held()
+func (l *link) close() []placement {
+	l.sendQueue.Close() // add fails from now on
+	return l.registrations()
 }
 
 // run serves the stream until it breaks or ctx is done.
@@ -203,7 +203,7 @@ func (l *link) run(ctx context.Context) error {
 		defer cancel()
 		l.send(ctx, stream)
 	})
-	sending.Go(func() { l.attend(ctx, healthpb.NewHealthClient(conn), func() { cancelFor(errSilent) }) })
+	sending.Go(func() { l.monitor(ctx, healthpb.NewHealthClient(conn), func() { cancelFor(errSilent) }) })
 	for {
 		response, err := stream.Recv()
 		if errors.Is(context.Cause(ctx), errSilent) {
@@ -215,19 +215,19 @@ func (l *link) run(ctx context.Context) error {
 		if l.heard.Swap(handling) == 0 {
 			l.hubs.signal()
 		}
-		l.lane.Taken(response.GetTaken())
+		l.sendQueue.Taken(response.GetTaken())
 		if !response.GetMarkAlone() {
-			l.lane.Received()
+			l.sendQueue.Received()
 		}
 		l.take(response) //nolint:contextcheck // a moved watch may open a stream to another hub
 		l.heard.Store(l.now())
 	}
 }
 
-// attend calls silent and returns once the hub has been silent for silenceMax. A revision that
-// deleted a million keys can block the stream for seconds, so attend also sends health checks
+// monitor calls silent and returns once the hub has been silent for silenceMax. A revision that
+// deleted a million keys can block the stream for seconds, so monitor also sends health checks
 // outside the stream, and a response counts as a message.
-func (l *link) attend(ctx context.Context, hub healthpb.HealthClient, silent func()) {
+func (l *link) monitor(ctx context.Context, hub healthpb.HealthClient, silent func()) {
 	ticker := time.NewTicker(askAfter / 2)
 	defer ticker.Stop()
 	for {
@@ -255,7 +255,7 @@ func (l *link) attend(ctx context.Context, hub healthpb.HealthClient, silent fun
 
 func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 	for {
-		batch, err := l.lane.Next(ctx)
+		batch, err := l.sendQueue.Next(ctx)
 		if err != nil {
 			return
 		}
@@ -317,11 +317,11 @@ func (l *link) judge(r *watchv1.HubResponse) {
 }
 
 func (l *link) deliver(d *watchv1.Delivery) {
-	regs := make([]held, 0, len(d.GetRegistrations()))
+	regs := make([]placement, 0, len(d.GetRegistrations()))
 	l.mu.Lock()
 	for _, id := range d.GetRegistrations() {
 		if reg, ok := l.regs[id]; ok {
-			regs = append(regs, held{id, reg})
+			regs = append(regs, placement{id, reg})
 		}
 	}
 	l.mu.Unlock()
@@ -370,7 +370,7 @@ func (l *link) live(from, to int64) {
 		l.feed = &watch.Position{}
 	case from <= l.feed.Revision():
 	default:
-		for _, reg := range l.held() {
+		for _, reg := range l.registrations() {
 			reg.owner.with(true, func(c *watch.Core) { c.Missed(reg.watch, reg.id) })
 		}
 		l.feed = &watch.Position{}

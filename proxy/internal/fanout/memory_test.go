@@ -36,17 +36,17 @@ func TestMemoryOfIdleWatches(t *testing.T) {
 		for n := range watches {
 			cs.with(true, func(core *watch.Core) {
 				core.Request(createRequest(t, fmt.Sprintf("/registry/pods/%02d/%04d", i, n)))
-				core.Fenced(1, watch.Fence{Header: wire.Header{ClusterID: 1, MemberID: 2, Revision: 9, Term: 3}})
+				core.BarrierDone(1, watch.Barrier{Header: wire.Header{ClusterID: 1, MemberID: 2, Revision: 9, Term: 3}})
 			})
 			s, err := cs.next()
 			require.NoError(t, err)
 			require.True(t, s.found)
 		}
-		c.sweep(&routing.Table{Hubs: []routing.Hub{c.a}})
-		batch, err := l.lane.Next(t.Context())
+		c.reconcile(&routing.Table{Hubs: []routing.Hub{c.a}})
+		batch, err := l.sendQueue.Next(t.Context())
 		require.NoError(t, err)
 		require.Len(t, batch.Items, watches)
-		l.lane.Taken(uint64(i + 1))
+		l.sendQueue.Taken(uint64(i + 1))
 		joined := &watchv1.HubResponse{LiveFrom: 9, LiveTo: 9}
 		for _, item := range batch.Items {
 			joined.Joined = append(joined.Joined, item.id)

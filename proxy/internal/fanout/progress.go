@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// progressTimeout is how long a progress request waits for a fence and for the watches to
+	// progressTimeout is how long a progress request waits for a barrier and for the watches to
 	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the
 	// watches' current position.
 	progressTimeout = 500 * time.Millisecond
@@ -36,27 +36,27 @@ func (cs *clientStream) progress(ctx context.Context) {
 }
 
 // reach returns the current revision once the watches have reached it, or after progressTimeout.
-// If no fence arrives in time, it returns the highest revision that the client's connection has
-// seen, and a late fence triggers another response.
+// If no barrier arrives in time, it returns the highest revision that the client's connection has
+// seen, and a late barrier triggers another response.
 func (cs *clientStream) reach(ctx context.Context) int64 {
 	bounded, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
-	cs.server.config.Hubs.want(cs.raiseRevision(0)) // usually the fence's revision, so the hubs can respond in parallel
-	fenced := make(chan int64)
+	cs.server.config.Hubs.want(cs.raiseRevision(0)) // usually the barrier's revision, so the hubs can respond in parallel
+	revisions := make(chan int64)
 	go func() {
-		fence, err := cs.server.config.Fencer.Fence(ctx)
+		barrier, err := cs.server.config.Barriers.Wait(ctx)
 		if err != nil {
 			return
 		}
-		cs.server.config.Hubs.want(fence.Header.Revision)
+		cs.server.config.Hubs.want(barrier.Header.Revision)
 		select {
-		case fenced <- fence.Header.Revision:
+		case revisions <- barrier.Header.Revision:
 		case <-bounded.Done():
-			cs.with(false, func(c *watch.Core) { c.Progress(0, fence.Header.Revision) }) //nolint:contextcheck // streams to hubs are shared
+			cs.with(false, func(c *watch.Core) { c.Progress(0, barrier.Header.Revision) }) //nolint:contextcheck // streams to hubs are shared
 		}
 	}()
 	select {
-	case revision := <-fenced:
+	case revision := <-revisions:
 		for wait := progressCheckInterval; !cs.reached(revision) && clock.Pause(bounded, wait) == nil; {
 			wait += wait / 2
 		}
@@ -81,7 +81,7 @@ func (h *Hubs) want(revision int64) {
 	for _, l := range h.links {
 		if revision > max(l.raiseRevision.Load(), l.wanted.Load()) && l.watched() {
 			l.wanted.Store(revision)
-			l.lane.Nudge()
+			l.sendQueue.Nudge()
 		}
 	}
 }

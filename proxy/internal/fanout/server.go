@@ -26,7 +26,7 @@ const (
 	// backlogMax is the backlog at which requests are no longer read until the client takes
 	// responses.
 	backlogMax = 4096
-	// barrierRetry is the backoff after a failed fence. Jitter adds up to the same amount again.
+	// barrierRetry is the backoff after a failed barrier. Jitter adds up to the same amount again.
 	barrierRetry = 50 * time.Millisecond
 	// progressPoll is the interval at which a deferred progress request is checked again.
 	progressPoll = 50 * time.Millisecond
@@ -52,7 +52,7 @@ type Observer interface {
 // Config configures a Server.
 type Config struct {
 	Hubs           *Hubs
-	Fencer         *Fencer
+	Barriers       *Barriers
 	Limits         watch.Limits
 	NotifyInterval time.Duration
 	Observer       Observer
@@ -92,7 +92,7 @@ type clientStream struct {
 	core               *watch.Core
 	watches, suspended int
 	over               error // the error that ends the stream; nil while it is open
-	fencing            bool  // the fence goroutine is running
+	awaitingBarrier    bool  // the barrier goroutine is running
 	progressing        bool  // the progress goroutine is running
 	closed             bool
 
@@ -183,9 +183,9 @@ func (cs *clientStream) request() (asked bool, err error) {
 func (cs *clientStream) admit(request *pb.WatchRequest) {
 	cs.core.Request(request)
 	cs.settle(false)
-	if cs.core.Fences() > 0 && !cs.fencing {
-		cs.fencing = true
-		go cs.fence(cs.grpc.Context())
+	if cs.core.AwaitingBarrier() > 0 && !cs.awaitingBarrier {
+		cs.awaitingBarrier = true
+		go cs.barrier(cs.grpc.Context())
 	}
 	if cs.ticker == nil && request.GetCreateRequest().GetProgressNotify() {
 		interval := cs.server.config.NotifyInterval
@@ -197,21 +197,21 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// fence gets start revisions by linearizable reads while watch creations wait. If none succeeds within
+// barrier gets start revisions by linearizable reads while watch creations wait. If none succeeds within
 // the request timeout, for example because no member responds, it ends the stream; see the package comment. It
 // may outlive the handler only briefly, because the context is then cancelled.
-func (cs *clientStream) fence(ctx context.Context) {
+func (cs *clientStream) barrier(ctx context.Context) {
 	for {
 		cs.mu.Lock()
-		n := cs.core.Fences()
+		n := cs.core.AwaitingBarrier()
 		if n == 0 || ctx.Err() != nil {
-			cs.fencing = false
+			cs.awaitingBarrier = false
 			cs.mu.Unlock()
 			return
 		}
 		cs.mu.Unlock()
 		seen := cs.raiseRevision(0)
-		fence, err := cs.server.config.Fencer.Fence(ctx)
+		barrier, err := cs.server.config.Barriers.Wait(ctx)
 		if status.Code(err) == codes.Unavailable {
 			cs.finish(err)
 			return
@@ -221,15 +221,15 @@ func (cs *clientStream) fence(ctx context.Context) {
 			_ = clock.Pause(ctx, barrierRetry+rand.N(barrierRetry)) // the loop checks ctx
 			continue
 		}
-		// Without a quorum the fence is one member's revision, which may be behind what this connection has seen.
-		fence.Header.Revision = max(fence.Header.Revision, seen)
-		cs.server.config.Hubs.know(fence.Header.Revision)
-		cs.with(false, func(c *watch.Core) { c.Fenced(n, fence) }) //nolint:contextcheck // streams to hubs are shared
+		// Without a quorum the barrier is one member's revision, which may be behind what this connection has seen.
+		barrier.Header.Revision = max(barrier.Header.Revision, seen)
+		cs.server.config.Hubs.know(barrier.Header.Revision)
+		cs.with(false, func(c *watch.Core) { c.BarrierDone(n, barrier) }) //nolint:contextcheck // streams to hubs are shared
 	}
 }
 
 // with runs f on the Core and applies its effects to the hubs before releasing the lock, so that
-// they stay in order. If later is set, resulting registrations wait for the next sweep, so that a
+// they stay in order. If later is set, resulting registrations wait for the next call of reconcile, so that a
 // hub that keeps refusing them is not retried in a tight loop.
 func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 	cs.mu.Lock()

@@ -55,19 +55,19 @@ func (c *client) SendMsg(m any) error {
 
 const requestTimeout = 7 * time.Second
 
-// serve serves a stream to a client that is sent so many responses before it reads one. While leader is false fences fail.
+// serve serves a stream to a client that is sent so many responses before it reads one. While leader is false barriers fail.
 func serve(t *testing.T, unread int, leader *bool) (server *Server, c *client, ended <-chan error) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	server = NewServer(Config{
 		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log, Observer: unobserved{},
 		Limits: watch.DefaultLimits(),
-		Fencer: NewFencer(func(context.Context) (watch.Fence, error) {
+		Barriers: NewBarriers(func(context.Context) (watch.Barrier, error) {
 			if *leader {
-				return watch.Fence{Header: wire.Header{Revision: 9}}, nil
+				return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 			}
 			time.Sleep(requestTimeout)
-			return watch.Fence{}, rpctypes.ErrGRPCTimeout
+			return watch.Barrier{}, rpctypes.ErrGRPCTimeout
 		}),
 	})
 	c = &client{ctx: t.Context(), requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, unread)}
@@ -118,14 +118,14 @@ func TestAWatchCancelledBehindItsCreationIsLetGo(t *testing.T) {
 		core.Request(createRequest(t, "a"))
 		core.Request(createRequest(t, "b"))
 		core.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 0}}})
-		core.Fenced(core.Fences(), watch.Fence{Header: wire.Header{Revision: 9}})
+		core.BarrierDone(core.AwaitingBarrier(), watch.Barrier{Header: wire.Header{Revision: 9}})
 	})
-	c.sweep(&routing.Table{Hubs: []routing.Hub{c.a}})
-	held := c.links[c.a].held()
-	require.Len(t, held, 1)
-	require.Equal(t, "b", held[0].watch.Key)
+	c.reconcile(&routing.Table{Hubs: []routing.Hub{c.a}})
+	placement := c.links[c.a].registrations()
+	require.Len(t, placement, 1)
+	require.Equal(t, "b", placement[0].watch.Key)
 	cs.close()
-	require.Empty(t, c.links[c.a].held())
+	require.Empty(t, c.links[c.a].registrations())
 	require.Empty(t, c.waiting)
 }
 
@@ -199,8 +199,8 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 	})
 }
 
-// Progress is told without a leader too, as far as it is known; and once more if one comes while the fence waits.
-func TestProgressWithoutAFence(t *testing.T) {
+// Progress is told without a leader too, as far as it is known; and once more if one comes while the barrier waits.
+func TestProgressWithoutABarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := true
 		server, c, ended := serve(t, 0, &leader)
@@ -224,9 +224,9 @@ func TestProgressWithoutAFence(t *testing.T) {
 		synctest.Wait()
 		require.Empty(t, ended)
 
-		server.config.Fencer = NewFencer(func(context.Context) (watch.Fence, error) {
+		server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {
 			time.Sleep(2 * progressTimeout)
-			return watch.Fence{Header: wire.Header{Revision: 15}}, nil
+			return watch.Barrier{Header: wire.Header{Revision: 15}}, nil
 		})
 		c.requests <- ask
 		require.EqualValues(t, 12, raiseRevision())

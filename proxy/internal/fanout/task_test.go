@@ -74,7 +74,7 @@ func TestWorkerEnds(t *testing.T) {
 }
 
 // A worker that always has more to do does not hold up the others.
-func TestBusyWorkersTakeTurns(t *testing.T) {
+func TestBusyTasksAlternate(t *testing.T) {
 	c := &workerPool{most: 1}
 	var busy, other task
 	runs := make(chan struct{})

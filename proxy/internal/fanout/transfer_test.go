@@ -116,14 +116,16 @@ func TestAHubThatSendsIsNotSilent(t *testing.T) {
 				Topology: topology.New(topology.Config{Log: log}), Log: log,
 			})
 			h.ctx = ctx
-			fencer := NewFencer(func(context.Context) (watch.Fence, error) { return watch.Fence{Header: wire.Header{Revision: 9}}, nil })
-			server := NewServer(Config{Hubs: h, Log: log, Observer: unobserved{}, Fencer: fencer, Limits: watch.DefaultLimits()})
+			barriers := NewBarriers(func(context.Context) (watch.Barrier, error) {
+				return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
+			})
+			server := NewServer(Config{Hubs: h, Log: log, Observer: unobserved{}, Barriers: barriers, Limits: watch.DefaultLimits()})
 			c := &client{ctx: ctx, requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, 8)}
 			go func() { _ = server.Serve(c, nil, func(revision int64) int64 { return revision }) }()
 			c.requests <- createRequest(t, "a")
 			c.requests <- createRequest(t, "a")
 			for begun := time.Now(); len(c.sent) < 4 && time.Since(begun) < 3*transfer; time.Sleep(checkInterval) {
-				h.sweep(table)
+				h.reconcile(table)
 			}
 			require.Len(t, c.sent, 4, "both are created and have their event")
 			registered := int64(0)

@@ -31,14 +31,14 @@ func (c *choices) waits(count int) {
 func (c *choices) meanwhile(hub routing.Hub) <-chan int {
 	l, had := c.links[hub], make(chan int, 1)
 	var first sync.Once
-	l.lane = credit.NewLane(linkLimits(), func(ch change) int {
+	l.sendQueue = credit.NewLane(linkLimits(), func(ch change) int {
 		first.Do(func() {
 			asks := make(chan struct{})
 			go func() {
 				close(asks)
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				had <- len(l.held())
+				had <- len(l.registrations())
 			}()
 			<-asks
 		})
@@ -53,7 +53,7 @@ func TestWithoutAHubNothingIsTried(t *testing.T) {
 	c.ctx = t.Context()
 	c.waits(10)
 	<-c.wake
-	require.True(t, c.sweep(&routing.Table{}), "they are looked at again soon")
+	require.True(t, c.reconcile(&routing.Table{}), "they are looked at again soon")
 	require.Empty(t, c.wake, "but not at once")
 	require.Len(t, c.waiting, 10)
 }
@@ -64,7 +64,7 @@ func TestWatchesArePlacedInPieces(t *testing.T) {
 	c.ctx = t.Context()
 	c.waits(manyPieces)
 	had := c.meanwhile(c.a)
-	require.False(t, c.sweep(&routing.Table{Hubs: []routing.Hub{c.a}}))
+	require.False(t, c.reconcile(&routing.Table{Hubs: []routing.Hub{c.a}}))
 	require.Less(t, <-had, manyPieces)
 	require.Len(t, c.links[c.a].regs, manyPieces)
 	require.Nil(t, c.waiting)
@@ -83,9 +83,9 @@ func TestAStreamEndsInPieces(t *testing.T) {
 				CreateRequest: &pb.WatchCreateRequest{Key: fmt.Append(nil, i)},
 			}})
 		}
-		core.Fenced(manyPieces, watch.Fence{Header: wire.Header{Revision: 9}})
+		core.BarrierDone(manyPieces, watch.Barrier{Header: wire.Header{Revision: 9}})
 	})
-	c.sweep(&routing.Table{Hubs: []routing.Hub{c.a}})
+	c.reconcile(&routing.Table{Hubs: []routing.Hub{c.a}})
 	require.Len(t, c.links[c.a].regs, manyPieces)
 	had := c.meanwhile(c.a)
 	c.mu.Lock()
@@ -108,7 +108,7 @@ func TestAStreamEndsInPieces(t *testing.T) {
 }
 
 // A hub is not lost, for all clients, over a client that goes with very many watches at once.
-func TestCancellationsAlwaysFindRoom(t *testing.T) {
+func TestCancellationsAlwaysFindCapacity(t *testing.T) {
 	const watches = 1<<20 + 1
 	l := newLink(nil, routing.Hub{}, func() { require.Fail(t, "the link ends") })
 	for id := range uint64(watches) {
@@ -117,5 +117,5 @@ func TestCancellationsAlwaysFindRoom(t *testing.T) {
 	for id := range uint64(watches) {
 		l.remove(id)
 	}
-	require.Equal(t, watches, l.lane.Queued())
+	require.Equal(t, watches, l.sendQueue.Queued())
 }

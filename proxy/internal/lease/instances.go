@@ -211,13 +211,13 @@ func (i *Instances) reachable() bool {
 
 // open opens a stream to first. If to is a different instance, first relays all requests to it.
 func (i *Instances) open(first, to instance) (*keepStream, error) {
-	keeper, err := i.keeper(first)
+	client, err := i.client(first)
 	if err != nil {
 		return nil, err
 	}
-	call, passed := keeper.KeepAlives, ""
+	call, passed := client.KeepAlives, ""
 	if first != to {
-		call, passed = keeper.PassKeepAlives, to.name
+		call, passed = client.PassKeepAlives, to.name
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	timer := time.AfterFunc(openTimeout, cancel)
@@ -274,8 +274,8 @@ func (b *keepBinding) owe(more int) {
 	}
 }
 
-// keeper returns a gRPC client for an instance.
-func (i *Instances) keeper(to instance) (leasev1.KeeperClient, error) {
+// client returns a gRPC client for an instance.
+func (i *Instances) client(to instance) (leasev1.KeeperClient, error) {
 	conn, err := i.pool.Get(to.address)
 	if err != nil {
 		return nil, err

@@ -60,13 +60,13 @@ func TestARefusedRevokeEndsItsStop(t *testing.T) {
 	}
 }
 
-// heir took its leases over a moment ago: it has stops wait until their former owner can acknowledge no more, and for its next tick.
-type heir struct {
+// nextOwner took its leases over a moment ago: it has stops wait until their former owner can acknowledge no more, and for its next tick.
+type nextOwner struct {
 	*owning
 	from time.Time
 }
 
-func (h heir) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
+func (h nextOwner) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
 	for taken := uint64(1); ; taken++ {
 		batch, err := stream.Recv()
 		if err != nil {
@@ -94,10 +94,10 @@ func (carriedOut) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) 
 }
 
 // A revoke that begins just after a change of the view is stopped at the new owner, which answers a little later than the removal time.
-func TestARevokeWaitsForTheHeir(t *testing.T) {
+func TestARevokeWaitsForTheNextOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		i, _ := only(t, heir{&owning{}, began.Add(RemovalTimeDefault + 100*time.Millisecond)})
+		i, _ := only(t, nextOwner{&owning{}, began.Add(RemovalTimeDefault + 100*time.Millisecond)})
 		service := NewService(i, i.topology, carriedOut{}, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
 		request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
@@ -154,12 +154,12 @@ func (g *granted) Do(_ context.Context, call *calls.Call) (*consensusv1.Answer, 
 func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i, _ := only(t, &lagging{&owning{}, []uint64{3, 5}})
-		tier := &granted{sequence: 5}
-		service := NewService(i, i.topology, tier, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+		nodes := &granted{sequence: 5}
+		service := NewService(i, i.topology, nodes, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
 		request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
 		_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
 		require.NoError(t, err)
-		require.Equal(t, []uint64{3, 5}, tier.asked)
+		require.Equal(t, []uint64{3, 5}, nodes.asked)
 	})
 }

@@ -66,9 +66,9 @@ func (w *route) returns(stream *keepStream) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), silenceMax)
-		keeper, err := w.instances.keeper(w.to)
+		client, err := w.instances.client(w.to)
 		if err == nil {
-			_, err = keeper.Remaining(ctx, &leasev1.RemainingRequest{})
+			_, err = client.Remaining(ctx, &leasev1.RemainingRequest{})
 		}
 		cancel()
 		if err == nil {
@@ -87,13 +87,13 @@ func (w *route) remaining(ctx context.Context, lease int64) (*leasev1.RemainingR
 		return nil, err
 	}
 	first := *w.through.Load()
-	keeper, err := w.instances.keeper(first)
+	client, err := w.instances.client(first)
 	if err != nil {
 		return nil, err
 	}
-	ask := keeper.Remaining
+	ask := client.Remaining
 	if first != w.to {
-		ask = keeper.PassRemaining
+		ask = client.PassRemaining
 	}
 	bounded, cancel := context.WithTimeout(ctx, silenceMax)
 	defer cancel()

@@ -110,18 +110,18 @@ func (s linkStream) SendMsg(message any) error {
 	return s.ClientStream.SendMsg(message)
 }
 
-func serve(t *testing.T, keeper leasev1.KeeperServer) *link {
+func serve(t *testing.T, server leasev1.KeeperServer) *link {
 	t.Helper()
 	conn := direct.New("keeper")
-	leasev1.RegisterKeeperServer(conn, keeper)
+	leasev1.RegisterKeeperServer(conn, server)
 	t.Cleanup(conn.Close)
 	return &link{Conn: conn}
 }
 
 // only gives the Instances of a view with one instance, and the link to that.
-func only(t *testing.T, keeper leasev1.KeeperServer) (*Instances, *link) {
+func only(t *testing.T, server leasev1.KeeperServer) (*Instances, *link) {
 	t.Helper()
-	l := serve(t, keeper)
+	l := serve(t, server)
 	follower := topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})
 	follower.Viewed(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "only", Incarnation: 1, Address: "only"}}})
 	i := NewInstances(cluster.NewPool(func(string) (cluster.Conn, error) { return l, nil }), follower, "", batch.DefaultLimits())
@@ -184,9 +184,9 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 		service := &Service{instances: i, topology: follower, removal: RemovalTimeDefault}
 		remaining := func() time.Duration {
 			began := time.Now()
-			rest, err := service.remaining(t.Context(), lease)
+			left, err := service.remaining(t.Context(), lease)
 			require.NoError(t, err)
-			require.EqualValues(t, 4, rest)
+			require.EqualValues(t, 4, left)
 			return time.Since(began)
 		}
 		require.Zero(t, renewed())

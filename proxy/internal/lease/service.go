@@ -101,10 +101,10 @@ func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
 		if err != nil {
 			return 0, unreached
 		}
-		if rest := s.remainingAt(ctx, to, lease); rest != nil {
-			switch rest.GetOutcome() { //nolint:exhaustive // other outcomes are retried
+		if remaining := s.remainingAt(ctx, to, lease); remaining != nil {
+			switch remaining.GetOutcome() { //nolint:exhaustive // other outcomes are retried
 			case leasev1.Outcome_OUTCOME_RENEWED:
-				return rest.GetRemainingTtlS(), nil
+				return remaining.GetRemainingTtlS(), nil
 			case leasev1.Outcome_OUTCOME_NOT_FOUND:
 				return -1, nil
 			}
@@ -124,9 +124,9 @@ func (s *Service) remainingAt(ctx context.Context, to instance, lease int64) *le
 	if err != nil {
 		return nil
 	}
-	for _, rest := range answer.GetRemaining() {
-		if rest.GetLease() == lease {
-			return rest
+	for _, remaining := range answer.GetRemaining() {
+		if remaining.GetLease() == lease {
+			return remaining
 		}
 	}
 	return nil

@@ -18,7 +18,7 @@ func TestVeryManyWatchesAreCancelledQuickly(t *testing.T) {
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 			CreateRequest: &pb.WatchCreateRequest{WatchId: id, Key: []byte("k")},
 		}})
-		c.Fenced(1, Fence{Header: wire.Header{ClusterID: 1, Revision: 9}})
+		c.BarrierDone(1, Barrier{Header: wire.Header{ClusterID: 1, Revision: 9}})
 	}
 	for name, suspended := range map[string]bool{"idle": false, "suspended": true} {
 		t.Run(name, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestVeryManyWatchesComeBackInPieces(t *testing.T) {
 	c := NewCore(Limits{ResponseBytes: 1 << 20, FragmentBytes: 1 << 20, BufferBytes: 50 << 10}, func() uint64 { last++; return last })
 	for id := range int64(watches) {
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{WatchId: id, Key: []byte("k")}}})
-		c.Fenced(1, Fence{Header: wire.Header{ClusterID: 1, Revision: 9}})
+		c.BarrierDone(1, Barrier{Header: wire.Header{ClusterID: 1, Revision: 9}})
 	}
 	change, sentRevision := events(t, "10 k:10"), 0
 	registered := c.Take().Register

@@ -27,8 +27,8 @@ func DefaultLimits() Limits {
 	return Limits{ResponseBytes: 4<<20 - 64<<10, FragmentBytes: 2 << 20, BufferBytes: 16 << 20}
 }
 
-// Fence is the result of a read barrier that started after a create request arrived.
-type Fence struct {
+// Barrier is the result of a read barrier that started after a create request arrived.
+type Barrier struct {
 	Header          wire.Header
 	CompactRevision int64
 }

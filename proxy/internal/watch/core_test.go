@@ -24,8 +24,8 @@ type transcript struct {
 	core  *Core
 	feeds map[string]*Position
 	// watches are those that registrations were made for.
-	watches       map[uint64]*Watch
-	hold, patient bool
+	watches              map[uint64]*Watch
+	hold, manualProgress bool
 }
 
 func TestTranscripts(t *testing.T) {
@@ -45,7 +45,7 @@ func TestEventsAreNoBacklog(t *testing.T) {
 		c.Request(create)
 	}
 	require.Equal(t, watches, c.Backlog())
-	c.Fenced(watches, Fence{Header: wire.Header{ClusterID: 1, Revision: 9}})
+	c.BarrierDone(watches, Barrier{Header: wire.Header{ClusterID: 1, Revision: 9}})
 	require.Equal(t, watches, c.Backlog())
 	read := func() (responses int) {
 		for _, ok := c.Next(); ok; _, ok = c.Next() {
@@ -103,7 +103,7 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		tr.core = NewCore(limits, func() uint64 { last++; return last })
 		tr.feeds, tr.watches = map[string]*Position{}, map[uint64]*Watch{}
-		tr.hold, tr.patient = false, d.HasArg("patient")
+		tr.hold, tr.manualProgress = false, d.HasArg("patient")
 		return ""
 	case "create":
 		req := &pb.WatchCreateRequest{
@@ -124,12 +124,12 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		return fmt.Sprint(c.Reached(a.int("rev")))
 	case "answer":
 		c.Progress(c.Asked(), a.int("rev"))
-	case "fence":
-		n := c.Fences()
+	case "barrier":
+		n := c.AwaitingBarrier()
 		if d.HasArg("n") {
 			n = int(a.int("n"))
 		}
-		c.Fenced(n, Fence{Header: wire.Header{ClusterID: 1, Revision: a.int("rev")}, CompactRevision: a.int("compact")})
+		c.BarrierDone(n, Barrier{Header: wire.Header{ClusterID: 1, Revision: a.int("rev")}, CompactRevision: a.int("compact")})
 	case "deliver":
 		c.At(time.UnixMilli(a.int("ms")))
 		c.Deliver(w, reg, a.int("from"), a.int("to"), events(t, d.Input))
@@ -155,7 +155,7 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	default:
 		d.Fatalf(t, "unknown command %s", d.Cmd)
 	}
-	if !tr.patient {
+	if !tr.manualProgress {
 		c.Progress(c.Asked(), 0)
 	}
 	if tr.hold {
@@ -236,8 +236,8 @@ func (tr *transcript) output(t *testing.T, responses int) string {
 	if n := tr.core.Suspended(); n > 0 {
 		fmt.Fprintf(&b, "  suspended %d\n", n)
 	}
-	if n := tr.core.Fences(); n > 0 {
-		fmt.Fprintf(&b, "  waiting for a fence: %d\n", n)
+	if n := tr.core.AwaitingBarrier(); n > 0 {
+		fmt.Fprintf(&b, "  waiting for a barrier: %d\n", n)
 	}
 	if tr.core.Wanted() {
 		b.WriteString("  progress wanted\n")

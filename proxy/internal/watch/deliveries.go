@@ -25,8 +25,8 @@ func (c *Core) At(now time.Time) {
 	case c.waitingSince.IsZero():
 		c.waitingSince = now
 	default:
-		underWay := time.Duration(max(c.lastBytes[0], c.lastBytes[1])) * time.Second / slowestBytesPerS
-		c.stopped = now.Sub(c.waitingSince) >= max(stoppedAfter, underWay)
+		transferTime := time.Duration(max(c.lastBytes[0], c.lastBytes[1])) * time.Second / slowestBytesPerS
+		c.stopped = now.Sub(c.waitingSince) >= max(stoppedAfter, transferTime)
 	}
 }
 

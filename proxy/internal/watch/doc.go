@@ -13,7 +13,7 @@
 //
 // # Read barrier
 //
-// A new watch starts at a read barrier (Fence): the revision R returned by a linearizable read, or
+// A new watch starts at a read barrier (Barrier): the revision R returned by a linearizable read, or
 // by a single member if there is no quorum. The created response carries R, and start revision 0
 // means R+1. Several create requests can share a barrier. Requests that follow a create request
 // wait with it, so responses keep the order of the requests.

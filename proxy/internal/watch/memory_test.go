@@ -17,7 +17,7 @@ func TestFragmentsAreLetGoOnceSent(t *testing.T) {
 	c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 		CreateRequest: &pb.WatchCreateRequest{Key: []byte("a"), Fragment: true},
 	}})
-	c.Fenced(1, Fence{Header: wire.Header{ClusterID: 1, Revision: 9}})
+	c.BarrierDone(1, Barrier{Header: wire.Header{ClusterID: 1, Revision: 9}})
 	reg := c.Take().Register[0]
 	large := events(t, "10 a:150 a:150 a:150")
 	whole, data := weak.Make(large), weak.Make(&large.Bytes(0, 1)[0])

@@ -29,32 +29,32 @@ func (c *Core) Request(request *pb.WatchRequest) {
 	c.handle(request, nil)
 }
 
-// Fences returns the number of requests waiting for a read barrier. A barrier started after this
+// AwaitingBarrier returns the number of requests waiting for a read barrier. A barrier started after this
 // call is valid for all of them.
-func (c *Core) Fences() int { return len(c.pending) }
+func (c *Core) AwaitingBarrier() int { return len(c.pending) }
 
-// Fenced processes the first n waiting requests with the result of a read barrier.
-func (c *Core) Fenced(n int, fence Fence) {
-	c.header = fence.Header
+// BarrierDone processes the first n waiting requests with the result of a read barrier.
+func (c *Core) BarrierDone(n int, barrier Barrier) {
+	c.header = barrier.Header
 	served := c.pending[:min(n, len(c.pending))]
 	for _, request := range served {
-		c.handle(request, &fence)
+		c.handle(request, &barrier)
 	}
 	clear(served)
-	c.pending = rest(c.pending, len(served))
+	c.pending = dropFirst(c.pending, len(served))
 	// Requests up to the next create request need no barrier, so process them now.
 	for len(c.pending) > 0 && c.pending[0].GetCreateRequest() == nil {
 		c.handle(c.pending[0], nil)
 		c.pending[0] = nil
-		c.pending = rest(c.pending, 1)
+		c.pending = dropFirst(c.pending, 1)
 	}
 }
 
 // handle executes one request. It ignores unknown request types, as etcd does.
-func (c *Core) handle(request *pb.WatchRequest, fence *Fence) {
+func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 	switch union := request.GetRequestUnion().(type) {
 	case *pb.WatchRequest_CreateRequest:
-		c.create(union.CreateRequest, fence)
+		c.create(union.CreateRequest, barrier)
 	case *pb.WatchRequest_CancelRequest:
 		if union.CancelRequest != nil {
 			c.cancel(union.CancelRequest.GetWatchId())
@@ -66,19 +66,19 @@ func (c *Core) handle(request *pb.WatchRequest, fence *Fence) {
 	}
 }
 
-func (c *Core) create(request *pb.WatchCreateRequest, fence *Fence) {
-	w, at, reason := c.admit(request, fence)
+func (c *Core) create(request *pb.WatchCreateRequest, barrier *Barrier) {
+	w, at, reason := c.admit(request, barrier)
 	if reason != "" {
 		c.control(wire.WatchHead{
-			Header: fence.Header, WatchID: invalidID, Created: true, Canceled: true, CancelReason: reason,
+			Header: barrier.Header, WatchID: invalidID, Created: true, Canceled: true, CancelReason: reason,
 		})
 		return
 	}
 	c.watches.insert(at, w)
 	c.live++
 	c.answer(entry{creates: w})
-	if w.start < fence.CompactRevision { // a watch may start at the compact revision itself
-		c.compacted(w, fence.CompactRevision)
+	if w.start < barrier.CompactRevision { // a watch may start at the compact revision itself
+		c.compacted(w, barrier.CompactRevision)
 		return
 	}
 	c.register(w)
@@ -86,7 +86,7 @@ func (c *Core) create(request *pb.WatchCreateRequest, fence *Fence) {
 
 // admit validates request and returns the new watch and its index in c.watches, or etcd's cancel
 // reason.
-func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at int, reason string) {
+func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch, at int, reason string) {
 	key, end, start := buffers.String(request.GetKey()), buffers.String(request.GetRangeEnd()), request.GetStartRevision()
 	if key == "" {
 		key = "\x00" // the smallest key
@@ -110,7 +110,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at
 		return nil, 0, reasonDuplicateID
 	}
 	if start == 0 {
-		start = fence.Header.Revision + 1
+		start = barrier.Header.Revision + 1
 	}
 	return &Watch{
 		Spec: Spec{
@@ -119,9 +119,9 @@ func (c *Core) admit(request *pb.WatchCreateRequest, fence *Fence) (w *Watch, at
 			NoDelete: slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NODELETE),
 			fragment: request.GetFragment(),
 		},
-		id: id, start: start, sentRevision: fence.Header.Revision, covered: start - 1,
+		id: id, start: start, sentRevision: barrier.Header.Revision, covered: start - 1,
 		notify: request.GetProgressNotify(), idle: true,
-		compacted: start == fence.CompactRevision, catchesUp: start <= fence.Header.Revision,
+		compacted: start == barrier.CompactRevision, catchesUp: start <= barrier.Header.Revision,
 	}, at, ""
 }
 

@@ -55,7 +55,7 @@ func (c *Core) Next() (Response, bool) {
 				return Response{Head: c.notice(e.watch, e.watch.sent())}, true
 			}
 		default:
-			response, ok := c.turn(e.watch)
+			response, ok := c.nextResponse(e.watch)
 			if len(c.fragments) == 0 {
 				c.pop()
 				c.requeue(e.watch)
@@ -76,15 +76,15 @@ func (c *Core) pop() {
 		c.answers--
 	}
 	c.ready[0] = entry{}
-	c.ready = rest(c.ready, 1)
+	c.ready = dropFirst(c.ready, 1)
 }
 
 // keptMax is the largest capacity at which an empty queue's array is reused.
 const keptMax = 64
 
-// rest returns queue without its first n elements, which the caller has cleared. An emptied queue
+// dropFirst returns queue without its first n elements, which the caller has cleared. An emptied queue
 // reuses its array; otherwise a queue that usually holds one element would allocate every time.
-func rest[T any](queue []T, n int) []T {
+func dropFirst[T any](queue []T, n int) []T {
 	switch {
 	case n < len(queue):
 		return queue[n:]
@@ -103,9 +103,9 @@ func (c *Core) requeue(w *Watch) {
 	}
 }
 
-// turn returns the next response for w, or false if there is none. The fragments of a revision are
+// nextResponse returns the next response for w, or false if there is none. The fragments of a revision are
 // returned consecutively, with no other responses between them.
-func (c *Core) turn(w *Watch) (Response, bool) {
+func (c *Core) nextResponse(w *Watch) (Response, bool) {
 	switch {
 	case len(c.fragments) > 0:
 		return c.nextFragment(w), true

@@ -25,11 +25,11 @@ const (
 type Events struct {
 	data []byte
 	// revisions holds each revision and its end offset in data, in increasing order.
-	revisions []revisionMark
+	revisions []revisionEnd
 	// eventEnds holds the end offset of each event in data, for splitting into fragments.
 	eventEnds []int
 	// spans holds the span contexts of sampled writes. Most batches have none.
-	spans []spanMark
+	spans []revisionSpan
 	// whole caches a response containing all the events. It is nil unless ForMany was called.
 	whole *atomic.Pointer[whole]
 }
@@ -40,12 +40,12 @@ type whole struct {
 	data []byte
 }
 
-type revisionMark struct {
+type revisionEnd struct {
 	revision int64
 	end      int
 }
 
-type spanMark struct {
+type revisionSpan struct {
 	revision int64
 	context  []byte
 }
@@ -63,7 +63,7 @@ func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
 	}
 	e := &Events{
 		data:      make([]byte, 0, size),
-		revisions: make([]revisionMark, 0, len(revisions)),
+		revisions: make([]revisionEnd, 0, len(revisions)),
 		eventEnds: make([]int, 0, count),
 	}
 	for _, revision := range revisions {
@@ -74,9 +74,9 @@ func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
 			e.data = appendEvent(e.data, event, previous)
 			e.eventEnds = append(e.eventEnds, len(e.data))
 		}
-		e.revisions = append(e.revisions, revisionMark{revision.GetRevision(), len(e.data)})
+		e.revisions = append(e.revisions, revisionEnd{revision.GetRevision(), len(e.data)})
 		if span := revision.GetSpanContext(); len(span) > 0 {
-			e.spans = append(e.spans, spanMark{revision.GetRevision(), bytes.Clone(span)}) // do not retain the large source message
+			e.spans = append(e.spans, revisionSpan{revision.GetRevision(), bytes.Clone(span)}) // do not retain the large source message
 		}
 	}
 	return e
@@ -143,9 +143,9 @@ func (e *Events) WithoutPrevious(i int) *Events {
 		bare.eventEnds = append(bare.eventEnds, len(bare.data))
 		start = e.eventEnds[k]
 	}
-	bare.revisions = []revisionMark{{e.revisions[i].revision, len(bare.data)}}
+	bare.revisions = []revisionEnd{{e.revisions[i].revision, len(bare.data)}}
 	e.Spans(i, i+1, func(context []byte) {
-		bare.spans = append(bare.spans, spanMark{e.revisions[i].revision, context})
+		bare.spans = append(bare.spans, revisionSpan{e.revisions[i].revision, context})
 	})
 	return bare
 }

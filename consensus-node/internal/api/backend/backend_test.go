@@ -30,8 +30,8 @@ func TestErrorsOfWaits(t *testing.T) {
 	}
 }
 
-// A write that found no room may be made again, and its proxy waits to do so.
-func TestAWriteWithoutRoomWasNotProposed(t *testing.T) {
+// A write that found no capacity may be made again, and its proxy waits to do so.
+func TestAWriteWithoutCapacityWasNotProposed(t *testing.T) {
 	b := &Backend{}
 	for _, full := range []error{rpctypes.ErrGRPCRequestTooManyRequests, raftnode.ErrTooManyUncommitted} {
 		answer := b.Refused(t.Context(), &consensusv1.Call{}, full)

@@ -82,7 +82,7 @@ func (h *history) run(ctx context.Context, position int64) error {
 		if err != nil {
 			return cmp.Or(out.flush(), err)
 		}
-		// Send without holding a view or the throttle's turn, because the receiver may be slow.
+		// Send without holding a view or the throttle's slot, because the receiver may be slow.
 		if err := out.add(revisions, next); err != nil {
 			return err
 		}

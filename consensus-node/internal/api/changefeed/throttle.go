@@ -27,19 +27,19 @@ const (
 	// busyWindow, because delayed writes produce no revisions and need the pause most.
 	busyRate   = 100
 	busyWindow = 100 * time.Millisecond
-	// turnTimeout limits the wait for a turn. One revision can take long to read, and a hub abandons a
+	// slotTimeout limits the wait for the slot. One revision can take long to read, and a hub abandons a
 	// silent node.
-	turnTimeout = 500 * time.Millisecond
+	slotTimeout = 500 * time.Millisecond
 )
 
 // throttle runs history reads for watches one at a time. Under write load each read is followed by a
 // pause that applies to all readers; separate pauses of many readers would leave no CPU for writes.
 type throttle struct {
-	turn       chan struct{} // holds a token during a reader's turn
+	slot       chan struct{} // holds a token while a reader runs
 	head       func() int64  // returns the latest revision
 	processors int
 
-	// Guarded by turn: the earliest start of the next read, and whether the write rate was high when
+	// Guarded by slot: the earliest start of the next read, and whether the write rate was high when
 	// last measured, with the time and head revision of that measurement.
 	next time.Time
 	busy bool
@@ -48,17 +48,17 @@ type throttle struct {
 }
 
 func newThrottle(head func() int64, processors int) throttle {
-	return throttle{turn: make(chan struct{}, 1), head: head, processors: processors, busy: true, asOf: time.Now()}
+	return throttle{slot: make(chan struct{}, 1), head: head, processors: processors, busy: true, asOf: time.Now()}
 }
 
-// do waits for a turn and for the current pause to end, then calls read. A reader must eventually
+// do waits for the slot and for the current pause to end, then calls read. A reader must eventually
 // catch up, so no pause follows a read that barely outpaced the new revisions.
 func (p *throttle) do(ctx context.Context, h *history, read func() (covered int64, found []*feedv1.Revision, err error)) error {
-	timeout := time.NewTimer(turnTimeout)
+	timeout := time.NewTimer(slotTimeout)
 	defer timeout.Stop()
 	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
+	case p.slot <- struct{}{}:
+		defer func() { <-p.slot }()
 	case <-timeout.C:
 		_, _, err := read()
 		return err

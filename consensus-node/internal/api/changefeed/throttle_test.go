@@ -18,7 +18,7 @@ func found(n int) []*feedv1.Revision {
 	return slices.Repeat([]*feedv1.Revision{{Events: []*feedv1.Event{{Kv: make([]byte, 100)}}}}, n)
 }
 
-func TestReadersOfThePastRestOneAfterTheOther(t *testing.T) {
+func TestHistoryReadsShareOnePause(t *testing.T) {
 	const readers, reading = 10, time.Millisecond
 	const read = readers * reading
 	for name, test := range map[string]struct {
@@ -57,7 +57,7 @@ func TestReadersOfThePastRestOneAfterTheOther(t *testing.T) {
 }
 
 // A revision that deleted a million keys takes long to read, and the other hubs would take the node for one that hangs.
-func TestALongReadingOfThePastDoesNotHoldUpTheOthersForLong(t *testing.T) {
+func TestALongHistoryReadDelaysOthersBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newThrottle(func() int64 { return 1 }, 1)
 		var long sync.WaitGroup
@@ -70,7 +70,7 @@ func TestALongReadingOfThePastDoesNotHoldUpTheOthersForLong(t *testing.T) {
 		synctest.Wait()
 		began := time.Now()
 		require.NoError(t, p.do(t.Context(), &history{}, func() (int64, []*feedv1.Revision, error) { return 1, nil, nil }))
-		require.Equal(t, turnTimeout, time.Since(began))
+		require.Equal(t, slotTimeout, time.Since(began))
 		long.Wait()
 	})
 }

@@ -44,7 +44,7 @@ func (c *Coordinator) RunLeases(ctx context.Context) error {
 		if term != 0 {
 			_ = c.changeView(ctx, term) // the next tick retries
 		} else {
-			c.tracker.at(0, func(*liveness.Keeper, time.Duration) {})
+			c.tracker.at(0, func(*liveness.Detector, time.Duration) {})
 		}
 		select {
 		case <-ticker.C():
@@ -90,7 +90,7 @@ func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 		}
 		return
 	}
-	c.tracker.at(term, func(keeper *liveness.Keeper, _ time.Duration) { keeper.Inherit(at) })
+	c.tracker.at(term, func(detector *liveness.Detector, _ time.Duration) { detector.Inherit(at) })
 }
 
 // changeView proposes the view change that is due in term, if any, and waits for its outcome. A lost
@@ -152,8 +152,8 @@ func (c *Coordinator) LeaseHeartbeat(
 	if term == 0 {
 		return nil, c.backend.NotLeader()
 	}
-	c.tracker.at(term, func(keeper *liveness.Keeper, now time.Duration) {
-		keeper.Heartbeat(now, instance, request.GetLeave())
+	c.tracker.at(term, func(detector *liveness.Detector, now time.Duration) {
+		detector.Heartbeat(now, instance, request.GetLeave())
 	})
 	// A confirmation is useless if it takes longer than the ownership that it grants.
 	bounded, cancel := context.WithTimeout(ctx, liveness.Removal)

@@ -22,9 +22,9 @@ import (
 type tracker struct {
 	now func() time.Duration
 
-	mu     sync.Mutex
-	keeper *liveness.Keeper
-	term   uint64 // the term in which the keeper assumes that this node leads, or 0
+	mu       sync.Mutex
+	detector *liveness.Detector
+	term     uint64 // the term in which the detector assumes that this node leads, or 0
 	// pending is the last view change if its outcome is unknown, and pendingTerm its term.
 	pending     *journalv1.ViewChange
 	pendingTerm uint64
@@ -36,13 +36,13 @@ type tracker struct {
 
 // newTracker returns a tracker. now must read a clock that advances while the machine is suspended.
 func newTracker(now func() time.Duration) *tracker {
-	return &tracker{now: now, keeper: liveness.New(), changing: make(chan struct{}, 1)}
+	return &tracker{now: now, detector: liveness.New(), changing: make(chan struct{}, 1)}
 }
 
-// at calls f with the keeper set to the given term, which is 0 if this node does not lead. Every use
-// of the keeper goes through it: between two terms of this node, another leader may have confirmed
-// heartbeats that the keeper never saw, so its older observations must be discarded.
-func (t *tracker) at(term uint64, f func(keeper *liveness.Keeper, now time.Duration)) {
+// at calls f with the detector set to the given term, which is 0 if this node does not lead. Every use
+// of the detector goes through it: between two terms of this node, another leader may have confirmed
+// heartbeats that the detector never saw, so its older observations must be discarded.
+func (t *tracker) at(term uint64, f func(detector *liveness.Detector, now time.Duration)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
@@ -51,12 +51,12 @@ func (t *tracker) at(term uint64, f func(keeper *liveness.Keeper, now time.Durat
 	}
 	if term != t.term {
 		t.term = term
-		t.keeper.Follow()
+		t.detector.Follow()
 		if term != 0 {
-			t.keeper.Lead(now)
+			t.detector.Lead(now)
 		}
 	}
-	f(t.keeper, now)
+	f(t.detector, now)
 }
 
 // observe adds a state that the node has applied to the timeline.
@@ -104,12 +104,12 @@ func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.L
 // one in the log or is lost, so the new outcome settles both. It is dropped in a later term, because a
 // leader applies all surviving entries of earlier terms before it confirms anything.
 func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewChange) {
-	t.at(term, func(keeper *liveness.Keeper, now time.Duration) {
+	t.at(term, func(detector *liveness.Detector, now time.Duration) {
 		if t.pendingTerm != term || t.pending.GetFromEpoch() != view.GetEpoch() {
 			t.pending = nil
 		}
 		if change = t.pending; change == nil {
-			change = keeper.Decide(now, view)
+			change = detector.Decide(now, view)
 		}
 	})
 	return change

@@ -19,16 +19,16 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 
 // A re-elected leader does not know what another leader confirmed in between, so it counts from
 // the start of its new term, whichever caller reaches the tracker first.
-func TestARegainedLeadershipStartsAnew(t *testing.T) {
+func TestARegainedLeadershipStartsAgain(t *testing.T) {
 	var now time.Duration
 	l := newTracker(func() time.Duration { return now })
 	instance := &feedv1.Instance{Name: "a", Incarnation: 1}
 	view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{instance}}
 	departs := func(term uint64) (departs bool) {
-		l.at(term, func(keeper *liveness.Keeper, now time.Duration) { departs = keeper.Decide(now, view) != nil })
+		l.at(term, func(detector *liveness.Detector, now time.Duration) { departs = detector.Decide(now, view) != nil })
 		return departs
 	}
-	l.at(1, func(keeper *liveness.Keeper, now time.Duration) { keeper.Heartbeat(now, instance, false) })
+	l.at(1, func(detector *liveness.Detector, now time.Duration) { detector.Heartbeat(now, instance, false) })
 	now += 10 * liveness.Removal
 	require.False(t, departs(3), "another leader may just have confirmed it")
 	now += liveness.Removal
@@ -45,17 +45,17 @@ func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
 	refused := func(err error) propose.Outcome {
 		return propose.Outcome{Outcome: apply.Outcome{Err: err}, NotProposed: true}
 	}
-	said := func(err error) propose.Outcome { return propose.Outcome{Outcome: apply.Outcome{Err: err}} }
+	outcome := func(err error) propose.Outcome { return propose.Outcome{Outcome: apply.Outcome{Err: err}} }
 	instance := &feedv1.Instance{Name: "a", Incarnation: 1}
 	view := &feedv1.View{Epoch: 4, Instances: []*feedv1.Instance{instance}}
 	for name, settle := range map[string]func(t *testing.T, l *tracker){
 		"the proposal after it is applied": func(t *testing.T, l *tracker) {
 			t.Helper()
-			require.NoError(t, l.ended(1, l.due(1, view), said(nil)))
+			require.NoError(t, l.ended(1, l.due(1, view), outcome(nil)))
 		},
 		"the proposal after it comes too late": func(t *testing.T, l *tracker) {
 			t.Helper()
-			require.NoError(t, l.ended(1, l.due(1, view), said(lease.ErrEpoch)))
+			require.NoError(t, l.ended(1, l.due(1, view), outcome(lease.ErrEpoch)))
 		},
 		"it is seen to have been applied": func(t *testing.T, l *tracker) {
 			t.Helper()
@@ -73,23 +73,23 @@ func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
 			now = liveness.Removal + 2*liveness.Margin
 			removal := l.due(1, view)
 			require.Len(t, removal.GetDeparted(), 1)
-			speak := func(term uint64) {
-				l.at(term, func(keeper *liveness.Keeper, now time.Duration) { keeper.Heartbeat(now, instance, false) })
+			heartbeat := func(term uint64) {
+				l.at(term, func(detector *liveness.Detector, now time.Duration) { detector.Heartbeat(now, instance, false) })
 			}
 			require.NoError(t, l.ended(1, removal, refused(rpctypes.ErrGRPCRequestTooManyRequests)), "it never happens")
-			speak(1)
+			heartbeat(1)
 			require.Nil(t, l.due(1, view), "decided anew")
 
 			now *= 2
 			removal = l.due(1, view)
-			require.ErrorIs(t, l.ended(1, removal, said(rpctypes.ErrGRPCTimeout)), errOutcomeUnknown)
-			speak(1)
-			l.at(0, func(*liveness.Keeper, time.Duration) {}) // told late by who saw no leadership yet
-			speak(1)
+			require.ErrorIs(t, l.ended(1, removal, outcome(rpctypes.ErrGRPCTimeout)), errOutcomeUnknown)
+			heartbeat(1)
+			l.at(0, func(*liveness.Detector, time.Duration) {}) // told late by who saw no leadership yet
+			heartbeat(1)
 			require.Same(t, removal, l.due(1, view))
 			require.ErrorIs(t, l.ended(1, removal, refused(rpctypes.ErrGRPCRequestTooManyRequests)), errOutcomeUnknown, "the first may still happen")
 			settle(t, l)
-			speak(2)
+			heartbeat(2)
 			require.Nil(t, l.due(2, view))
 		})
 	}

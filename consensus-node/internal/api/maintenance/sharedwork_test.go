@@ -32,9 +32,9 @@ func TestSharedWorkMakesNoQueue(t *testing.T) {
 		ask(t.Context())
 		synctest.Wait()
 		require.Equal(t, 1, begun)
-		impatient, giveUp := context.WithCancel(t.Context())
+		cancelable, giveUp := context.WithCancel(t.Context())
 		for range 20 {
-			ask(impatient)
+			ask(cancelable)
 		}
 		synctest.Wait()
 		giveUp()

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The sender of a snapshot rests after each so many bytes where entries came meanwhile, and only there.
-func TestSnapshotMakesWay(t *testing.T) {
+// The sender of a snapshot pauses after a fixed number of bytes, but only if entries arrived meanwhile.
+func TestSnapshotYieldsToWrites(t *testing.T) {
 	const snapshot = 5*pauseEveryBytes + 1000
 	send := func(comes bool) (pauses, bytes int) {
 		index := uint64(7)

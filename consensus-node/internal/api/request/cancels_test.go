@@ -332,7 +332,7 @@ func newNode(t *testing.T, options store.Options, reads func(node.Store) node.St
 }
 
 // One hash at a time is made. One that nobody waits for any more ends, whether its turn has come or not.
-func TestHashesTakeTurns(t *testing.T) {
+func TestHashesRunOneAtATime(t *testing.T) {
 	begun := make(chan struct{}, 3)
 	n, _ := newNode(t, store.Options{}, func(db node.Store) node.Store { return endless{db, begun} })
 	d := newDispatcher(backend.Backend{Raft: &raftnode.Node{}, Node: n, Limits: backend.Limits{RequestTimeout: time.Minute, CatchUpTimeout: time.Minute}})

@@ -59,7 +59,7 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service) []handler {
 		consensusv1.Method_METHOD_DOWNGRADE:   {parse: task(m.Downgrade)},
 		consensusv1.Method_METHOD_SNAPSHOT:    {stream: m.Snapshot},
 
-		consensusv1.Method_METHOD_FENCE: {parse: p.fence},
+		consensusv1.Method_METHOD_FENCE: {parse: p.barrier},
 		consensusv1.Method_METHOD_CHECK: {parse: d.parseCheck},
 	}
 }
@@ -108,8 +108,8 @@ type (
 
 // revisionOf returns the revision that a response shows to the client, or 0.
 func revisionOf(response proto.Message) int64 {
-	if fence, ok := response.(*consensusv1.FenceResponse); ok {
-		return fence.GetRevision()
+	if barrier, ok := response.(*consensusv1.FenceResponse); ok {
+		return barrier.GetRevision()
 	}
 	return backend.HeaderOf(response).GetRevision()
 }

@@ -14,8 +14,8 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// fence is the read barrier that a proxy uses for watches.
-func (p *parser) fence(call *consensusv1.Call) (work, error) {
+// barrier is the read barrier that a proxy uses for watches.
+func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	return work{linear: !call.GetLocal(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
 		return &consensusv1.FenceResponse{
 			ClusterId: p.backend.ClusterID, MemberId: p.backend.MemberID, Term: p.backend.Raft.Status().Term,

@@ -23,11 +23,11 @@ func history(ctx context.Context, t *target) error {
 	return nil
 }
 
-// upkeep is a maintenance operation that runs alongside a load.
-type upkeep func(ctx context.Context, t *target) error
+// maintenance is an operation, such as a compaction, that runs alongside a load.
+type maintenance func(ctx context.Context, t *target) error
 
 // beside returns a load that runs l while repeating work.
-func beside(l load, work upkeep) load {
+func beside(l load, work maintenance) load {
 	return func(ctx context.Context, t *target, clients int, m *meter) error {
 		group, both := errgroup.WithContext(context.WithoutCancel(ctx))
 		ending, cancel := context.WithCancel(both)

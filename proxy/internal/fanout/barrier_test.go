@@ -12,20 +12,20 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 )
 
-// Who asks while a fence is under way waits for the next one, which all of them share.
-func TestFencesAreShared(t *testing.T) {
+// Who asks while a barrier is under way waits for the next one, which all of them share.
+func TestBarriersAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rounds atomic.Int64
 		release := make(chan error)
-		f := NewFencer(func(context.Context) (watch.Fence, error) {
+		f := NewBarriers(func(context.Context) (watch.Barrier, error) {
 			n := rounds.Add(1)
-			return watch.Fence{CompactRevision: n}, <-release
+			return watch.Barrier{CompactRevision: n}, <-release
 		})
-		got := make(chan watch.Fence, 8)
+		got := make(chan watch.Barrier, 8)
 		ask := func() {
-			fence, err := f.Fence(t.Context())
+			barrier, err := f.Wait(t.Context())
 			if err == nil {
-				got <- fence
+				got <- barrier
 			}
 		}
 		go ask()
@@ -44,12 +44,12 @@ func TestFencesAreShared(t *testing.T) {
 		}
 		// A failed one tells those who waited, and the next begins anew.
 		failed := make(chan error, 1)
-		go func() { _, err := f.Fence(t.Context()); failed <- err }()
+		go func() { _, err := f.Wait(t.Context()); failed <- err }()
 		release <- errors.New("no leader")
 		require.ErrorContains(t, <-failed, "no leader")
-		// One who goes away does not take the fence along.
+		// One who goes away does not take the barrier along.
 		gone, cancel := context.WithCancel(t.Context())
-		go func() { _, err := f.Fence(gone); failed <- err }()
+		go func() { _, err := f.Wait(gone); failed <- err }()
 		synctest.Wait()
 		go ask()
 		synctest.Wait()

@@ -7,10 +7,10 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 )
 
-// Fencer batches fences (linearizable read barriers). Callers that arrive while one is in progress
+// Barriers batches linearizable read barriers. Callers that arrive while one is in progress
 // share the next, which starts after their call.
-type Fencer struct {
-	take func(context.Context) (watch.Fence, error)
+type Barriers struct {
+	take func(context.Context) (watch.Barrier, error)
 
 	mu      sync.Mutex
 	running bool
@@ -18,17 +18,19 @@ type Fencer struct {
 }
 
 type round struct {
-	done  chan struct{}
-	fence watch.Fence
-	err   error
+	done    chan struct{}
+	barrier watch.Barrier
+	err     error
 }
 
-// NewFencer returns a Fencer. take performs one linearizable read. It must enforce the request
+// NewBarriers returns a Barriers. take performs one linearizable read. It must enforce the request
 // timeout itself and return Unavailable when that expires.
-func NewFencer(take func(context.Context) (watch.Fence, error)) *Fencer { return &Fencer{take: take} }
+func NewBarriers(take func(context.Context) (watch.Barrier, error)) *Barriers {
+	return &Barriers{take: take}
+}
 
-// Fence returns a fence that was taken after the call began.
-func (f *Fencer) Fence(ctx context.Context) (watch.Fence, error) {
+// Wait returns a barrier that was taken after the call began.
+func (f *Barriers) Wait(ctx context.Context) (watch.Barrier, error) {
 	f.mu.Lock()
 	if f.next == nil {
 		f.next = &round{done: make(chan struct{})}
@@ -42,13 +44,13 @@ func (f *Fencer) Fence(ctx context.Context) (watch.Fence, error) {
 	f.mu.Unlock()
 	select {
 	case <-r.done:
-		return r.fence, r.err
+		return r.barrier, r.err
 	case <-ctx.Done():
-		return watch.Fence{}, ctx.Err()
+		return watch.Barrier{}, ctx.Err()
 	}
 }
 
-func (f *Fencer) rounds(ctx context.Context) {
+func (f *Barriers) rounds(ctx context.Context) {
 	for {
 		f.mu.Lock()
 		r := f.next
@@ -59,7 +61,7 @@ func (f *Fencer) rounds(ctx context.Context) {
 			return
 		}
 		f.mu.Unlock()
-		r.fence, r.err = f.take(ctx)
+		r.barrier, r.err = f.take(ctx)
 		close(r.done)
 	}
 }
