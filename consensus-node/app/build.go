@@ -127,9 +127,9 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		ElectionTicks: int(n.cfg.ElectionMs / n.cfg.HeartbeatMs),
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8 * propose.InFlightBytesMax, // package propose explains the factor
-		CommitHold:          commitHold, Expects: func() bool { return n.packer.Expects() }, Eager: n.eager(),
+		CommitDelay:         commitDelay, Expects: func() bool { return n.packer.Expects() }, Eager: n.eager(),
 		LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)), LogDiskBytes: n.cfg.logDiskBytes(),
-		Mark: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
+		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
 		Hooks: raftnode.Hooks{Snapshot: n.cfg.onSnapshot},
@@ -151,9 +151,9 @@ func logBytesMax(limit int64) uint64 {
 	return uint64(min(max(limit/16, least), most))
 }
 
-// commitHold is how long a commit notification to followers may be delayed: about the time between
+// commitDelay is how long a commit notification to followers may be delayed: about the time between
 // two writes of a single client.
-const commitHold = 5 * time.Millisecond
+const commitDelay = 5 * time.Millisecond
 
 // eager returns a function that reports whether this member needs commits without delay, because a
 // hub in its process has watchers. It returns nil if only the leader publishes.

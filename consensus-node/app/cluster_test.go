@@ -70,8 +70,8 @@ func newClusterWith(t *testing.T, set func(*Config), args ...string) []*member3 
 	return members
 }
 
-// patient gives calls so long that whoever is told in time is surely told sooner.
-func patient(cfg *Config) { cfg.requestTimeout = 25 * time.Second }
+// longTimeout gives calls so long that whoever is told in time is surely told sooner.
+func longTimeout(cfg *Config) { cfg.requestTimeout = 25 * time.Second }
 
 // readyCluster gives three nodes that are to be started, each with its listener.
 func readyCluster(t *testing.T, args ...string) ([]*member3, []net.Listener) {
@@ -157,10 +157,10 @@ func leaderOf(t *testing.T, members []*member3) *member3 {
 }
 
 // No two members commit to their databases at the same time, also after one has gone.
-func TestMembersCommitInTurns(t *testing.T) {
+func TestMembersCommitInStaggeredSlots(t *testing.T) {
 	t.Parallel()
 	members := newCluster(t, "--strict-reconfig-check=false") // with one away it refuses until all others are known to be well
-	turns := func(members []*member3) func() bool {
+	staggered := func(members []*member3) func() bool {
 		return func() bool {
 			seen := map[time.Duration]bool{}
 			for i := range members {
@@ -172,14 +172,14 @@ func TestMembersCommitInTurns(t *testing.T) {
 			return len(seen) == 0
 		}
 	}
-	require.Eventually(t, turns(members), 20*time.Second, 5*time.Millisecond)
+	require.Eventually(t, staggered(members), 20*time.Second, 5*time.Millisecond)
 	leader := leaderOf(t, members)
 	gone := slices.IndexFunc(members, func(m *member3) bool { return m != leader })
 	away := members[gone]
 	require.NoError(t, away.stop())
 	rest := slices.Delete(slices.Clone(members), gone, gone+1)
 	change[pb.MemberRemoveResponse](t, rest, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: away.node.memberID}))
-	require.Eventually(t, turns(rest), 20*time.Second, 5*time.Millisecond)
+	require.Eventually(t, staggered(rest), 20*time.Second, 5*time.Millisecond)
 }
 
 // put writes through whoever leads, and sends again what was surely not proposed.
@@ -343,9 +343,9 @@ func TestThreeNodesOutliveTheirLeader(t *testing.T) {
 }
 
 // A write that a leader took and could not commit is settled as soon as the next leader's log shows that it is lost.
-func TestALostWriteIsSaidToBeNotProposed(t *testing.T) {
+func TestALostWriteIsReportedAsNotProposed(t *testing.T) {
 	t.Parallel()
-	members := newClusterWith(t, patient, "--heartbeat-interval=100", "--election-timeout=1000")
+	members := newClusterWith(t, longTimeout, "--heartbeat-interval=100", "--election-timeout=1000")
 	put(t, members, "a")
 	awaitNames(t, members)
 	old := leaderOf(t, members)

@@ -41,7 +41,7 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 	require.NoError(t, node.disk.Store.Flush(t.Context()))
 	meta, err := node.disk.Store.Meta()
 	require.NoError(t, err)
-	mark := wal.SnapshotRecord{Index: meta.Index, Term: meta.Term, ConfState: meta.ConfState}
+	record := wal.SnapshotRecord{Index: meta.Index, Term: meta.Term, ConfState: meta.ConfState}
 	node.stop()
 	database, err := os.ReadFile(source.dir().DatabasePath())
 	require.NoError(t, err)
@@ -55,7 +55,7 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 			require.NoError(t, cfg.dir().Create(first))
 			log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 			require.NoError(t, err)
-			require.NoError(t, log.RecordSnapshot(mark))
+			require.NoError(t, log.RecordSnapshot(record))
 			require.NoError(t, log.Close())
 			require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
 			if dbSnapshot {

@@ -185,7 +185,7 @@ func TestMembersComeAndGo(t *testing.T) {
 }
 
 // A member that missed its own removal is told by the others, whatever it was asked to do meanwhile.
-func TestAMemberThatMissedItsRemovalIsTold(t *testing.T) {
+func TestAMemberThatMissedItsRemovalIsNotified(t *testing.T) {
 	t.Parallel()
 	members := newCluster(t)
 	put(t, members, "a")

@@ -152,8 +152,8 @@ func cutOff(m *member3, others []*member3) {
 
 // repeatedly cuts for longer than a look at the member list takes: a member that had just begun one makes peers of the others again.
 func repeatedly(cut func()) {
-	const look = 50 * time.Millisecond
-	for until := time.Now().Add(look); time.Now().Before(until); time.Sleep(time.Millisecond) {
+	const pollInterval = 50 * time.Millisecond
+	for until := time.Now().Add(pollInterval); time.Now().Before(until); time.Sleep(time.Millisecond) {
 		cut()
 	}
 }
@@ -170,7 +170,7 @@ func heal(t *testing.T, m *member3, others []*member3) {
 // they were, reads that waited are answered from the new state, and writes that raft took are settled as open.
 func TestSnapshotUnderARunningNode(t *testing.T) {
 	t.Parallel()
-	members := newClusterWith(t, patient, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
+	members := newClusterWith(t, longTimeout, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
 	put(t, members, "a")
 	awaitNames(t, members)
 	old := leaderOf(t, members)

@@ -21,7 +21,7 @@ import (
 func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 	t.Parallel()
 	source := testConfig(t, t.TempDir())
-	fill := func(value string) (dbSnapshot []byte, mark wal.SnapshotRecord) {
+	fill := func(value string) (dbSnapshot []byte, record wal.SnapshotRecord) {
 		node := runNode(t, source)
 		c := newCaller(t, node.direct)
 		for i := range 20 {
@@ -34,30 +34,30 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 		var data bytes.Buffer
 		_, err = opened.WriteTo(&data)
 		require.NoError(t, err)
-		mark = wal.SnapshotRecord{Index: opened.Index, Term: opened.Term, ConfState: opened.ConfState}
+		record = wal.SnapshotRecord{Index: opened.Index, Term: opened.Term, ConfState: opened.ConfState}
 		opened.Close()
 		node.stop()
-		return data.Bytes(), mark
+		return data.Bytes(), record
 	}
 	fill("old")
 	early := t.TempDir()
 	require.NoError(t, os.CopyFS(early, os.DirFS(source.DataDir)))
-	dbSnapshot, mark := fill("new")
+	dbSnapshot, record := fill("new")
 	seen := history{}
 	seen.read(t, vfs.OS{}, source.dir().LogDir())
 	before := history{}
 	before.read(t, vfs.OS{}, filepath.Join(early, "member", "log"))
-	require.Greater(t, mark.Index, uint64(len(before)))
+	require.Greater(t, record.Index, uint64(len(before)))
 
 	received := func(t *testing.T, cfg *Config) {
 		t.Helper()
-		require.NoError(t, os.WriteFile(raftnode.IncomingSnapshot(cfg.dir().SnapDir(), mark.Index), dbSnapshot, 0o600))
+		require.NoError(t, os.WriteFile(raftnode.IncomingSnapshot(cfg.dir().SnapDir(), record.Index), dbSnapshot, 0o600))
 	}
 	marked := func(t *testing.T, cfg *Config) {
 		t.Helper()
 		log, _, err := wal.Open(vfs.OS{}, cfg.dir().LogDir(), wal.Options{SegmentBytes: cfg.logSegmentBytes})
 		require.NoError(t, err)
-		require.NoError(t, log.RecordSnapshot(mark))
+		require.NoError(t, log.RecordSnapshot(record))
 		require.NoError(t, log.Close())
 	}
 	renamed := func(t *testing.T, cfg *Config) {
@@ -77,8 +77,8 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 	}{
 		"partly received":                    {[]func(*testing.T, *Config){partial}, uint64(len(before)), ""},
 		"received":                           {[]func(*testing.T, *Config){received}, uint64(len(before)), ""},
-		"marked":                             {[]func(*testing.T, *Config){received, marked}, mark.Index, ""},
-		"renamed":                            {[]func(*testing.T, *Config){marked, renamed}, mark.Index, ""},
+		"marked":                             {[]func(*testing.T, *Config){received, marked}, record.Index, ""},
+		"renamed":                            {[]func(*testing.T, *Config){marked, renamed}, record.Index, ""},
 		"an image that is lost":              {[]func(*testing.T, *Config){marked}, 0, "the database ends before the log begins"},
 		"a database beyond the log, no mark": {[]func(*testing.T, *Config){renamed}, 0, "the database is ahead of the log"},
 	} {

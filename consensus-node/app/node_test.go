@@ -404,7 +404,7 @@ func TestCompactionIsPhysicalOnRequest(t *testing.T) {
 }
 
 // A physical compaction of what is compacted already fails, and as in etcd not before the compaction that is under way is done.
-func TestARefusedPhysicalCompactionWaitsForTheOneUnderWay(t *testing.T) {
+func TestARefusedPhysicalCompactionWaitsForTheOneInProgress(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, testConfig(t, t.TempDir(), "--compaction-batch-limit=1", "--compaction-sleep-interval=10ms"))
 	c := newCaller(t, node.direct)

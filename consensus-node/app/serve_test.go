@@ -229,7 +229,7 @@ func TestMemberServices(t *testing.T) {
 func TestAStreamEndsWithCallsInFlight(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t, t.TempDir())
-	patient(cfg)
+	longTimeout(cfg)
 	node := runNode(t, cfg)
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := consensusv1.NewConsensusClient(node.direct).Calls(ctx)

@@ -14,7 +14,7 @@ import (
 
 // A lease-service that ended with the leader, as in a standalone process, is removed after the removal time: the next leader does not begin
 // to count when it is elected. Nor does it remove the instance any earlier than its last confirmed heartbeat allows.
-func TestAnHeirCountsFromTheLastThatWasConfirmed(t *testing.T) {
+func TestANewLeaderCountsFromTheLastConfirmation(t *testing.T) {
 	t.Parallel()
 	// One that counted from its election would never be that quick; one that is right may be slow once, on a busy machine.
 	least := inheritance(t)

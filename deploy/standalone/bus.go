@@ -40,13 +40,13 @@ func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 	}
 	// Only this process may publish, because its services trust the messages they receive. External
 	// clients connect without a password and can only subscribe.
-	speaker := &server.User{Username: program, Password: rand.Text()}
+	publisher := &server.User{Username: program, Password: rand.Text()}
 	listener := &server.User{
 		Username: "outsider", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{">"}}},
 	}
 	nats, err := server.NewServer(&server.Options{
 		ServerName: program, Host: host, Port: port, NoSigs: true, NoLog: true,
-		Users: []*server.User{speaker, listener}, NoAuthUser: listener.Username,
+		Users: []*server.User{publisher, listener}, NoAuthUser: listener.Username,
 		// A slow subscriber loses messages instead of stalling the publishing node.
 		NoFastProducerStall: true,
 	})
@@ -59,7 +59,7 @@ func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
 		nats.Shutdown()
 		return nil, failure.New(failure.Config, fmt.Sprintf("cannot listen on --bus-listen %s: free the port or choose another", listen))
 	}
-	address := url.URL{Scheme: "nats", User: url.UserPassword(speaker.Username, speaker.Password), Host: nats.Addr().String()}
+	address := url.URL{Scheme: "nats", User: url.UserPassword(publisher.Username, publisher.Password), Host: nats.Addr().String()}
 	return &processBus{nats: nats, url: address.String(), logger: logger}, nil
 }
 

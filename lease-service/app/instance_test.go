@@ -63,11 +63,11 @@ func TestLifeOfALease(t *testing.T) {
 		require.EqualValues(t, 5, answer.GetTtlS())
 		require.Positive(t, answer.GetRevision())
 		time.Sleep(1500 * time.Millisecond)
-		rest, err := i.keeper.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{7, 8}})
+		remaining, err := i.client.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{7, 8}})
 		require.NoError(t, err)
-		require.Equal(t, renewed, rest.GetRemaining()[0].GetOutcome())
-		require.EqualValues(t, 3, rest.GetRemaining()[0].GetRemainingTtlS(), "cut off as etcd does")
-		require.Equal(t, notFound, rest.GetRemaining()[1].GetOutcome())
+		require.Equal(t, renewed, remaining.GetRemaining()[0].GetOutcome())
+		require.EqualValues(t, 3, remaining.GetRemaining()[0].GetRemainingTtlS(), "cut off as etcd does")
+		require.Equal(t, notFound, remaining.GetRemaining()[1].GetOutcome())
 		expires(t, r, 7, sent.Add(5*time.Second), sent.Add(7*time.Second))
 		until(t, time.Second, "lease known to be gone", func() bool { return i.keepAlive(7).GetOutcome() == notFound })
 	})
@@ -171,7 +171,7 @@ func TestLeaveHandsOverAtOnce(t *testing.T) {
 		a.stop()
 		require.Equal(t, epoch+1, r.node.epoch())
 		until(t, 500*time.Millisecond, "b has it", func() bool {
-			verdict, err := b.keeper.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{id}})
+			verdict, err := b.client.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{id}})
 			require.NoError(t, err)
 			return verdict.GetRemaining()[0].GetOutcome() == renewed
 		})
@@ -200,9 +200,9 @@ func gapsAreRepaired(t *testing.T, r *rig, forgetful bool) {
 	time.Sleep(time.Millisecond) // direct streams leave it out
 	r.node.set(func(f *faults) { f.deaf, f.silent = false, false })
 	until(t, time.Second, "table repaired", func() bool {
-		rest, err := i.keeper.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{10}})
+		remaining, err := i.client.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{10}})
 		require.NoError(t, err)
-		return rest.GetRemaining()[0].GetOutcome() == renewed
+		return remaining.GetRemaining()[0].GetOutcome() == renewed
 	})
 	_, before, _ := r.node.count()
 	for id := int64(1); id <= 10; id++ {
@@ -354,25 +354,25 @@ func TestStop(t *testing.T) {
 		i := r.start("a")
 		r.node.grant(7, 60)
 		until(t, time.Second, "lease known", func() bool { return i.keepAlive(7).GetOutcome() == renewed })
-		require.Equal(t, done, i.tell(stop, 7, 1))
+		require.Equal(t, done, i.notify(stop, 7, 1))
 		require.Equal(t, unavailable, i.keepAlive(7).GetOutcome())
 		r.node.revoke(7)
 		until(t, time.Second, "gone", func() bool { return i.keepAlive(7).GetOutcome() == notFound })
 
 		r.node.grant(8, 60)
-		require.Equal(t, done, i.tell(stop, 8, 2))
+		require.Equal(t, done, i.notify(stop, 8, 2))
 		require.Equal(t, unavailable, i.keepAlive(8).GetOutcome())
 		until(t, 12*time.Second, "goes on", func() bool { return i.keepAlive(8).GetOutcome() == renewed })
 
-		require.Equal(t, done, i.tell(stop, 8, 3))
-		require.Equal(t, done, i.tell(resume, 8, 3))
+		require.Equal(t, done, i.notify(stop, 8, 3))
+		require.Equal(t, done, i.notify(resume, 8, 3))
 		sent := time.Now()
 		require.Equal(t, renewed, i.keepAlive(8).GetOutcome())
 		require.Less(t, time.Since(sent), 200*time.Millisecond, "the proxy said that the revoke came to nothing")
 
 		r.node.set(func(f *faults) { f.majority = true })
 		time.Sleep(removal)
-		require.Equal(t, unavailable, i.tell(stop, 8, 4), "who has no right does not know who has")
+		require.Equal(t, unavailable, i.notify(stop, 8, 4), "who has no right does not know who has")
 	})
 }
 
@@ -410,7 +410,7 @@ func TestAStopEndsWithItsLease(t *testing.T) {
 		until(t, 100*time.Millisecond, "renewed", func() bool { return i.keepAlive(7).GetOutcome() == renewed })
 
 		// A revoke that is lost, and of which nothing more is heard, makes the lease live no longer.
-		require.Equal(t, done, i.tell(stop, 7, 3))
+		require.Equal(t, done, i.notify(stop, 7, 3))
 		stopped := time.Now()
 		time.Sleep(2200 * time.Millisecond)
 		at, _ := r.node.gone(7)
@@ -421,13 +421,13 @@ func TestAStopEndsWithItsLease(t *testing.T) {
 }
 
 // A revoke that a gap in the feed hides has ended its stop all the same: the lease that is granted next is renewed at once.
-func TestGapEndsStops(t *testing.T) {
+func TestGapEndsRenewalBlocks(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
 		i := r.start("a")
 		r.node.grant(7, 60)
 		r.node.grant(8, 60)
-		require.Equal(t, done, i.tell(stop, 7, 1))
-		require.Equal(t, done, i.tell(stop, 8, 2))
+		require.Equal(t, done, i.notify(stop, 7, 1))
+		require.Equal(t, done, i.notify(stop, 8, 2))
 		r.node.set(func(f *faults) { f.deaf = true })
 		r.node.revoke(7)
 		r.node.revoke(8)
@@ -445,7 +445,7 @@ func TestStopOfNoLease(t *testing.T) {
 	overBoth(t, func(t *testing.T, r *rig) {
 		i := r.start("a")
 		refused := func(id int64) {
-			require.Equal(t, notFound, i.tell(stop, id, uint64(id)))
+			require.Equal(t, notFound, i.notify(stop, id, uint64(id)))
 			r.node.grant(id, 60)
 			until(t, time.Second, "renewed", func() bool { return i.keepAlive(id).GetOutcome() == renewed })
 		}
@@ -457,30 +457,30 @@ func TestStopOfNoLease(t *testing.T) {
 		// One that the feed has not told of yet exists, and is stopped.
 		r.node.set(func(f *faults) { f.deaf, f.silent = true, true })
 		r.node.grant(8, 60)
-		require.Equal(t, done, i.tell(stop, 8, 8))
+		require.Equal(t, done, i.notify(stop, 8, 8))
 		r.node.set(func(f *faults) { f.deaf, f.silent = false, false })
 		until(t, time.Second, "lease known", func() bool {
-			rest, err := i.keeper.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{8}})
-			return err == nil && rest.GetRemaining()[0].GetOutcome() == renewed
+			remaining, err := i.client.Remaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{8}})
+			return err == nil && remaining.GetRemaining()[0].GetOutcome() == renewed
 		})
 		require.Equal(t, unavailable, i.keepAlive(8).GetOutcome())
 
 		// Without the proof nothing is said: it may exist.
 		r.node.set(func(f *faults) { f.majority = true })
-		require.Equal(t, unavailable, i.tell(stop, 9, 9))
+		require.Equal(t, unavailable, i.notify(stop, 9, 9))
 	})
 }
 
 // The rest of a long lease that nobody renews is recorded every five minutes: whoever owns it next counts that, and not the whole TTL
 // again. A keepalive is acknowledged after the record is cleared, and then the full TTL counts.
-func TestRestsAreRecorded(t *testing.T) {
+func TestCheckpointsAreRecorded(t *testing.T) {
 	overBoth(t, func(t *testing.T, r *rig) {
 		const ttl, renews = 1500, 8
 		a := r.start("a")
 		r.node.grant(7, ttl)
 		r.node.grant(renews, ttl)
 		granted := time.Now()
-		rest := func(id int64) int64 {
+		remaining := func(id int64) int64 {
 			r.node.mu.Lock()
 			defer r.node.mu.Unlock()
 			return r.node.leases[id].GetRemainingTtlS()
@@ -488,19 +488,19 @@ func TestRestsAreRecorded(t *testing.T) {
 		for range 7 {
 			time.Sleep(2 * time.Minute)
 			require.Equal(t, renewed, a.keepAlive(renews).GetOutcome())
-			require.Zero(t, rest(renews), "what is renewed costs the consensus tier nothing")
+			require.Zero(t, remaining(renews), "what is renewed costs the consensus tier nothing")
 		}
-		require.InDelta(t, ttl-10*60, rest(7), 5, "after ten minutes, the second record")
-		require.GreaterOrEqual(t, rest(7), int64(ttl)-600)
+		require.InDelta(t, ttl-10*60, remaining(7), 5, "after ten minutes, the second record")
+		require.GreaterOrEqual(t, remaining(7), int64(ttl)-600)
 
 		a.stop()
 		b := r.start("b")
 		expires(t, r, 7, granted.Add(ttl*time.Second), granted.Add((ttl+300+10)*time.Second))
 
 		last := time.Now()
-		until(t, 6*time.Minute, "recorded", func() bool { return rest(renews) > 0 })
+		until(t, 6*time.Minute, "recorded", func() bool { return remaining(renews) > 0 })
 		require.Equal(t, renewed, b.keepAlive(renews).GetOutcome())
-		require.Zero(t, rest(renews))
+		require.Zero(t, remaining(renews))
 		renewedAt := time.Now()
 		b.stop()
 		r.start("c")

@@ -175,22 +175,22 @@ func (n *node) remove(id int64, expired bool) {
 	n.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Revoked{Revoked: &feedv1.LeaseRevoked{Ids: []int64{id}, Expired: expired}}})
 }
 
-func (n *node) checkpoint(id, rest int64) {
+func (n *node) checkpoint(id, remaining int64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mark(id, rest, uint64(len(n.changes)))
+	n.setCheckpoint(id, remaining, uint64(len(n.changes)))
 }
 
-// mark records a rest that was reckoned as of a sequence, or clears it.
-func (n *node) mark(id, rest int64, decided uint64) {
+// setCheckpoint records a rest that was reckoned as of a sequence, or clears it.
+func (n *node) setCheckpoint(id, remaining int64, decided uint64) {
 	lease := n.leases[id]
-	if lease == nil || rest > 0 && max(lease.GetGrantedSequence(), n.marked[id]) > decided {
+	if lease == nil || remaining > 0 && max(lease.GetGrantedSequence(), n.marked[id]) > decided {
 		return
 	}
 	n.leases[id] = &consensusv1.LeaseEntry{
-		Id: id, TtlS: lease.GetTtlS(), RemainingTtlS: rest, GrantedSequence: lease.GetGrantedSequence(),
+		Id: id, TtlS: lease.GetTtlS(), RemainingTtlS: remaining, GrantedSequence: lease.GetGrantedSequence(),
 	}
-	n.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Checkpoint{Checkpoint: &feedv1.LeaseCheckpoint{Id: id, RemainingTtlS: rest}}})
+	n.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Checkpoint{Checkpoint: &feedv1.LeaseCheckpoint{Id: id, RemainingTtlS: remaining}}})
 	n.marked[id] = uint64(len(n.changes))
 }
 
@@ -206,17 +206,17 @@ func (n *node) late() {
 	defer n.mu.Unlock()
 	n.faults.records = false
 	for _, request := range n.records {
-		n.marks(request)
+		n.setCheckpoints(request)
 	}
 }
 
-// marks carries out a call if its speaker is of the present view.
-func (n *node) marks(request *consensusv1.CheckpointLeasesRequest) {
+// setCheckpoints carries out a call if its speaker is of the present view.
+func (n *node) setCheckpoints(request *consensusv1.CheckpointLeasesRequest) {
 	if request.GetEpoch() != n.view.GetEpoch() {
 		return
 	}
 	for _, c := range request.GetCheckpoints() {
-		n.mark(c.GetId(), c.GetRemainingTtlS(), request.GetDecidedSequence())
+		n.setCheckpoint(c.GetId(), c.GetRemainingTtlS(), request.GetDecidedSequence())
 	}
 }
 
@@ -478,7 +478,7 @@ func (n *node) CheckpointLeases(ctx context.Context, request *consensusv1.Checkp
 		n.records = append(n.records, request)
 		return nil, status.Error(codes.Unavailable, "held up")
 	}
-	n.marks(request)
+	n.setCheckpoints(request)
 	return &consensusv1.CheckpointLeasesResponse{Sequence: uint64(len(n.changes))}, nil
 }
 

@@ -113,7 +113,7 @@ func (link) Close() error { return nil }
 type instance struct {
 	t        *testing.T
 	instance *app.Instance
-	keeper   leasev1.KeeperClient
+	client   leasev1.KeeperClient
 	cut      atomic.Bool
 	second   still // the connection to the node's second address
 	stop     func()
@@ -161,7 +161,7 @@ func (r *rig) launch(name string, cut bool) *instance {
 	require.NoError(r.t, err)
 	served := direct.New(fmt.Sprintf("%s-%d", name, r.starts))
 	i.instance.Register(served)
-	i.keeper = leasev1.NewKeeperClient(served)
+	i.client = leasev1.NewKeeperClient(served)
 	r.served.Store(name+":1", served)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.t.Context()))
 	ended := make(chan error, 1)
@@ -213,8 +213,8 @@ func (i *instance) keepAlives(leases ...int64) []*leasev1.KeepAliveAnswer {
 	return i.ask(asked...)
 }
 
-// tell tells of a client's revoke.
-func (i *instance) tell(ask leasev1.Ask, lease int64, ticket uint64) leasev1.Outcome {
+// notify tells of a client's revoke.
+func (i *instance) notify(ask leasev1.Ask, lease int64, ticket uint64) leasev1.Outcome {
 	i.t.Helper()
 	return i.ask(&leasev1.KeepAlive{Id: 1, Lease: lease, Ask: ask, Ticket: ticket})[0].GetOutcome()
 }
@@ -230,9 +230,9 @@ func (i *instance) askFor(other string, asked ...*leasev1.KeepAlive) []*leasev1.
 	i.t.Helper()
 	ctx, cancel := context.WithCancel(i.t.Context())
 	defer cancel()
-	open := i.keeper.KeepAlives
+	open := i.client.KeepAlives
 	if other != "" {
-		open = i.keeper.PassKeepAlives
+		open = i.client.PassKeepAlives
 	}
 	stream, err := open(ctx)
 	require.NoError(i.t, err)

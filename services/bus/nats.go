@@ -200,13 +200,13 @@ func (b *natsBus) options(name string) []nats.Option {
 }
 
 func (b *natsBus) connected(c *nats.Conn) {
-	before := b.turn(c)
+	before := b.setConnection(c)
 	b.logger.Info("bus connected", "server", c.ConnectedAddr()) // not the URL: nats.go masks a password in it, but not a token
 	notify(before, Reconnect)
 }
 
 func (b *natsBus) disconnected(_ *nats.Conn, err error) {
-	before := b.turn(nil)
+	before := b.setConnection(nil)
 	b.logger.Warn("bus disconnected", "error", err)
 	notify(before, Disconnect)
 }
@@ -217,10 +217,10 @@ func (b *natsBus) unreached(_ *nats.Conn, err error) {
 	b.warn("unreached", "NATS cannot be reached", err)
 }
 
-// turn records that c is connected, or that the connection is down if c is nil. It returns the
+// setConnection records that c is connected, or that the connection is down if c is nil. It returns the
 // existing subscriptions, which are the only ones with a gap: a subscription made after Connected
 // reports true has missed nothing.
-func (b *natsBus) turn(c *nats.Conn) []*natsSubscription {
+func (b *natsBus) setConnection(c *nats.Conn) []*natsSubscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := b.currentLocked()

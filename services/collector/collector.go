@@ -27,10 +27,10 @@ func Pace(headroomMax uint64) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	p := &pacer{budget: budget{headroomMax: max(headroomMax, headroomMin), room: headroomMin}, percent: percentDefault}
-	p.last = p.look()
+	p := &pacer{budget: budget{headroomMax: max(headroomMax, headroomMin), headroom: headroomMin}, percent: percentDefault}
+	p.last = p.sample()
 	p.next()
-	go settle(&rest{})
+	go settle(&idleTracker{})
 }
 
 // percentDefault is Go's default GOGC.
@@ -40,22 +40,22 @@ const percentDefault = 100
 type pacer struct {
 	budget
 	percent int
-	last    look // sample at the last evaluation
+	last    sample // sample at the last evaluation
 }
 
-// look is a sample of the runtime's metrics.
-type look struct {
+// sample is a sample of the runtime's metrics.
+type sample struct {
 	at          time.Time
 	live        uint64  // bytes that survived the last collection
 	gcS, otherS float64 // cumulative CPU seconds of garbage collection and of user code
 }
 
-// mark is an unreferenced object whose cleanup signals that a collection has run.
-type mark struct{ _ *mark }
+// sentinel is an unreferenced object whose cleanup signals that a collection has run.
+type sentinel struct{ _ *sentinel }
 
 func (p *pacer) next() {
-	runtime.AddCleanup(&mark{}, func(p *pacer) {
-		now := p.look()
+	runtime.AddCleanup(&sentinel{}, func(p *pacer) {
+		now := p.sample()
 		if p.after(now.at.Sub(p.last.at), now.live, now.gcS-p.last.gcS, now.otherS-p.last.otherS) {
 			p.last = now
 		}
@@ -64,17 +64,17 @@ func (p *pacer) next() {
 	}, p)
 }
 
-func (p *pacer) look() look {
+func (p *pacer) sample() sample {
 	const live, gc, other = "/gc/heap/live:bytes", "/cpu/classes/gc/total:cpu-seconds", "/cpu/classes/user:cpu-seconds"
 	samples := []metrics.Sample{{Name: live}, {Name: gc}, {Name: other}}
 	metrics.Read(samples)
-	return look{at: time.Now(), live: samples[0].Value.Uint64(), gcS: samples[1].Value.Float64(), otherS: samples[2].Value.Float64()}
+	return sample{at: time.Now(), live: samples[0].Value.Uint64(), gcS: samples[1].Value.Float64(), otherS: samples[2].Value.Float64()}
 }
 
 // adjust updates GOGC only if it is off by more than an eighth, because each update briefly stops
 // the world.
 func (p *pacer) adjust(live uint64) {
-	wanted := percent(p.room, live)
+	wanted := percent(p.headroom, live)
 	if off := wanted - p.percent; off > p.percent/8 || -off > p.percent/8 {
 		p.percent = wanted
 		debug.SetGCPercent(wanted)
@@ -92,7 +92,7 @@ const (
 )
 
 // budget is the current and the maximum heap headroom, in bytes.
-type budget struct{ room, headroomMax uint64 }
+type budget struct{ headroom, headroomMax uint64 }
 
 // after updates the headroom from the CPU seconds that garbage collection (gcS) and user code
 // (otherS) took during passed, and from the live heap in bytes. It reports whether the interval was
@@ -103,11 +103,11 @@ func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) b
 	case passed < long && gcS+otherS < judgedS:
 		return false
 	case passed >= long && gcS < passed.Seconds()/(2*shareOfTime), gcS < allowed/2:
-		b.room = b.room / 5 * 4
+		b.headroom = b.headroom / 5 * 4
 	case gcS > allowed:
-		b.room = b.room / 4 * 5
+		b.headroom = b.headroom / 4 * 5
 	}
-	b.room = max(min(b.room, max(b.headroomMax, live)), headroomMin, live*percentMin/100)
+	b.headroom = max(min(b.headroom, max(b.headroomMax, live)), headroomMin, live*percentMin/100)
 	return true
 }
 
@@ -123,15 +123,15 @@ const (
 	idleShare = 8
 )
 
-// rest detects an idle process from periodic samples of its total allocation.
-type rest struct {
+// idleTracker detects an idle process from periodic samples of its total allocation.
+type idleTracker struct {
 	last, given uint64 // total bytes allocated at the last sample and at the last release
 	quiet       int
 }
 
 // come records a sample and reports whether to release memory now. live is the size of the live
 // heap.
-func (r *rest) come(allocated, live uint64) bool {
+func (r *idleTracker) come(allocated, live uint64) bool {
 	if allocated-r.last > quietBytes {
 		r.quiet = 0
 	} else {
@@ -145,7 +145,7 @@ func (r *rest) come(allocated, live uint64) bool {
 	return true
 }
 
-func settle(r *rest) {
+func settle(r *idleTracker) {
 	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	for range time.Tick(checkInterval) {
 		metrics.Read(samples)
@@ -158,9 +158,9 @@ func settle(r *rest) {
 // heapMinPerPercent is the runtime's minimum heap goal, in bytes per percent of GOGC.
 const heapMinPerPercent = 4 << 20 / 100
 
-// percent returns the GOGC value that lets the heap grow by room bytes. The runtime's heap goal is
+// percent returns the GOGC value that lets the heap grow by headroom bytes. The runtime's heap goal is
 // the larger of proportional growth and a minimum heap that also scales with GOGC, so percent
 // considers both.
-func percent(room, live uint64) int {
-	return int(min(100*room/max(live, 1), (live+room)/heapMinPerPercent))
+func percent(headroom, live uint64) int {
+	return int(min(100*headroom/max(live, 1), (live+headroom)/heapMinPerPercent))
 }

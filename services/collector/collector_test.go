@@ -21,12 +21,12 @@ func TestPercent(t *testing.T) {
 }
 
 // While collections cost much the room grows to its bound, and while they cost little it shrinks to the least.
-func TestRoomFollowsWhatCollectionsCost(t *testing.T) {
-	b := budget{room: headroomMin, headroomMax: 100 * mib}
+func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
+	b := budget{headroom: headroomMin, headroomMax: 100 * mib}
 	live := uint64(10 * mib)
 	after := func(passed time.Duration, gcS, otherS float64) int {
 		require.True(t, b.after(passed, live, gcS, otherS))
-		return int(b.room)
+		return int(b.headroom)
 	}
 	dear := func() int { return after(time.Second, 0.040, 0.160) }
 	cheap := func() int { return after(time.Second, 0.002, 0.198) }
@@ -72,29 +72,29 @@ func TestPaceFollowsWhatIsInUse(t *testing.T) {
 }
 
 // Memory goes back once after each time of work, when it is over.
-func TestRestComesAfterWork(t *testing.T) {
-	r := &rest{}
+func TestIdleComesAfterWork(t *testing.T) {
+	r := &idleTracker{}
 	allocated, live := uint64(0), uint64(mib)
-	look := func(more uint64) bool {
+	sample := func(more uint64) bool {
 		allocated += more
 		return r.come(allocated, live)
 	}
-	require.False(t, look(mib/2))
-	require.False(t, look(0))
-	require.False(t, look(0), "too little to be worth it")
+	require.False(t, sample(mib/2))
+	require.False(t, sample(0))
+	require.False(t, sample(0), "too little to be worth it")
 	for range 5 {
-		require.False(t, look(50*mib), "busy")
+		require.False(t, sample(50*mib), "busy")
 	}
-	require.False(t, look(mib/4))
-	require.True(t, look(mib/4))
+	require.False(t, sample(mib/4))
+	require.True(t, sample(mib/4))
 	for range 3 {
-		require.False(t, look(mib/4))
+		require.False(t, sample(mib/4))
 	}
-	require.True(t, look(mib/4), "little by little it is worth it again")
+	require.True(t, sample(mib/4), "little by little it is worth it again")
 	live = 400 * mib
 	for range 49 {
-		require.False(t, look(mib), "to look through a large heap takes long")
+		require.False(t, sample(mib), "to look through a large heap takes long")
 	}
-	require.True(t, look(mib))
-	require.False(t, look(100*mib))
+	require.True(t, sample(mib))
+	require.False(t, sample(100*mib))
 }

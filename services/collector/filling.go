@@ -28,11 +28,11 @@ func Filling(bytes int64) (done func()) {
 		return func() {}
 	}
 	bytes = min(bytes, fillingMax)
-	// Go allocates from the lowest free addresses, so it reuses the pages of room once they are
+	// Go allocates from the lowest free addresses, so it reuses the pages of headroom once they are
 	// freed.
-	room, ballast := make([]byte, bytes), make([]byte, min(2*bytes, fillingMax))
-	small := inHugePages(room)
-	room = nil //nolint:wastedassign,ineffassign // lets the collection below free it
+	headroom, ballast := make([]byte, bytes), make([]byte, min(2*bytes, fillingMax))
+	small := inHugePages(headroom)
+	headroom = nil //nolint:wastedassign,ineffassign // lets the collection below free it
 	runtime.GC()
 	return func() {
 		small()

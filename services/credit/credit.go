@@ -75,7 +75,7 @@ type Lane[T any] struct {
 	nudged     bool   // Nudge was called since the last batch
 	closed     bool
 	wake       chan struct{} // capacity 1; wakes Next
-	room       chan struct{} // closed when items leave the queue; nil if there are no waiters
+	freed      chan struct{} // closed when items leave the queue; nil if there are no waiters
 }
 
 // NewLane returns an empty Lane. size returns the size of an item in bytes.
@@ -113,16 +113,16 @@ func (l *Lane[T]) PutLater(ctx context.Context, timeout time.Duration, item T) e
 	defer timer.Stop()
 	for {
 		l.mu.Lock()
-		if l.room == nil {
-			l.room = make(chan struct{})
+		if l.freed == nil {
+			l.freed = make(chan struct{})
 		}
-		room := l.room
+		freed := l.freed
 		l.mu.Unlock()
 		if err := l.Put(item); !errors.Is(err, ErrFull) {
 			return err
 		}
 		select {
-		case <-room:
+		case <-freed:
 			timer.Reset(timeout)
 		case <-timer.C:
 			return ErrFull
@@ -134,11 +134,11 @@ func (l *Lane[T]) PutLater(ctx context.Context, timeout time.Duration, item T) e
 
 // Taken records the peer's cumulative acknowledgement. It ignores a value that is stale or exceeds
 // the number of batches sent.
-func (l *Lane[T]) Taken(mark uint64) {
+func (l *Lane[T]) Taken(ack uint64) {
 	l.mu.Lock()
-	ok := mark > l.taken && mark <= l.sent
+	ok := ack > l.taken && ack <= l.sent
 	if ok {
-		l.taken = mark
+		l.taken = ack
 	}
 	ready := ok && len(l.queue) > 0
 	l.mu.Unlock()
@@ -239,9 +239,9 @@ func (l *Lane[T]) cut() []T {
 
 // signalCapacity wakes the goroutines blocked in PutLater. The caller holds the lock.
 func (l *Lane[T]) signalCapacity() {
-	if l.room != nil {
-		close(l.room)
-		l.room = nil
+	if l.freed != nil {
+		close(l.freed)
+		l.freed = nil
 	}
 }
 

@@ -105,7 +105,7 @@ func TestQueueIsBounded(t *testing.T) {
 }
 
 // Small items pass the bound of bytes, and not that of items.
-func TestSmallItemsFindRoomBesideLargeOnes(t *testing.T) {
+func TestSmallItemsFindCapacityBesideLargeOnes(t *testing.T) {
 	narrow := limits
 	narrow.SmallBytes = 2
 	l := credit.NewLane(narrow, func(s string) int { return len(s) })
@@ -116,7 +116,7 @@ func TestSmallItemsFindRoomBesideLargeOnes(t *testing.T) {
 }
 
 // A mark rides on a batch; it is worth a message of its own only when the other side may be out of credit.
-func TestMarksRideOrGoAloneWhenDue(t *testing.T) {
+func TestAcksRideOrGoAloneWhenDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLane()
 		l.Received()
@@ -162,7 +162,7 @@ func TestNudge(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-func TestFalseMarksGiveNoCredit(t *testing.T) {
+func TestFalseAcksGiveNoCredit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLane()
 		put(t, l, "a")

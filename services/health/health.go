@@ -2,7 +2,7 @@
 // host. Container runtimes check health by a command's exit code, and images that hold only a
 // static binary have no shell or curl.
 //
-// Requests use plain HTTP/1, ignore proxy environment variables and time out after Patience. The
+// Requests use plain HTTP/1, ignore proxy environment variables and time out after Timeout. The
 // package does not depend on any service.
 package health
 
@@ -22,9 +22,14 @@ import (
 // Command is the first argument that runs a health check instead of the service.
 const Command = "health"
 
-// Patience is the timeout of one health check. It is shorter than the timeouts commonly configured
+// Timeout is the timeout of one health check. It is shorter than the timeouts commonly configured
 // in container runtimes.
-const Patience = 4 * time.Second
+const Timeout = 4 * time.Second
+
+// Patience is the former name of Timeout.
+//
+// Deprecated: Use Timeout.
+const Patience = Timeout
 
 // answerBytesMax limits how much of a response is printed.
 const answerBytesMax = 4 << 10
@@ -58,14 +63,14 @@ func Own(ctx context.Context, out io.Writer, flag string, addresses []string) er
 }
 
 // Ask fetches the URL and writes the response body to out. A status other than 200, or no response
-// within Patience, is an error of kind failure.Unavailable. An invalid URL is an error of kind
+// within Timeout, is an error of kind failure.Unavailable. An invalid URL is an error of kind
 // failure.Config.
 func Ask(ctx context.Context, out io.Writer, address string) error {
 	parsed, err := url.Parse(address)
 	if err != nil || parsed.Scheme != "http" || parsed.Host == "" {
 		return failure.New(failure.Config, fmt.Sprintf("invalid health check URL %q: use http://host:port/path", address))
 	}
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, http.NoBody)
 	if err != nil {

@@ -28,31 +28,36 @@ import (
 )
 
 var (
-	// ErrForced is the error with which a service exits after its cluster was recreated.
-	ErrForced = errors.New("the cluster was recreated with --force-new-cluster, and this process may hold changes that were lost: restart it")
-	// ErrOther is returned by calls and streams to a node of another generation.
-	ErrOther = status.Error(codes.Unavailable, "lineage: node belongs to a different cluster generation (--force-new-cluster was used)")
+	// ErrClusterRecreated is the error with which a service exits after its cluster was recreated.
+	ErrClusterRecreated = errors.New("the cluster was recreated with --force-new-cluster, and this process may hold changes that were lost: restart it")
+	// ErrOtherGeneration is returned by calls and streams to a node of another generation.
+	ErrOtherGeneration = status.Error(codes.Unavailable, "lineage: node belongs to a different cluster generation (--force-new-cluster was used)")
+
+	// Deprecated: Use ErrClusterRecreated, which is the same error.
+	ErrForced = ErrClusterRecreated
+	// Deprecated: Use ErrOtherGeneration, which is the same error.
+	ErrOther = ErrOtherGeneration
 )
 
 // Guard pins the first cluster generation that it sees. It is safe for concurrent use.
 type Guard struct {
-	log    *slog.Logger
-	forced chan struct{} // capacity 1
+	log       *slog.Logger
+	recreated chan struct{} // capacity 1
 
-	mu        sync.Mutex
-	clusterID uint64 // 0 until the first topology with members
-	lineage   uint64
+	mu         sync.Mutex
+	clusterID  uint64 // 0 until the first topology with members
+	generation uint64
 }
 
 // NewGuard returns a Guard that has not yet seen a generation.
-func NewGuard(log *slog.Logger) *Guard { return &Guard{log: log, forced: make(chan struct{}, 1)} }
+func NewGuard(log *slog.Logger) *Guard { return &Guard{log: log, recreated: make(chan struct{}, 1)} }
 
-// Part returns a lifecycle.Part that fails with ErrForced when the Guard sees a later generation.
+// Part returns a lifecycle.Part that fails with ErrClusterRecreated when the Guard sees a later generation.
 func (g *Guard) Part() lifecycle.Part {
 	return lifecycle.Part{Name: "lineage", Run: func(ctx context.Context) error {
 		select {
-		case <-g.forced:
-			return ErrForced
+		case <-g.recreated:
+			return ErrClusterRecreated
 		case <-ctx.Done():
 			return nil
 		}
@@ -61,7 +66,7 @@ func (g *Guard) Part() lifecycle.Part {
 
 // DialOptions returns the options for one connection to a node. They let the Guard check each
 // topology before the service receives it. After a topology is rejected, all calls except Join fail
-// with ErrOther until one is accepted. A service in the same process as its node does not need
+// with ErrOtherGeneration until one is accepted. A service in the same process as its node does not need
 // them, because it exits with the node.
 func (g *Guard) DialOptions() []grpc.DialOption {
 	c := &connection{guard: g}
@@ -78,7 +83,7 @@ func (c *connection) call(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
 	if c.refused.Load() {
-		return ErrOther
+		return ErrOtherGeneration
 	}
 	return invoke(ctx, method, request, reply, conn, options...)
 }
@@ -88,7 +93,7 @@ func (c *connection) open(
 ) (grpc.ClientStream, error) {
 	joins := method == consensusv1.Consensus_Join_FullMethodName
 	if !joins && c.refused.Load() {
-		return nil, ErrOther
+		return nil, ErrOtherGeneration
 	}
 	stream, err := open(ctx, desc, conn, method, options...)
 	if err != nil || !joins {
@@ -104,7 +109,7 @@ type joined struct {
 	endpoint string
 }
 
-// RecvMsg returns ErrOther for a topology that the Guard rejects.
+// RecvMsg returns ErrOtherGeneration for a topology that the Guard rejects.
 func (j *joined) RecvMsg(m any) error {
 	if err := j.ClientStream.RecvMsg(m); err != nil {
 		return err
@@ -114,9 +119,9 @@ func (j *joined) RecvMsg(m any) error {
 		return nil
 	}
 	if !j.refused.Swap(true) {
-		j.guard.log.Error("consensus endpoint refused", "endpoint", j.endpoint, "error", ErrOther)
+		j.guard.log.Error("consensus endpoint refused", "endpoint", j.endpoint, "error", ErrOtherGeneration)
 	}
-	return ErrOther
+	return ErrOtherGeneration
 }
 
 func (g *Guard) admits(topology *consensusv1.Topology) bool {
@@ -127,15 +132,15 @@ func (g *Guard) admits(topology *consensusv1.Topology) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch lineage := topology.GetView().GetLineage(); {
+	switch generation := topology.GetView().GetLineage(); {
 	case g.clusterID == 0:
-		g.clusterID, g.lineage = topology.GetClusterId(), lineage
+		g.clusterID, g.generation = topology.GetClusterId(), generation
 	case g.clusterID != topology.GetClusterId(): // the service rejects another cluster with its own error
-	case lineage < g.lineage:
+	case generation < g.generation:
 		return false
-	case lineage > g.lineage:
+	case generation > g.generation:
 		select {
-		case g.forced <- struct{}{}:
+		case g.recreated <- struct{}{}:
 		default:
 		}
 		return false

@@ -62,7 +62,7 @@ func (n *node) admitted(t *testing.T, clusterID, of uint64, members int) bool {
 		return true
 	}
 	for _, err := range []error{refusal, callErr, streamErr} {
-		require.ErrorIs(t, err, lineage.ErrOther)
+		require.ErrorIs(t, err, lineage.ErrOtherGeneration)
 	}
 	return false
 }
@@ -88,6 +88,6 @@ func TestGuard(t *testing.T) {
 		for range 3 {
 			require.False(t, a.admitted(t, 1, 6, 1))
 		}
-		require.ErrorIs(t, run(), lineage.ErrForced)
+		require.ErrorIs(t, run(), lineage.ErrClusterRecreated)
 	})
 }

@@ -193,7 +193,7 @@ func TestConnectionComesBackAfterAnyError(t *testing.T) {
 }
 
 // A service that may not publish on a subject says so, and not for each message.
-func TestRefusalIsToldOnce(t *testing.T) {
+func TestRefusalIsLoggedOnce(t *testing.T) {
 	s := newServer(t)
 	s.configure(t, `
 no_auth_user: anybody

@@ -173,7 +173,7 @@ func (f *follower) take(r *feedv1.Revision) {
 }
 
 // While nobody watches, a node tells several changes at a time; while somebody does, each as it comes.
-func TestChangesAreGatheredWhileNobodyWatches(t *testing.T) {
+func TestChangesLingerWithoutWatches(t *testing.T) {
 	address := freeAddress(t)
 	c := framework.Standalone(t, framework.Options{Args: []string{"--bus-listen", address}})
 	client := c.Client(t)
@@ -208,9 +208,9 @@ func TestChangesAreGatheredWhileNobodyWatches(t *testing.T) {
 		}
 		return messages, took
 	}
-	const gathered = 20 * time.Millisecond // for so long; puts that take longer still come one by one
+	const lingered = 20 * time.Millisecond // for so long; puts that take longer still come one by one
 	for {                                  // nodes take some seconds to believe that nobody watches
-		if messages, took := told(); messages <= 1+int(took/gathered) {
+		if messages, took := told(); messages <= 1+int(took/lingered) {
 			break
 		}
 	}

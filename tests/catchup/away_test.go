@@ -118,7 +118,7 @@ func TestMemberThatWasAway(t *testing.T) {
 			s.agree(t, revision)
 			t.Logf("%s agrees %v after its start, at revision %d", away, time.Since(began).Round(time.Millisecond), revision)
 			require.Positive(t, s.installs(t, away), "it did not come by snapshot")
-			require.Empty(t, s.images(t, away))
+			require.Empty(t, s.snapshots(t, away))
 			require.Equal(t, reference.upTo(t, revision), through.upTo(t, revision))
 			for _, node := range s.nodes {
 				const bytesMax = 512 << 20 // an index of a few hundred keys, logs and windows of a few MiB, and three times that for the collector

@@ -10,10 +10,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// underWay waits until a node is receiving an image.
-func (s *system) underWay(t *testing.T, name string) {
+// awaitTransfer waits until a node is receiving an image.
+func (s *system) awaitTransfer(t *testing.T, name string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return len(s.images(t, name)) > 0 }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(s.snapshots(t, name)) > 0 }, patience, 5*time.Millisecond)
 }
 
 // fill writes so much that an image takes several seconds at the least rate, and more entries than a log keeps.
@@ -36,13 +36,13 @@ func TestKilledMidway(t *testing.T) {
 	fill(t, client)
 
 	s.Launch(t, away)
-	s.underWay(t, away)
+	s.awaitTransfer(t, away)
 	s.Kill(t, away, syscall.SIGKILL)
-	require.Len(t, s.images(t, away), 1, "it was killed midway")
+	require.Len(t, s.snapshots(t, away), 1, "it was killed midway")
 	require.Zero(t, s.installs(t, away))
 
 	s.Launch(t, away)
-	s.underWay(t, away)
+	s.awaitTransfer(t, away)
 	leader := s.leader(t)
 	s.Kill(t, leader, syscall.SIGKILL)
 	require.Zero(t, s.installs(t, away), "the leader was killed midway")
@@ -51,7 +51,7 @@ func TestKilledMidway(t *testing.T) {
 	s.AwaitReady(t, away)
 	_, err := s.ClientAt(t, s.others(leader)...).Put(bounded(t), "after", "two")
 	require.NoError(t, err)
-	require.Empty(t, s.images(t, away))
+	require.Empty(t, s.snapshots(t, away))
 
 	s.Start(t, leader)
 	all := s.Client(t)

@@ -192,8 +192,8 @@ func (s *system) agree(t *testing.T, revision int64) {
 // snapDir is where a node keeps its database and the images that it receives.
 func (s *system) snapDir(name string) string { return filepath.Join(s.Data, name, "member", "snap") }
 
-// images are the files of images that are being received, or were not installed yet.
-func (s *system) images(t *testing.T, name string) []string {
+// snapshots are the files of images that are being received, or were not installed yet.
+func (s *system) snapshots(t *testing.T, name string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(s.snapDir(name), "incoming-*"))
 	require.NoError(t, err)

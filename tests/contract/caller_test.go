@@ -33,7 +33,7 @@ type caller struct {
 
 func newCaller(t *testing.T, conn grpc.ClientConnInterface) *caller {
 	t.Helper()
-	ctx, cancel, late := patient(t)
+	ctx, cancel, late := withTimeout(t)
 	stream, err := consensusv1.NewConsensusClient(conn).Calls(ctx)
 	require.NoError(t, err)
 	require.NoError(t, stream.Send(&consensusv1.CallBatch{Hello: &consensusv1.Hello{Version: 1, Name: t.Name()}}))
@@ -150,8 +150,8 @@ func (c *caller) remove(key string) int64 {
 	return read[pb.DeleteRangeResponse](c.t, answer).GetHeader().GetRevision()
 }
 
-// fence tells where the cluster stands.
-func (c *caller) fence() *consensusv1.FenceResponse {
+// barrier tells where the cluster stands.
+func (c *caller) barrier() *consensusv1.FenceResponse {
 	c.t.Helper()
 	return read[consensusv1.FenceResponse](c.t, c.do(call(c.t, consensusv1.Method_METHOD_FENCE, &consensusv1.FenceRequest{}))[0])
 }

@@ -37,7 +37,7 @@ func callsSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 
 	got := read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: k}))[0])
 	require.Equal(t, "2", string(got.GetKvs()[0].GetValue()))
-	require.GreaterOrEqual(t, c.fence().GetRevision(), second.GetHeader().GetRevision())
+	require.GreaterOrEqual(t, c.barrier().GetRevision(), second.GetHeader().GetRevision())
 	c.close()
 }
 
@@ -88,7 +88,7 @@ func helloSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 // The feed begins with a heartbeat that tells its position, and goes on from there without a hole.
 func feedSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c := newCaller(t, conn)
-	before := c.fence().GetRevision()
+	before := c.barrier().GetRevision()
 	feed, err := consensusv1.NewConsensusClient(conn).Feed(bounded(t), &consensusv1.FeedRequest{Name: t.Name()})
 	require.NoError(t, err)
 	first, err := feed.Recv()
@@ -120,7 +120,7 @@ func feedSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 func historySuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	client, c := consensusv1.NewConsensusClient(conn), newCaller(t, conn)
 	k := key(t, "k")
-	before := c.fence().GetRevision()
+	before := c.barrier().GetRevision()
 	first := c.put(k, "1")
 	c.put(key(t, "other"), "x")
 	want := []int64{first, c.put(k, "2")}

@@ -84,9 +84,9 @@ func storeSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c, w := newCaller(t, conn), newWatcher(t, conn)
 	one := w.register(1, oldKey, oldLast-1, withPrevious)
 	two := w.register(2, oldKey, oldLast)
-	w.sees(one, c.fence().GetRevision(), fmt.Sprintf("%d put %d before %d", oldLast-1, oldLast-1, oldLast-2),
+	w.sees(one, c.barrier().GetRevision(), fmt.Sprintf("%d put %d before %d", oldLast-1, oldLast-1, oldLast-2),
 		fmt.Sprintf("%d put %d before %d", oldLast, oldLast, oldLast-1))
-	w.sees(two, c.fence().GetRevision(), fmt.Sprintf("%d put %d", oldLast, oldLast))
+	w.sees(two, c.barrier().GetRevision(), fmt.Sprintf("%d put %d", oldLast, oldLast))
 }
 
 // Past the window of responses that were not marked as taken nothing arrives but marks. Then everything does.
@@ -125,7 +125,7 @@ func hubCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	require.Equal(t, covered, one.covered)
 	require.Len(t, one.got, got)
 	w.silent = false
-	w.mark()
+	w.ack()
 	w.sees(one, last, words...)
 	observer.sees(seen, last, words...)
 }
@@ -152,7 +152,7 @@ func previousSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 // What is filtered out is covered all the same, live and in the past.
 func filtersSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c, w := newCaller(t, conn), newWatcher(t, conn)
-	head := c.fence().GetRevision()
+	head := c.barrier().GetRevision()
 	live := []*watch{
 		w.register(1, key(t, "k"), head+1, withoutPuts), w.register(2, key(t, "k"), head+1, withoutDeletes),
 		w.register(3, key(t, "k"), head+1, withoutPuts, withoutDeletes),
@@ -178,7 +178,7 @@ func filtersSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 // starts at it is served.
 func compactedSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c, w := newCaller(t, conn), newWatcher(t, conn)
-	compact := max(oldFirst, c.fence().GetCompactRevision()) + 2
+	compact := max(oldFirst, c.barrier().GetCompactRevision()) + 2
 	require.Less(t, compact, int64(oldLast-2), "there is something left to compact")
 	read[pb.CompactionResponse](t, c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: compact, Physical: true}))[0])
 	below, at := w.register(1, oldKey, compact-1), w.register(2, oldKey, compact)
@@ -189,14 +189,14 @@ func compactedSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	for revision := compact; revision <= oldLast; revision++ {
 		words = append(words, fmt.Sprintf("%d put %d", revision, revision))
 	}
-	w.sees(at, c.fence().GetRevision(), words...)
+	w.sees(at, c.barrier().GetRevision(), words...)
 	require.Nil(t, at.ended)
 }
 
 // A registration that was cancelled gets nothing more, and others of the stream go on.
 func cancelSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c, w := newCaller(t, conn), newWatcher(t, conn)
-	head := c.fence().GetRevision()
+	head := c.barrier().GetRevision()
 	gone, stays := w.register(1, key(t, "k"), head+1), w.register(2, key(t, "k"), head+1)
 	w.sees(gone, head)
 	w.sees(stays, head)
@@ -215,7 +215,7 @@ func cancelSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 // Two streams use the same ids, and neither a slow one nor the end of one is of concern to the other.
 func streamsSuite(t *testing.T, s *services, conn grpc.ClientConnInterface) {
 	c, w := newCaller(t, conn), newWatcher(t, conn)
-	head := c.fence().GetRevision()
+	head := c.barrier().GetRevision()
 	a := w.register(1, key(t, "a"), head+1)
 	var others []*watcher
 	for _, b := range s.bindings { // one hub serves both bindings at once
@@ -230,7 +230,7 @@ func streamsSuite(t *testing.T, s *services, conn grpc.ClientConnInterface) {
 	w.sees(a, b, first...)
 	for i, other := range others {
 		other.silent = false
-		other.mark()
+		other.ack()
 		other.sees(other.watches[1], b, fmt.Sprintf("%d put x", b))
 		if i == 0 {
 			continue

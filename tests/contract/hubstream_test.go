@@ -69,8 +69,8 @@ func (w *watcher) unregister(id uint64) {
 	require.NoError(w.t, w.stream.Send(&watchv1.HubRequest{Cancel: []uint64{id}}))
 }
 
-// mark tells the hub what was taken.
-func (w *watcher) mark() {
+// ack tells the hub what was taken.
+func (w *watcher) ack() {
 	w.t.Helper()
 	require.NoError(w.t, w.stream.Send(&watchv1.HubRequest{Taken: w.taken}))
 }
@@ -106,7 +106,7 @@ func (w *watcher) next() *watchv1.HubResponse {
 	}
 	w.taken++
 	if !w.silent {
-		w.mark()
+		w.ack()
 	}
 	return r
 }

@@ -41,9 +41,9 @@ func bounded(t *testing.T) context.Context {
 	return ctx
 }
 
-// patient gives a context for a stream of many waits, each of which is bounded: whoever waits resets the timer to patience and stops it
+// withTimeout gives a context for a stream of many waits, each of which is bounded: whoever waits resets the timer to patience and stops it
 // afterwards. It cancels the context.
-func patient(t *testing.T) (context.Context, context.CancelFunc, *time.Timer) {
+func withTimeout(t *testing.T) (context.Context, context.CancelFunc, *time.Timer) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
@@ -228,7 +228,7 @@ func TestContracts(t *testing.T) {
 	}{
 		{"consensus", consensusSuites()},
 		{"hub", hubSuites()},
-		{"keeper", keeperSuites()},
+		{"keeper", leaseServerSuites()},
 		{"consensus stream", streamSuites()}, // last: it compacts
 	} {
 		for _, b := range s.bindings {

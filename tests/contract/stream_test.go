@@ -38,7 +38,7 @@ type opened struct {
 
 func open(t *testing.T, conn grpc.ClientConnInterface, call *consensusv1.Call) *opened {
 	t.Helper()
-	ctx, cancel, late := patient(t)
+	ctx, cancel, late := withTimeout(t)
 	stream, err := consensusv1.NewConsensusClient(conn).Stream(ctx, &consensusv1.StreamCall{Call: call})
 	require.NoError(t, err)
 	return &opened{t: t, stream: stream, cancel: cancel, late: late}

@@ -98,8 +98,8 @@ const endsMax = 3
 // ended tells whether etcd has ended by itself, which is no difference: see "etcd's end" in MustDiffer. Its output says why.
 func ended(t *testing.T, etcd *framework.Cluster) bool {
 	t.Helper()
-	const patience, every = time.Second, 20 * time.Millisecond
-	for range patience / every {
+	const timeout, every = time.Second, 20 * time.Millisecond
+	for range timeout / every {
 		if len(etcd.Running()) == 0 {
 			for line := range strings.Lines(etcd.Output(t)) {
 				if strings.Contains(line, `"fatal"`) || strings.Contains(line, "panic") {

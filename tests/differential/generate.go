@@ -109,7 +109,7 @@ func (g *Generator) request() Op {
 	case n < 99:
 		return ask(methodHashKV, &pb.HashKVRequest{Revision: g.revision()})
 	default:
-		return g.upkeep()
+		return g.maintenance()
 	}
 }
 

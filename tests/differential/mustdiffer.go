@@ -76,7 +76,7 @@ func MustDiffer() []Exception {
 			Reason: "ids of members, and of a lease granted without one, are drawn by the system: each is translated into the other's",
 		},
 		{
-			What: []string{"LeaseTimeToLiveResponse.TTL"}, allow: restOfLease,
+			What: []string{"LeaseTimeToLiveResponse.TTL"}, allow: remainingTTL,
 			Reason: "the two are asked at different moments: by two seconds and what calls about leases took, never above the granted TTL",
 		},
 		{
@@ -226,7 +226,7 @@ const (
 	shortest = time.Second
 )
 
-func restOfLease(c *clocks, _ Op, ours, etcds Outcome) bool {
+func remainingTTL(c *clocks, _ Op, ours, etcds Outcome) bool {
 	o, okO := ours.Response.(*pb.LeaseTimeToLiveResponse)
 	e, okE := etcds.Response.(*pb.LeaseTimeToLiveResponse)
 	slack := int64(math.Ceil((ttlSlack + c.slowest).Seconds()))

@@ -204,7 +204,7 @@ func TestWhatIsNotAsked(t *testing.T) {
 	open := slices.DeleteFunc(MustDiffer(), func(e Exception) bool { return e.instead == nil })
 	const drawsMax = 20_000
 	for i := range drawsMax {
-		op := []func() Op{g.draw, g.upkeep, g.membership}[i%3]()
+		op := []func() Op{g.draw, g.maintenance, g.membership}[i%3]()
 		if i%50 == 0 { // they are large
 			op = g.sized()
 		}

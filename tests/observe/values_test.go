@@ -168,7 +168,7 @@ func everyCall(t *testing.T, c *framework.Cluster) {
 	leaseCalls(t, conn)
 	_, err = pb.NewClusterClient(conn).MemberPromote(t.Context(), &pb.MemberPromoteRequest{ID: 1})
 	require.Error(t, err)
-	upkeep(t, pb.NewMaintenanceClient(conn))
+	runMaintenance(t, pb.NewMaintenanceClient(conn))
 	code, _ = framework.Get(t, c.Endpoints()[0]+"/health")
 	require.Equal(t, 503, code, "an alarm is raised")
 }
@@ -254,7 +254,7 @@ func leaseCalls(t *testing.T, conn *grpc.ClientConn) {
 	expired()
 }
 
-func upkeep(t *testing.T, maintenance pb.MaintenanceClient) {
+func runMaintenance(t *testing.T, maintenance pb.MaintenanceClient) {
 	t.Helper()
 	ctx := t.Context()
 	_, err := maintenance.HashKV(ctx, &pb.HashKVRequest{})

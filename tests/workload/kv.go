@@ -35,7 +35,7 @@ func (w *Workload) KV(ctx context.Context, c Client, pause time.Duration) {
 	for ctx.Err() == nil {
 		op := w.Do(ctx, c, k.request())
 		k.learn(&op)
-		if !rest(ctx, pause/2+time.Duration(k.rng.Int64N(int64(pause)))) {
+		if !sleep(ctx, pause/2+time.Duration(k.rng.Int64N(int64(pause)))) {
 			return
 		}
 	}

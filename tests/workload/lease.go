@@ -24,7 +24,7 @@ func (w *Workload) HoldLeases(ctx context.Context, c Client) {
 		ttl := 3*time.Second + time.Duration(rng.Int64N(int64(LeaseTTLMax/time.Second)-2))*time.Second
 		l, ok := w.grant(ctx, c, rng, ttl)
 		if !ok {
-			rest(ctx, pauseAfterFailure)
+			sleep(ctx, pauseAfterFailure)
 			continue
 		}
 		w.hang(ctx, c, l)
@@ -74,7 +74,7 @@ func (w *Workload) renew(ctx context.Context, c Client, l *history.Lease, every,
 		if w.stream(ctx, c, l, every, until) {
 			return
 		}
-		rest(ctx, pauseAfterFailure)
+		sleep(ctx, pauseAfterFailure)
 	}
 }
 
@@ -104,7 +104,7 @@ func (w *Workload) stream(ctx context.Context, c Client, l *history.Lease, every
 			return true
 		}
 		l.Renew(r)
-		if !rest(ctx, every) || w.Now() >= until {
+		if !sleep(ctx, every) || w.Now() >= until {
 			return true
 		}
 	}

@@ -15,8 +15,8 @@ import (
 
 const (
 	lockTTL = 4 * time.Second
-	// lockPatience is how long a client waits for a lock before it retries with a new session.
-	lockPatience = 15 * time.Second
+	// lockTimeout is how long a client waits for a lock before it retries with a new session.
+	lockTimeout = 15 * time.Second
 )
 
 // Locks acquires locks in sequence with clientv3's concurrency package until ctx is done, and
@@ -26,7 +26,7 @@ func (w *Workload) Locks(ctx context.Context, c Client, locks int, note func(his
 	rng := w.rand(c.Name)
 	for ctx.Err() == nil {
 		if !w.lockOnce(ctx, c, rng, fmt.Sprintf("lock%d", rng.IntN(locks)), note) {
-			rest(ctx, pauseAfterFailure)
+			sleep(ctx, pauseAfterFailure)
 		}
 	}
 }
@@ -55,7 +55,7 @@ func (w *Workload) lockOnce(ctx context.Context, c Client, rng *rand.Rand, name 
 		return false
 	}
 	mutex := concurrency.NewMutex(session, name)
-	waiting, stop := context.WithTimeout(living, lockPatience)
+	waiting, stop := context.WithTimeout(living, lockTimeout)
 	defer stop()
 	if mutex.Lock(waiting) != nil {
 		return false

@@ -40,7 +40,7 @@ func (w *Workload) Watch(ctx context.Context, c Client, h *history.Watch, progre
 	responses := c.Client.Watch(ctx, h.Key, options...)
 	if progress != 0 {
 		go func() {
-			for rest(ctx, progress) {
+			for sleep(ctx, progress) {
 				_ = c.RequestProgress(ctx) // an individual request may go unanswered
 			}
 		}()
@@ -112,7 +112,7 @@ func (w *Workload) Bare(ctx context.Context, c Client, prev bool, ended func(err
 			ended(err)
 		}
 		next = h.Next()
-		rest(ctx, pauseAfterFailure)
+		sleep(ctx, pauseAfterFailure)
 	}
 }
 
@@ -155,7 +155,7 @@ func (w *Workload) bare(ctx context.Context, c Client, h *history.Watch) (create
 func (w *Workload) Compact(ctx context.Context, c Client, every time.Duration, watches []*history.Watch) {
 	const behind = 100
 	last := int64(0)
-	for rest(ctx, every) {
+	for sleep(ctx, every) {
 		to := w.Newest() - behind
 		for _, h := range watches {
 			seen, _ := h.Seen()

@@ -49,8 +49,8 @@ func (w *Workload) rand(client string) *rand.Rand {
 	return rand.New(rand.NewPCG(w.seed, stream))
 }
 
-// rest sleeps for d. It returns false if ctx is done first.
-func rest(ctx context.Context, d time.Duration) bool {
+// sleep sleeps for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

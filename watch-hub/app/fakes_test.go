@@ -32,7 +32,7 @@ type world struct {
 	announced map[string]*consensusv1.Announcement
 	histories int
 	// gathers: puts are published with the next heartbeat.
-	gathers bool
+	lingers bool
 	// historyPause lies before each message of history.
 	historyPause time.Duration
 	// pad follows each value, to make it large.
@@ -75,7 +75,7 @@ func (w *world) put(key string) int64 {
 			Key: []byte(key), Kv: fmt.Appendf(nil, "v%d%s", revision, w.pad), PreviousModRevision: w.last[key],
 		}}})
 		w.last[key] = revision
-		if !w.gathers {
+		if !w.lingers {
 			w.publish()
 		}
 	})

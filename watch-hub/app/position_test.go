@@ -26,9 +26,9 @@ func TestIdleProxyHearsOfItsHub(t *testing.T) {
 			last = time.Now()
 			c.mu.Lock()
 			c.take(response)
-			mark := c.taken
+			ack := c.taken
 			c.mu.Unlock()
-			require.NoError(t, c.stream.Send(&watchv1.HubRequest{Taken: mark}))
+			require.NoError(t, c.stream.Send(&watchv1.HubRequest{Taken: ack}))
 		}
 		c.watch(all(1, 1))
 		r.world.put("k")
@@ -53,9 +53,9 @@ func TestBusyProxyHearsWhereItsHubStands(t *testing.T) {
 				}
 				c.mu.Lock()
 				c.sent++
-				mark := c.taken
+				ack := c.taken
 				c.mu.Unlock()
-				if c.stream.Send(&watchv1.HubRequest{Cancel: []uint64{1 << 40}, Taken: mark}) != nil {
+				if c.stream.Send(&watchv1.HubRequest{Cancel: []uint64{1 << 40}, Taken: ack}) != nil {
 					return
 				}
 			}
@@ -76,7 +76,7 @@ func TestBusyProxyHearsWhereItsHubStands(t *testing.T) {
 }
 
 // Changes of other keys cost a proxy ten responses a second, and who waits for one of them does not wait for the next of those.
-func TestChangesThatNobodyWatchesAreToldSeldom(t *testing.T) {
+func TestUnwatchedChangesAreReportedRarely(t *testing.T) {
 	inBubble(t, true, nil, func(r *rig) {
 		c := r.client("proxy1")
 		c.watch(&watchv1.Registration{Id: 1, Key: []byte("other"), NextRevision: 1})

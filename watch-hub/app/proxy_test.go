@@ -20,15 +20,15 @@ type client struct {
 	stream watchv1.Hub_WatchClient
 	cancel context.CancelFunc
 
-	mu      sync.Mutex
-	taken   uint64
-	sent    uint64 // requests that count
-	live    int64
-	idle    int // responses that say that there is nothing to tell
-	leaving bool
-	unfit   atomic.Bool // by the last response
-	watches map[uint64]*watched
-	broken  []string
+	mu        sync.Mutex
+	taken     uint64
+	sent      uint64 // requests that count
+	live      int64
+	idle      int // responses that say that there is nothing to tell
+	leaving   bool
+	unhealthy atomic.Bool // by the last response
+	watches   map[uint64]*watched
+	broken    []string
 }
 
 // watched is one registration.
@@ -59,9 +59,9 @@ func (c *client) receive() {
 		}
 		c.mu.Lock()
 		c.take(r)
-		mark := c.taken
+		ack := c.taken
 		c.mu.Unlock()
-		if c.stream.Send(&watchv1.HubRequest{Taken: mark}) != nil {
+		if c.stream.Send(&watchv1.HubRequest{Taken: ack}) != nil {
 			return
 		}
 	}
@@ -99,7 +99,7 @@ func (c *client) take(r *watchv1.HubResponse) {
 		}
 	}
 	c.leaving = c.leaving || r.GetLeaving()
-	c.unfit.Store(r.GetUnfit())
+	c.unhealthy.Store(r.GetUnfit())
 }
 
 func (c *client) deliver(w *watched, d *watchv1.Delivery) {

@@ -35,22 +35,22 @@ func (s *step) publish(eff mvcc.Effects) {
 	b.Encoded = slices.Grow(b.Encoded, len(eff.Writes))
 	for i := range eff.Writes {
 		w, ev := &eff.Writes[i], &eff.Events[i]
-		room := s.feed.Event(shape(w, ev))
-		b.Encoded = append(b.Encoded, fill(room, w))
+		slots := s.feed.Event(shape(w, ev))
+		b.Encoded = append(b.Encoded, fill(slots, w))
 		if ev.PrevKv != nil {
-			dbformat.AppendEncoded(room.PreviousKV, ev.PrevKv)
+			dbformat.AppendEncoded(slots.PreviousKV, ev.PrevKv)
 		}
 	}
 }
 
 // fill writes an event's key and key-value into the reserved space and returns the bytes to store.
-func fill(room packed.Room, w *mvcc.Write) (stored []byte) {
+func fill(slots packed.Slots, w *mvcc.Write) (stored []byte) {
 	if w.Tombstone {
-		_ = append(room.Key, w.Key...) // in place
-		return dbformat.FillDeleted(room.KV, w.Key, w.Rev.Main)
+		_ = append(slots.Key, w.Key...) // in place
+		return dbformat.FillDeleted(slots.KV, w.Key, w.Rev.Main)
 	}
-	_ = append(room.Key, w.KV.Key...)
-	stored = dbformat.AppendEncoded(room.KV, w.KV)
+	_ = append(slots.Key, w.KV.Key...)
+	stored = dbformat.AppendEncoded(slots.KV, w.KV)
 	dbformat.Share(w.KV, stored) // the request's own slices would keep the whole entry alive
 	return stored
 }

@@ -89,7 +89,7 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 	res.Kind, res.Member = kind, mb
 	if kind == member.Remove {
 		s.res.Batch.Remove(member.Bucket, member.RowKey(mb.ID))
-		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedMark))
+		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedValue))
 	} else if err := s.putMember(mb); err != nil {
 		return err
 	}

@@ -150,14 +150,14 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 			f.change(member.Remove, m.ID)
 		}
 	}
-	lineage := before.GetLineage()
+	generation := before.GetLineage()
 	if !d.dir.forcedBefore() { // otherwise the flag was left set, and no data is lost
 		// Use the clock, so that forcing a second member's data gives another generation. If the clocks
 		// disagree, services refuse that member and log it instead of exiting.
-		lineage = max(lineage+1, uint64(time.Now().UnixNano()))
+		generation = max(generation+1, uint64(time.Now().UnixNano()))
 	}
 	entry := &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{
-		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: before.GetEpoch(), Lineage: lineage}}},
+		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: before.GetEpoch(), Lineage: generation}}},
 	}}
 	data, err := entry.MarshalVT()
 	f.add(raftpb.EntryNormal, data, err)

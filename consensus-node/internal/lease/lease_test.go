@@ -179,18 +179,18 @@ func TestGrantedSequence(t *testing.T) {
 // A rest that comes late must not shorten what was granted or cleared since; a clearing is never late.
 func TestLateCheckpoints(t *testing.T) {
 	table := lease.New()
-	mark := func(remaining int64, decided uint64) error {
+	checkpoint := func(remaining int64, decided uint64) error {
 		_, err := table.Checkpoint(1, remaining, decided)
 		return err
 	}
 	_, err := table.Grant(1, 500)
 	require.NoError(t, err)
-	require.Equal(t, lease.ErrLate, mark(300, 0))
-	require.NoError(t, mark(300, 1))
-	require.Equal(t, lease.ErrLate, mark(200, 1))
-	require.NoError(t, mark(0, 0))
-	require.Equal(t, lease.ErrLate, mark(200, 2))
-	require.NoError(t, mark(200, 3))
+	require.Equal(t, lease.ErrLate, checkpoint(300, 0))
+	require.NoError(t, checkpoint(300, 1))
+	require.Equal(t, lease.ErrLate, checkpoint(200, 1))
+	require.NoError(t, checkpoint(0, 0))
+	require.Equal(t, lease.ErrLate, checkpoint(200, 2))
+	require.NoError(t, checkpoint(200, 3))
 	l, _ := table.Get(1)
 	require.Equal(t, lease.Lease{ID: 1, TTLS: 500, RemainingTTLS: 200, GrantedSequence: 1, CheckpointSequence: 4}, l)
 	require.EqualValues(t, 4, lease.Restore(lease.Load{Leases: []lease.Lease{l}}).Sequence())
@@ -251,7 +251,7 @@ func TestInstancesOfOtherThanText(t *testing.T) {
 	}
 }
 
-func TestLineageOutlastsViews(t *testing.T) {
+func TestGenerationOutlastsMemberships(t *testing.T) {
 	table := lease.New()
 	for epoch, step := range []struct{ asked, want uint64 }{{0, 0}, {7, 7}, {0, 7}, {9, 9}} {
 		change, err := table.ChangeView(&journalv1.ViewChange{FromEpoch: uint64(epoch), Lineage: step.asked})

@@ -10,10 +10,10 @@ import (
 // The buckets and keys that store the membership, as in etcd.
 const (
 	Bucket        = "members"         // see Row
-	RemovedBucket = "members_removed" // maps RowKey to RemovedMark
+	RemovedBucket = "members_removed" // maps RowKey to RemovedValue
 	ClusterBucket = "cluster"         // maps VersionKey to Version.String
 	VersionKey    = "clusterVersion"
-	RemovedMark   = "removed"
+	RemovedValue  = "removed"
 )
 
 // ErrRow is returned, wrapped, for a row that cannot be parsed. The database is corrupt.

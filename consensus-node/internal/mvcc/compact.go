@@ -101,9 +101,9 @@ func (s *State) sweepStep(limit int) {
 			}
 			h := e.slot.Load()
 			n := s.obsolete(h)
-			room := most - len(run)
-			s.sweep.cursor, s.sweep.passed = e.key, n <= room
-			run = s.drop(run, e.key, h, min(n, room))
+			capacity := most - len(run)
+			s.sweep.cursor, s.sweep.passed = e.key, n <= capacity
+			run = s.drop(run, e.key, h, min(n, capacity))
 			looked++
 		}
 	}

@@ -18,8 +18,8 @@ type Encoded interface {
 	Encoded(rev Revision) ([]byte, error)
 }
 
-// Room allocates response buffers. Take returns an empty slice with at least the given capacity.
-type Room interface{ Take(bytes int) []byte }
+// Allocator allocates response buffers. Take returns an empty slice with at least the given capacity.
+type Allocator interface{ Take(bytes int) []byte }
 
 // Encoder builds encoded read responses. It keeps its scratch buffers between calls, so a reused
 // Encoder allocates only the response. It is not safe for concurrent use. The zero value is ready
@@ -44,19 +44,19 @@ type found struct {
 
 // Range returns the encoded equivalent of View.Range's response, with the given header. It copies
 // the stored key-values, without decoding them, into a buffer taken from the allocator.
-func (e *Encoder) Range(v *View, room Room, req *pb.RangeRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, error) {
+func (e *Encoder) Range(v *View, alloc Allocator, req *pb.RangeRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, error) {
 	defer e.forget()
 	f, err := e.read(v, req, vals)
 	if err != nil {
 		return nil, err
 	}
 	head := appendHeader(make([]byte, 0, headMax), header)
-	return e.appendFound(append(room.Take(len(head)+f.size), head...), f)
+	return e.appendFound(append(alloc.Take(len(head)+f.size), head...), f)
 }
 
 // Txn is like Range for a read-only transaction. As in etcd, the headers of its ranges contain only
 // the revision. It returns the errors of View.Range, and ErrTxnWrites.
-func (e *Encoder) Txn(v *View, room Room, req *pb.TxnRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, Ops, error) {
+func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, Ops, error) {
 	if !IsTxnReadOnly(req) {
 		return nil, Ops{}, ErrTxnWrites
 	}
@@ -79,7 +79,7 @@ func (e *Encoder) Txn(v *View, room Room, req *pb.TxnRequest, vals Encoded, head
 		e.found = append(e.found, f)
 		size += fieldSize(fieldSize(len(rangeHead) + f.size))
 	}
-	answer := append(room.Take(size), head...)
+	answer := append(alloc.Take(size), head...)
 	for _, f := range e.found {
 		answer = beginField(answer, txnResponses, fieldSize(len(rangeHead)+f.size))
 		answer = beginField(answer, opRange, len(rangeHead)+f.size)

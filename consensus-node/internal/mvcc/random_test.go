@@ -213,15 +213,15 @@ func (p *pair) step(c chance) {
 	}
 }
 
-// exactRoom is Room for what is asked and no more.
-type exactRoom struct{}
+// exactAllocator is Room for what is asked and no more.
+type exactAllocator struct{}
 
-func (exactRoom) Take(n int) []byte { return make([]byte, n)[:0:n] }
+func (exactAllocator) Take(n int) []byte { return make([]byte, n)[:0:n] }
 
 // encoded checks that an Encoder says what Range has said, in what it is given.
 func (p *pair) encoded(r *pb.RangeRequest, want *pb.RangeResponse, wantErr error) {
 	header := &pb.ResponseHeader{ClusterId: 1, Revision: 2}
-	data, err := p.encoder.Range(p.s.View(), exactRoom{}, r, p.b, header)
+	data, err := p.encoder.Range(p.s.View(), exactAllocator{}, r, p.b, header)
 	require.Equal(p.t, wantErr, err)
 	if err != nil {
 		return
@@ -237,7 +237,7 @@ func (p *pair) encoded(r *pb.RangeRequest, want *pb.RangeResponse, wantErr error
 // readTxn decodes what an Encoder answers to a transaction.
 func readTxn(t *testing.T, e *Encoder, v *View, r *pb.TxnRequest, vals Encoded) (*pb.TxnResponse, Ops, error) {
 	t.Helper()
-	data, ops, err := e.Txn(v, exactRoom{}, r, vals, &pb.ResponseHeader{Revision: v.Revision()})
+	data, ops, err := e.Txn(v, exactAllocator{}, r, vals, &pb.ResponseHeader{Revision: v.Revision()})
 	if err != nil {
 		return nil, ops, err
 	}

@@ -415,9 +415,9 @@ func TestMembersChangeDurably(t *testing.T) {
 }
 
 // While entries come compaction rests longer.
-func TestCompactionMakesWay(t *testing.T) {
-	const rest = time.Hour
-	b := startWith(t, t.TempDir(), func(cfg *node.Config) { cfg.CompactBatch, cfg.CompactSleep = 1, rest })
+func TestCompactionYieldsToWrites(t *testing.T) {
+	const pause = time.Hour
+	b := startWith(t, t.TempDir(), func(cfg *node.Config) { cfg.CompactBatch, cfg.CompactSleep = 1, pause })
 	b.end()
 	defer b.close()
 	for i := uint64(1); i <= 10; i++ {
@@ -431,11 +431,11 @@ func TestCompactionMakesWay(t *testing.T) {
 		require.False(t, done)
 		return b.node.CompactWait()
 	}
-	require.Greater(t, step(), 2*rest)
-	require.LessOrEqual(t, step(), rest)
+	require.Greater(t, step(), 2*pause)
+	require.LessOrEqual(t, step(), pause)
 	require.NoError(t, b.node.Apply([]*raftpb.Entry{entry(t, 12, 1, put(t, 12, "k"))}))
-	require.Greater(t, step(), 2*rest)
-	require.LessOrEqual(t, step(), rest)
+	require.Greater(t, step(), 2*pause)
+	require.LessOrEqual(t, step(), pause)
 }
 
 // However much is written, and however busy the disk is with it, compaction keeps up: what it leaves would fill the quota.
@@ -480,9 +480,9 @@ func TestCompactionPaces(t *testing.T) {
 	var busy, full atomic.Bool
 	busy.Store(true)
 	full.Store(true)
-	const rest = 20 * time.Millisecond
+	const pause = 20 * time.Millisecond
 	b := startWith(t, t.TempDir(), func(cfg *node.Config) {
-		cfg.CompactBatch, cfg.CompactSleep, cfg.Busy, cfg.Full = 10, rest, busy.Load, full.Load
+		cfg.CompactBatch, cfg.CompactSleep, cfg.Busy, cfg.Full = 10, pause, busy.Load, full.Load
 	})
 	defer b.close()
 	const puts = 100
@@ -502,11 +502,11 @@ func TestCompactionPaces(t *testing.T) {
 		require.NoError(t, damage)
 		return n
 	}
-	short, cancel := context.WithTimeout(t.Context(), 3*rest)
+	short, cancel := context.WithTimeout(t.Context(), 3*pause)
 	defer cancel()
 	require.ErrorIs(t, b.node.AwaitCompacted(short, puts+1), context.DeadlineExceeded, "it waits while the store is busy")
 	require.Equal(t, puts, stored())
-	time.Sleep(2 * waitsMost * rest)
+	time.Sleep(2 * waitsMost * pause)
 	require.Equal(t, puts, stored(), "for as long as there is no room")
 	full.Store(false)
 	left := puts
@@ -521,7 +521,7 @@ func TestCompactionPaces(t *testing.T) {
 	defer cancel2()
 	require.NoError(t, b.node.AwaitCompacted(ctx, puts+1))
 	require.Equal(t, 2, stored())
-	require.GreaterOrEqual(t, time.Since(start), time.Duration(left/10-1)*rest, "a rest after each step")
+	require.GreaterOrEqual(t, time.Since(start), time.Duration(left/10-1)*pause, "a rest after each step")
 }
 
 // closing is a reader whose database is being closed.

@@ -12,12 +12,12 @@ const (
 	InterestEvery = time.Second
 	// InterestFor is how long an announcement stays valid.
 	InterestFor = 3 * InterestEvery
-	// GatherFor is the longest that changes are delayed for batching while there are no watches.
-	GatherFor = 20 * time.Millisecond
+	// LingerFor is the longest that changes are delayed for batching while there are no watches.
+	LingerFor = 20 * time.Millisecond
 )
 
 // Interest tracks whether any hub has watches. While none does, the publisher batches changes for
-// up to GatherFor. A lost announcement only delays events by that time. Interest is safe for
+// up to LingerFor. A lost announcement only delays events by that time. Interest is safe for
 // concurrent use.
 type Interest struct {
 	mu    sync.Mutex
@@ -60,14 +60,14 @@ func (i *Interest) none() <-chan struct{} {
 	return i.began
 }
 
-// gather waits up to GatherFor for more changes to batch. It returns early if there are watches, a
+// linger waits up to LingerFor for more changes to batch. It returns early if there are watches, a
 // lease change or reset is pending, or ctx ends.
-func (i *Interest) gather(ctx context.Context, cursor *Cursor) {
+func (i *Interest) linger(ctx context.Context, cursor *Cursor) {
 	began, urgent := i.none(), cursor.urgent()
 	if began == nil || urgent == nil {
 		return
 	}
-	timer := time.NewTimer(GatherFor)
+	timer := time.NewTimer(LingerFor)
 	defer timer.Stop()
 	select {
 	case <-began:

@@ -17,7 +17,7 @@ func TestLeaseFollowersHearOfLeases(t *testing.T) {
 	var leases outbox.Leases
 	now := time.Unix(1000, 0)
 	head, sequence := int64(1), uint64(0)
-	say := func(revs int64, changes ...*feedv1.LeaseChange) *feedv1.Message {
+	publish := func(revs int64, changes ...*feedv1.LeaseChange) *feedv1.Message {
 		now = now.Add(time.Millisecond)
 		ring.Append(outbox.State{Head: head + revs, LeaseSequence: sequence + uint64(len(changes))},
 			revisions(head+1, head+revs, 10), changes)
@@ -26,11 +26,11 @@ func TestLeaseFollowersHearOfLeases(t *testing.T) {
 		require.NotNil(t, m)
 		return leases.Of(m, now)
 	}
-	require.NotNil(t, say(1), "the first thing said")
-	told, last := 0, now
+	require.NotNil(t, publish(1), "the first thing said")
+	published, last := 0, now
 	for range 1000 {
-		if m := say(1); m != nil {
-			told++
+		if m := publish(1); m != nil {
+			published++
 			require.Empty(t, m.GetRevisions())
 			require.Equal(t, head, m.GetHeadRevision())
 			require.Equal(t, m.GetPreviousRevision(), m.GetLastRevision())
@@ -38,9 +38,9 @@ func TestLeaseFollowersHearOfLeases(t *testing.T) {
 			last = now
 		}
 	}
-	require.LessOrEqual(t, told, 20, "puts alone are no news")
+	require.LessOrEqual(t, published, 20, "puts alone are no news")
 	for i := range uint64(5) {
-		m := say(1, &feedv1.LeaseChange{Sequence: i + 1})
+		m := publish(1, &feedv1.LeaseChange{Sequence: i + 1})
 		require.NotNil(t, m, "a change of a lease goes at once")
 		require.Len(t, m.GetLeaseChanges(), 1)
 		require.Equal(t, i, m.GetPreviousLeaseSequence())
@@ -65,7 +65,7 @@ func TestKeyFollowersHearOfKeys(t *testing.T) {
 	var keys outbox.Keys
 	now := time.Unix(1000, 0)
 	head, sequence := int64(1), uint64(0)
-	say := func(revs int64, leases uint64) *feedv1.Message {
+	publish := func(revs int64, leases uint64) *feedv1.Message {
 		now = now.Add(time.Millisecond)
 		var changes []*feedv1.LeaseChange
 		for range leases {
@@ -78,11 +78,11 @@ func TestKeyFollowersHearOfKeys(t *testing.T) {
 		require.NotNil(t, m)
 		return keys.Of(m, now)
 	}
-	require.NotNil(t, say(0, 1), "the first thing said")
-	told, last := 0, now
+	require.NotNil(t, publish(0, 1), "the first thing said")
+	published, last := 0, now
 	for range 1000 {
-		if m := say(0, 1); m != nil {
-			told++
+		if m := publish(0, 1); m != nil {
+			published++
 			require.Empty(t, m.GetLeaseChanges())
 			require.Equal(t, sequence, m.GetLeaseSequence())
 			require.Equal(t, sequence, m.GetPreviousLeaseSequence())
@@ -90,9 +90,9 @@ func TestKeyFollowersHearOfKeys(t *testing.T) {
 			last = now
 		}
 	}
-	require.LessOrEqual(t, told, 20, "leases alone are no news")
+	require.LessOrEqual(t, published, 20, "leases alone are no news")
 	for range 5 {
-		m := say(2, 3)
+		m := publish(2, 3)
 		require.NotNil(t, m, "a revision goes at once")
 		require.Len(t, m.GetRevisions(), 2)
 		require.Equal(t, head-2, m.GetPreviousRevision())
@@ -111,7 +111,7 @@ func TestKeyFollowersHearOfKeys(t *testing.T) {
 }
 
 // A follower that lost changes of leases is told them again, as far as the ring holds them; where it does not the hole shows.
-func TestLeaseChangesAreToldAgain(t *testing.T) {
+func TestLeaseChangesArePublishedAgain(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 1, LeaseSequence: 10}, 1<<20)
 	var changes []*feedv1.LeaseChange
 	for sequence := uint64(11); sequence <= 14; sequence++ {

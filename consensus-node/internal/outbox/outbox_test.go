@@ -78,7 +78,7 @@ func TestCursorGivesContiguousIntervals(t *testing.T) {
 	require.Nil(t, message)
 }
 
-func TestCursorBehindTheRingIsToldWithoutBody(t *testing.T) {
+func TestCursorBehindTheRingGetsNoBody(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{}, 500)
 	cursor := ring.Cursor(origin(), 10_000)
 	ring.Append(outbox.State{Head: 100}, revisions(1, 100, 90), nil)
@@ -112,7 +112,7 @@ func TestBusIsAskedWhatItCarries(t *testing.T) {
 	carries := 20_000
 	ring := outbox.NewRing(outbox.State{}, 1<<20)
 	cursor := ring.BusCursor(origin(), func() int { return carries })
-	told := func() (messages, bodyLess int) {
+	published := func() (messages, bodyLess int) {
 		state := ring.State()
 		list := append(revisions(state.Head+1, state.Head+1, 5000), revisions(state.Head+2, state.Head+10, 200)...)
 		var leases []*feedv1.LeaseChange
@@ -135,10 +135,10 @@ func TestBusIsAskedWhatItCarries(t *testing.T) {
 			}
 		}
 	}
-	_, bodyLess := told()
+	_, bodyLess := published()
 	require.Zero(t, bodyLess)
 	carries = 2000
-	messages, bodyLess := told()
+	messages, bodyLess := published()
 	require.Equal(t, 1, bodyLess)
 	require.Greater(t, messages, 2)
 }
@@ -232,17 +232,17 @@ func TestStreamStartsWithItsPosition(t *testing.T) {
 	require.EqualValues(t, 4, got[1].GetLastRevision())
 }
 
-// gathering is a publisher that may speak, in a bubble.
-type gathering struct {
+// linger is a publisher that may speak, in a bubble.
+type linger struct {
 	ring     *outbox.Ring
 	interest *outbox.Interest
 	got      chan *feedv1.Message
 }
 
-func gather(t *testing.T, test func(g *gathering)) {
+func withLinger(t *testing.T, test func(g *linger)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := &gathering{ring: outbox.NewRing(outbox.State{}, 1<<20), interest: outbox.NewInterest(), got: make(chan *feedv1.Message, 1000)}
+		g := &linger{ring: outbox.NewRing(outbox.State{}, 1<<20), interest: outbox.NewInterest(), got: make(chan *feedv1.Message, 1000)}
 		ctx, cancel := context.WithCancel(t.Context())
 		go outbox.Publish(ctx, g.ring.Cursor(origin(), 1000), g.interest, func() bool { return true }, nil, func(m *feedv1.Message) { g.got <- m })
 		synctest.Wait()
@@ -254,14 +254,14 @@ func gather(t *testing.T, test func(g *gathering)) {
 }
 
 // put makes one revision.
-func (g *gathering) put() {
+func (g *linger) put() {
 	next := g.ring.State()
 	next.Head++
 	g.ring.Append(next, revisions(next.Head, next.Head, 90), nil)
 }
 
-// told takes what was said by now, without heartbeats: the revisions of each message.
-func (g *gathering) told() (counts []int) {
+// published takes what was said by now, without heartbeats: the revisions of each message.
+func (g *linger) published() (counts []int) {
 	synctest.Wait()
 	for {
 		select {
@@ -275,63 +275,63 @@ func (g *gathering) told() (counts []int) {
 	}
 }
 
-func TestChangesAreGatheredWhileNobodyWatches(t *testing.T) {
-	gather(t, func(g *gathering) {
+func TestChangesLingerWithoutWatches(t *testing.T) {
+	withLinger(t, func(g *linger) {
 		// Who watches has the time to say it.
 		g.put()
-		require.Equal(t, []int{1}, g.told())
+		require.Equal(t, []int{1}, g.published())
 		time.Sleep(outbox.InterestFor)
-		g.told()
+		g.published()
 
 		g.put()
-		time.Sleep(outbox.GatherFor / 2)
+		time.Sleep(outbox.LingerFor / 2)
 		g.put()
-		require.Empty(t, g.told())
-		time.Sleep(outbox.GatherFor / 2)
-		require.Equal(t, []int{2}, g.told())
+		require.Empty(t, g.published())
+		time.Sleep(outbox.LingerFor / 2)
+		require.Equal(t, []int{2}, g.published())
 
 		// More than one message holds goes out without another wait.
 		for range 25 {
 			g.put()
 		}
-		time.Sleep(outbox.GatherFor)
-		counts := g.told()
+		time.Sleep(outbox.LingerFor)
+		counts := g.published()
 		require.Len(t, counts, 3)
 		require.Equal(t, 25, counts[0]+counts[1]+counts[2])
 	})
 }
 
-func TestGatheringEndsWhenSomebodyWatches(t *testing.T) {
-	gather(t, func(g *gathering) {
+func TestLingerEndsWithTheFirstWatch(t *testing.T) {
+	withLinger(t, func(g *linger) {
 		time.Sleep(outbox.InterestFor)
-		g.told()
+		g.published()
 		g.put()
-		require.Empty(t, g.told())
+		require.Empty(t, g.published())
 		g.interest.Heard()
-		require.Equal(t, []int{1}, g.told(), "what waited goes at once")
+		require.Equal(t, []int{1}, g.published(), "what waited goes at once")
 		g.put()
-		require.Equal(t, []int{1}, g.told())
+		require.Equal(t, []int{1}, g.published())
 		time.Sleep(outbox.InterestFor - time.Nanosecond)
 		g.put()
-		require.Equal(t, []int{1}, g.told(), "the word counts for so long")
+		require.Equal(t, []int{1}, g.published(), "the word counts for so long")
 		time.Sleep(time.Nanosecond)
 		g.put()
-		require.Empty(t, g.told())
+		require.Empty(t, g.published())
 	})
 }
 
-func TestLeasesAndResetsAreNotGathered(t *testing.T) {
-	gather(t, func(g *gathering) {
+func TestLeasesAndResetsDoNotLinger(t *testing.T) {
+	withLinger(t, func(g *linger) {
 		time.Sleep(outbox.InterestFor)
-		g.told()
+		g.published()
 		g.put()
-		require.Empty(t, g.told())
+		require.Empty(t, g.published())
 		g.ring.Append(outbox.State{Head: 1, LeaseSequence: 1}, nil, []*feedv1.LeaseChange{{Sequence: 1}})
-		require.Equal(t, []int{1}, g.told(), "a lease change takes along what waits")
+		require.Equal(t, []int{1}, g.published(), "a lease change takes along what waits")
 		g.ring.Append(outbox.State{Head: 1, LeaseSequence: 2}, nil, []*feedv1.LeaseChange{{Sequence: 2}})
-		require.Equal(t, []int{0}, g.told())
+		require.Equal(t, []int{0}, g.published())
 		g.put()
-		require.Empty(t, g.told())
+		require.Empty(t, g.published())
 		g.ring.Reset(outbox.State{Head: 50})
 		synctest.Wait()
 		require.True(t, (<-g.got).GetReset_())

@@ -21,7 +21,7 @@ func Publish(
 	timer := time.NewTimer(clock.Next(HeartbeatInterval))
 	defer timer.Stop()
 	spoke := false
-	gathered := cursor.revision // changes up to this revision are sent without further delay
+	lingered := cursor.revision // changes up to this revision are sent without further delay
 	for {
 		if !publishes() {
 			cursor.Skip()
@@ -47,9 +47,9 @@ func Publish(
 		if !spoke {
 			continue
 		}
-		if cursor.revision >= gathered {
-			interest.gather(ctx, cursor)
-			gathered = cursor.ring.State().Head
+		if cursor.revision >= lingered {
+			interest.linger(ctx, cursor)
+			lingered = cursor.ring.State().Head
 		}
 		if message, _ := cursor.Next(); message != nil {
 			send(message)

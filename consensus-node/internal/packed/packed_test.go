@@ -28,8 +28,8 @@ func pack(revisions []*feedv1.Revision, ahead func(left int) packed.Ahead) []pac
 		}
 		w.Revision(r.GetRevision(), r.GetSpanContext(), size, ahead(len(revisions)-1-i))
 		for _, e := range r.GetEvents() {
-			room := w.Event(shape(e))
-			_, _, _ = append(room.Key, e.GetKey()...), append(room.KV, e.GetKv()...), append(room.PreviousKV, e.GetPreviousKv()...)
+			slots := w.Event(shape(e))
+			_, _, _ = append(slots.Key, e.GetKey()...), append(slots.KV, e.GetKv()...), append(slots.PreviousKV, e.GetPreviousKv()...)
 		}
 	}
 	return w.Runs()
@@ -126,7 +126,7 @@ func TestPartsOfARun(t *testing.T) {
 }
 
 // Whoever appends to what is decoded changes nothing else: the database and all followers of the feed have the same bytes.
-func TestWhatIsDecodedHasNoRoomBehindIt(t *testing.T) {
+func TestDecodedSlicesHaveNoSpareCapacity(t *testing.T) {
 	for _, r := range packed.Decode(pack(drawn(rand.New(rand.NewPCG(2, 0))), inOne)...) {
 		require.Len(t, r.GetEvents(), cap(r.GetEvents()))
 		for _, e := range r.GetEvents() {

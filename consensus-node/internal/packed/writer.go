@@ -38,9 +38,9 @@ func (e Event) body() int {
 	return n
 }
 
-// Room is the space reserved for an event: empty slices with exactly the requested capacities,
+// Slots is the space reserved for an event: empty slices with exactly the requested capacities,
 // which the caller fills with append.
-type Room struct{ Key, KV, PreviousKV []byte }
+type Slots struct{ Key, KV, PreviousKV []byte }
 
 // Writer packs consecutive revisions. The zero value is ready to use.
 type Writer struct{ runs []Run }
@@ -83,17 +83,17 @@ func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahe
 }
 
 // Event reserves space for an event in the current revision. Its key must not be empty.
-func (w *Writer) Event(e Event) (room Room) {
+func (w *Writer) Event(e Event) (slots Slots) {
 	r := &w.runs[len(w.runs)-1]
 	r.data = appendInt(r.data, tagEvent, int64(e.body()))
-	room.Key = r.field(tagKey, e.KeyLen)
+	slots.Key = r.field(tagKey, e.KeyLen)
 	if e.Deleted {
 		r.data = appendInt(r.data, tagDeleted, 1)
 	}
-	room.KV = r.field(tagKV, e.KVLen)
+	slots.KV = r.field(tagKV, e.KVLen)
 	r.data = appendInt(r.data, tagPreviousMod, e.PreviousModRevision)
-	room.PreviousKV = r.field(tagPreviousKV, e.PreviousKVLen)
-	return room
+	slots.PreviousKV = r.field(tagPreviousKV, e.PreviousKVLen)
+	return slots
 }
 
 // field appends a field of n bytes and returns an empty slice backed by those bytes.

@@ -27,7 +27,7 @@
 // it. When CPU is scarce, proposing at once keeps entries small and raises latency for all writers.
 // So while the CPUs are saturated (Config.Saturated), ordinary writes linger until the queue
 // reaches 80% of the recent peak concurrency: clients that got their responses together send again
-// together. They wait at most GatherPerWriter per writer and GatherMax in total, and not at all if
+// together. They wait at most LingerPerWriter per writer and LingerMax in total, and not at all if
 // concurrency is low, the entry is full or an urgent write is queued. Writes that arrive at a fixed
 // rate pay for the saved CPU time with this delay. With spare CPU, lingering would gain nothing and
 // is disabled.
@@ -134,7 +134,7 @@ type Packer struct {
 
 	mu            sync.Mutex
 	backlog       backlog
-	gathering     gathering
+	linger        linger
 	packing       []queued // reused by pack
 	inFlight      int      // packs that await their outcome
 	inFlightBytes int      // size of their commands
@@ -204,7 +204,7 @@ func New(cfg Config) *Packer {
 		cfg.UsableLevel = func() feature.Level { return feature.Base }
 	}
 	return &Packer{
-		cfg: cfg, nextID: cfg.FirstID, gathering: gathering{saturated: cfg.Saturated},
+		cfg: cfg, nextID: cfg.FirstID, linger: linger{saturated: cfg.Saturated},
 		waiting: map[uint64]*waiter{}, packs: map[*pack]struct{}{}, wake: make(chan struct{}, 1),
 	}
 }
@@ -236,7 +236,7 @@ func (p *Packer) Submit(w Write) {
 	}
 	now := p.cfg.Now()
 	queue.push(queued{Write: w, size: size, at: now})
-	p.gathering.came(p.underWay(), now)
+	p.linger.came(p.outstanding(), now)
 	p.mu.Unlock()
 	p.signal()
 }
@@ -340,7 +340,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.cfg.Full()))
 	n := urgents + ordinaries
 	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // waiting could enlarge the pack
-	if n == 0 || grows && (p.inFlight >= PacksInFlight || urgents == 0 && p.gathers()) {
+	if n == 0 || grows && (p.inFlight >= PacksInFlight || urgents == 0 && p.lingers()) {
 		return nil, nil, 0
 	}
 	writes := p.backlog.takeNext(p.packing[:0], urgents, ordinaries)
@@ -359,7 +359,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 		p.waiting[w.id] = w
 		p.order = append(p.order, w)
 	}
-	p.gathering.packed(p.underWay())
+	p.linger.packed(p.outstanding())
 	return commands, batch, term
 }
 

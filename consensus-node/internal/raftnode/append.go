@@ -145,9 +145,9 @@ func (a *appender) installed(m *raftpb.Message) error {
 	if err := a.n.step(SnapshotInstalled); err != nil {
 		return err
 	}
-	mark := snapshotMark(m.GetSnapshot().GetMetadata())
-	a.n.storage.reset(mark)
-	if err := a.n.cfg.Log.Release(mark.Index); err != nil {
+	base := snapshotRecord(m.GetSnapshot().GetMetadata())
+	a.n.storage.reset(base)
+	if err := a.n.cfg.Log.Release(base.Index); err != nil {
 		return err
 	}
 	a.unsynced = false // the snapshot record synced everything before it
@@ -267,7 +267,7 @@ func (a *appender) deliver(msgs []*raftpb.Message) {
 		}
 	}
 	if others = a.sentAcks.news(others); len(others) > 0 {
-		a.markEager(others)
+		a.flagEager(others)
 		a.n.transport.Send(others)
 	}
 	a.n.giveLoop(own)

@@ -28,8 +28,8 @@ func TestNewMemberCatchesUpBySnapshot(t *testing.T) {
 					c.mustPut(fmt.Sprint("v", i))
 					time.Sleep(20 * time.Millisecond)
 				}
-				_, _, mark := c.leader().log.counts()
-				require.Greater(t, mark, uint64(3), "the log no longer holds the first members")
+				_, _, base := c.leader().log.counts()
+				require.Greater(t, base, uint64(3), "the log no longer holds the first members")
 
 				_, err := c.leader().node.ProposeConfChange(t.Context(), &raftpb.ConfChange{Type: typ.Enum(), NodeId: new(uint64(4))})
 				require.NoError(t, err)
@@ -192,8 +192,8 @@ func TestOneSnapshotIsEnoughUnderWrites(t *testing.T) {
 		}
 		write(4 << 20)
 		time.Sleep(2 * testTick) // the log is cut
-		_, _, mark := c.leader().log.counts()
-		require.Greater(t, mark, away.log.durable.last())
+		_, _, base := c.leader().log.counts()
+		require.Greater(t, base, away.log.durable.last())
 
 		held := make(chan struct{})
 		c.net.set(func() { c.net.held = held })
@@ -208,14 +208,14 @@ func TestOneSnapshotIsEnoughUnderWrites(t *testing.T) {
 		installed := away.state.snapshot().Index
 		away.log.hold(nil)
 		close(gate)
-		require.Greater(t, installed, mark)
+		require.Greater(t, installed, base)
 		c.mustPut("z")
 		c.agree()
 		require.Equal(t, 1, away.state.installs)
 
 		time.Sleep(2 * testTick)
-		_, _, mark = c.leader().log.counts()
-		require.Greater(t, mark, uint64(2*inflightBytesMax/len(large)), "then it is cut")
+		_, _, base = c.leader().log.counts()
+		require.Greater(t, base, uint64(2*inflightBytesMax/len(large)), "then it is cut")
 	})
 }
 

@@ -233,10 +233,10 @@ func (c *cluster) add(id uint64) *member {
 func (m *member) start(bootstrap []raft.Peer) {
 	t := m.c.t
 	t.Helper()
-	m.mend()
+	m.repair()
 	d := m.log.durable
 	cfg := Config{
-		ID: m.id, Mark: d.mark, Entries: d.entries, HardState: d.hard,
+		ID: m.id, Snapshot: d.base, Entries: d.entries, HardState: d.hard,
 		Applied: m.state.durable.Index, AppliedTerm: m.state.durable.Term, ConfState: m.state.durable.confState(),
 		Bootstrap: bootstrap, Log: m.log,
 	}
@@ -253,10 +253,10 @@ func (m *member) start(bootstrap []raft.Peer) {
 	go func() { m.ended <- node.Run(ctx, &link{m.c.net, m.id}, state) }()
 }
 
-// mend does what the assembly does at a start: an image for which the log has a mark, and which is not installed, takes the database's place.
-func (m *member) mend() {
-	if mark := m.log.durable.mark.Index; m.state.durable.Index < mark {
-		dbSnapshot, err := readSnapshot(IncomingSnapshot(m.dir, mark))
+// repair does what the assembly does at a start: an image for which the log has a mark, and which is not installed, takes the database's place.
+func (m *member) repair() {
+	if base := m.log.durable.base.Index; m.state.durable.Index < base {
+		dbSnapshot, err := readSnapshot(IncomingSnapshot(m.dir, base))
 		require.NoError(m.c.t, err)
 		m.state.durable = dbSnapshot
 		m.state.crash()

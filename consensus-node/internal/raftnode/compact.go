@@ -84,17 +84,17 @@ func (l *loop) cutLog() {
 	l.sends.followCatchUps()
 	index, _, bytes := l.n.storage.extent()
 	if target := l.cutTarget(index, bytes); target > index {
-		mark := l.n.storage.cut(target)
-		l.n.appendQ <- appendWork{cut: &mark} // does not block: storageBusy was false
+		base := l.n.storage.cut(target)
+		l.n.appendQ <- appendWork{cut: &base} // does not block: storageBusy was false
 	}
 }
 
 // cutTarget returns the index up to which the log should be truncated, given the index before its
 // first entry and its size.
-func (l *loop) cutTarget(mark, bytes uint64) uint64 {
+func (l *loop) cutTarget(base, bytes uint64) uint64 {
 	applied := l.n.status.applied.Load()
 	target := uint64(0)
-	if applied > mark && applied-mark >= l.n.cfg.SnapshotCount+l.n.cfg.CatchUpEntries {
+	if applied > base && applied-base >= l.n.cfg.SnapshotCount+l.n.cfg.CatchUpEntries {
 		target = applied - l.n.cfg.CatchUpEntries
 	}
 	if needless := min(l.everywhere, l.n.applier.Durable()); l.n.storage.exceeds(needless, l.n.cfg.LogBytesKept/needlessShare) {
@@ -119,7 +119,7 @@ func (l *loop) cutTarget(mark, bytes uint64) uint64 {
 	} else {
 		target = min(target, held)
 	}
-	if target <= mark {
+	if target <= base {
 		return target
 	}
 	// Raft may still read entries that it does not yet know to be applied.
@@ -129,6 +129,6 @@ func (l *loop) cutTarget(mark, bytes uint64) uint64 {
 // LogBegins returns the index before the first entry in the log. A member that is behind this index
 // needs a snapshot.
 func (n *Node) LogBegins() uint64 {
-	mark, _, _ := n.storage.extent()
-	return mark
+	base, _, _ := n.storage.extent()
+	return base
 }

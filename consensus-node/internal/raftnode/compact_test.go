@@ -50,8 +50,8 @@ func TestCutTarget(t *testing.T) {
 				n.loop.sends.sending = tc.sending
 			}
 			n.loop.everywhere = tc.everywhere
-			mark, _, bytes := n.storage.extent()
-			require.Equal(t, tc.want, n.loop.cutTarget(mark, bytes))
+			base, _, bytes := n.storage.extent()
+			require.Equal(t, tc.want, n.loop.cutTarget(base, bytes))
 		})
 	}
 }

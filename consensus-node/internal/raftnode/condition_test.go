@@ -122,13 +122,13 @@ func TestEntriesBeyondTheHeadroomAreNotTaken(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		c.mustPut("first")
-		roomy, full := c.followers()[0], c.followers()[1]
-		roomy.node.SetCondition(lowCondition())
+		spacious, full := c.followers()[0], c.followers()[1]
+		spacious.node.SetCondition(lowCondition())
 		full.node.SetCondition(Condition{Fault: errTestFault, LowSpace: true})
 		settle()
 		index := c.mustPut("second")
 		settle()
-		require.Equal(t, index, roomy.node.Status().Applied)
+		require.Equal(t, index, spacious.node.Status().Applied)
 		require.Less(t, full.node.Status().Applied, index)
 	})
 }

@@ -55,13 +55,13 @@ type Config struct {
 	// UncommittedBytesMax limits a leader's uncommitted entries (default 64 MiB). Further proposals
 	// are dropped.
 	UncommittedBytesMax uint64
-	// CommitHold is how long a leader may delay a commit notification to piggyback it on the next
+	// CommitDelay is how long a leader may delay a commit notification to piggyback it on the next
 	// entries; 0 disables the delay. It delays apply on followers, never the leader's responses. A
 	// follower gets the commit index immediately when it requests a read index or its Eager returns
 	// true.
-	CommitHold time.Duration
+	CommitDelay time.Duration
 	// Expects reports whether a proposal is imminent. While it returns true, a commit notification
-	// is delayed by another CommitHold, until the next tick at most. It must not block. Nil means
+	// is delayed by another CommitDelay, until the next tick at most. It must not block. Nil means
 	// false.
 	Expects func() bool
 	// Eager reports whether a client is waiting for this node to apply entries. It is called for
@@ -71,9 +71,9 @@ type Config struct {
 	// ms).
 	ConfirmAfter time.Duration
 
-	// Mark, Entries and HardState are the log's content at startup (zero for a new log). Entries
-	// must follow Mark.Index without a gap.
-	Mark      wal.SnapshotRecord
+	// Snapshot, Entries and HardState are the log's content at startup (zero for a new log). Entries
+	// must follow Snapshot.Index without a gap.
+	Snapshot  wal.SnapshotRecord
 	Entries   []*raftpb.Entry
 	HardState *raftpb.HardState
 	// Applied, AppliedTerm and ConfState come from a single database transaction (zero for a new
@@ -128,7 +128,7 @@ func (c *Config) check() error {
 		return fmt.Errorf("member id %x is reserved", c.ID)
 	case c.ElectionTicks < 2:
 		return fmt.Errorf("election timeout is %d ticks: must be at least 2", c.ElectionTicks)
-	case c.Tick < 0 || c.ConfirmAfter < 0 || c.CommitHold < 0:
+	case c.Tick < 0 || c.ConfirmAfter < 0 || c.CommitDelay < 0:
 		return errors.New("intervals must not be negative")
 	case c.Log == nil:
 		return errors.New("a log is required")
@@ -140,7 +140,7 @@ func (c *Config) check() error {
 // beyond the log, with no snapshot record for it, means that the log was lost or replaced, possibly
 // along with votes and acknowledged entries.
 func (c *Config) checkStart() error {
-	first, last := c.Mark.Index+1, c.Mark.Index+uint64(len(c.Entries))
+	first, last := c.Snapshot.Index+1, c.Snapshot.Index+uint64(len(c.Entries))
 	refuse := func(format string, args ...any) error {
 		return &StartError{Reason: fmt.Sprintf(format, args...), Applied: c.Applied, LogFirst: first, LogLast: last}
 	}
@@ -152,15 +152,15 @@ func (c *Config) checkStart() error {
 	switch {
 	case c.Applied > last:
 		return refuse("the database is ahead of the log, which has no snapshot record for it")
-	case c.Applied < c.Mark.Index:
+	case c.Applied < c.Snapshot.Index:
 		return refuse("the database ends before the log begins, and no received snapshot fills the gap")
 	case c.HardState.GetCommit() > last:
 		return refuse("committed entry %d is missing from the log", c.HardState.GetCommit())
 	case len(c.Bootstrap) > 0 && (last > 0 || !raft.IsEmptyHardState(c.HardState)):
 		return refuse("cannot bootstrap a new cluster with a non-empty log")
 	}
-	term := c.Mark.Term
-	if c.Applied > c.Mark.Index {
+	term := c.Snapshot.Term
+	if c.Applied > c.Snapshot.Index {
 		term = c.Entries[c.Applied-first].GetTerm()
 	}
 	if c.AppliedTerm != 0 && term != c.AppliedTerm {

@@ -21,12 +21,12 @@ import (
 
 // logContent is what a log holds; entries is never changed in place.
 type logContent struct {
-	mark    wal.SnapshotRecord
+	base    wal.SnapshotRecord
 	entries []*raftpb.Entry
 	hard    *raftpb.HardState
 }
 
-func (c *logContent) last() uint64 { return c.mark.Index + uint64(len(c.entries)) }
+func (c *logContent) last() uint64 { return c.base.Index + uint64(len(c.entries)) }
 
 // testLog is a Log in memory that forgets in a crash what was not synced, and checks what it is asked for as the real one does.
 type testLog struct {
@@ -59,10 +59,10 @@ func (l *testLog) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync boo
 	l.appends++
 	if len(entries) > 0 {
 		first := entries[0].GetIndex()
-		if first > l.now.last()+1 || first <= l.now.mark.Index {
-			return fmt.Errorf("entry %d does not fit a log of (%d, %d]", first, l.now.mark.Index, l.now.last())
+		if first > l.now.last()+1 || first <= l.now.base.Index {
+			return fmt.Errorf("entry %d does not fit a log of (%d, %d]", first, l.now.base.Index, l.now.last())
 		}
-		kept := slices.Clone(l.now.entries[:first-l.now.mark.Index-1])
+		kept := slices.Clone(l.now.entries[:first-l.now.base.Index-1])
 		for i, e := range entries {
 			if e.GetIndex() != first+uint64(i) {
 				return fmt.Errorf("entry %d where %d belongs", e.GetIndex(), first+uint64(i))
@@ -84,15 +84,15 @@ func (l *testLog) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync boo
 func (l *testLog) RecordSnapshot(m wal.SnapshotRecord) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m.Index < l.now.mark.Index {
-		return fmt.Errorf("mark %d goes back from %d", m.Index, l.now.mark.Index)
+	if m.Index < l.now.base.Index {
+		return fmt.Errorf("mark %d goes back from %d", m.Index, l.now.base.Index)
 	}
-	if i := m.Index - l.now.mark.Index; m.Index <= l.now.last() && (i == 0 || l.now.entries[i-1].GetTerm() == m.Term) {
+	if i := m.Index - l.now.base.Index; m.Index <= l.now.last() && (i == 0 || l.now.entries[i-1].GetTerm() == m.Term) {
 		l.now.entries = l.now.entries[i:]
 	} else {
 		l.now.entries = nil
 	}
-	l.now.mark = m
+	l.now.base = m
 	l.durable = l.now
 	return l.fail
 }
@@ -100,7 +100,7 @@ func (l *testLog) RecordSnapshot(m wal.SnapshotRecord) error {
 func (l *testLog) Release(index uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if index > l.now.mark.Index {
+	if index > l.now.base.Index {
 		return errors.New("release above the mark")
 	}
 	return nil
@@ -121,10 +121,10 @@ func (l *testLog) crash() {
 }
 
 // counts returns how often the log was synced and confirmed, and where it begins.
-func (l *testLog) counts() (syncs, confirms int, mark uint64) {
+func (l *testLog) counts() (syncs, confirms int, base uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.syncs, l.confirms, l.durable.mark.Index
+	return l.syncs, l.confirms, l.durable.base.Index
 }
 
 // slow makes each sync take so long from now on.

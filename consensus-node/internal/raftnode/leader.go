@@ -85,8 +85,8 @@ func (ts *transfers) start(t *transfer, to uint64) {
 // heartbeat interval, or longer if they are busy. HandOver therefore polls for half an election
 // timeout.
 func (n *Node) HandOver(ctx context.Context) error {
-	looks := max(4, n.cfg.ElectionTicks/2)
-	for look := 1; ; look++ {
+	checks := max(4, n.cfg.ElectionTicks/2)
+	for check := 1; ; check++ {
 		to, others := uint64(0), false
 		err := n.do(ctx, func() { to, others = n.loop.successor() })
 		switch {
@@ -94,7 +94,7 @@ func (n *Node) HandOver(ctx context.Context) error {
 			return err
 		case to != 0:
 			return n.TransferLeader(ctx, to)
-		case !others || look == looks:
+		case !others || check == checks:
 			return nil
 		}
 		select {
@@ -129,13 +129,13 @@ func (l *loop) successor() (to uint64, others bool) {
 // block writes for an election timeout. Duplicates are ignored. Retries are few because each resets
 // the election timer, which also drives the leader's quorum check.
 func (ts *transfers) repeat() {
-	const words = 3
+	const notices = 3
 	to := ts.l.raw.BasicStatus().LeadTransferee
 	if to == 0 {
 		ts.ticks = 0
 		return
 	}
-	if ts.ticks++; ts.ticks < words {
+	if ts.ticks++; ts.ticks < notices {
 		ts.l.raw.TransferLeader(ts.n.cfg.ID) // abort first: Raft ignores a repeated transfer
 		ts.l.raw.TransferLeader(to)
 	}

@@ -31,15 +31,15 @@ type loop struct {
 	batch                []*proposal
 	outbox               []*raftpb.Message
 
-	reads      readRounds
-	sends      snapshotSends
-	transfers  transfers
-	held       held
-	conditions conditions
-	obeyed     obeyed
-	succession succession
-	called     called
-	paces      paces
+	reads          readRounds
+	sends          snapshotSends
+	transfers      transfers
+	delayedCommits delayedCommits
+	conditions     conditions
+	obeyed         obeyed
+	succession     succession
+	called         called
+	paces          paces
 }
 
 // init connects the loop and its parts to n.
@@ -48,7 +48,7 @@ func (l *loop) init(n *Node) {
 	l.reads = readRounds{n: n, l: l}
 	l.sends = snapshotSends{n: n, l: l, sending: map[uint64]uint64{}, catchUps: map[uint64]catchUp{}, failures: map[uint64]int{}}
 	l.transfers = transfers{n: n, l: l}
-	l.held = held{n: n, l: l}
+	l.delayedCommits = delayedCommits{n: n, l: l}
 	l.conditions = conditions{n: n, l: l}
 }
 
@@ -120,9 +120,9 @@ func (l *loop) run() (err error) {
 	ticks, stop := l.ticks()
 	defer stop()
 	defer l.refuseBatch(ErrStopped)
-	hold := time.NewTimer(time.Hour)
-	defer hold.Stop()
-	l.held.timer = hold
+	delay := time.NewTimer(time.Hour)
+	defer delay.Stop()
+	l.delayedCommits.timer = delay
 	l.begin()
 	for {
 		urgent, bulk, proposals := l.n.urgent, l.n.bulk, l.n.proposals
@@ -150,19 +150,19 @@ func (l *loop) run() (err error) {
 			l.succession.noteGone(l, id)
 		case <-l.n.reads.wake:
 			l.reads.startRound()
-		case <-hold.C:
-			l.held.holdEnded()
+		case <-delay.C:
+			l.delayedCommits.delayEnded()
 		case <-ticks:
 			l.tick()
 		}
 		l.drain()
-		l.turn()
+		l.iterate()
 	}
 }
 
-// turn ends a loop iteration: it dispatches Raft's output and handles pending snapshots and
+// iterate ends a loop iteration: it dispatches Raft's output and handles pending snapshots and
 // proposals.
-func (l *loop) turn() {
+func (l *loop) iterate() {
 	l.flush()
 	if l.offerSnapshot() {
 		l.flush()
@@ -230,7 +230,7 @@ func (l *loop) tick() {
 	}
 	l.called.ticks++
 	l.sends.tick()
-	l.held.release()
+	l.delayedCommits.release()
 	l.reads.tick()
 	l.transfers.repeat()
 	l.transfers.settle()
@@ -261,7 +261,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	if !l.conditions.admits(m) {
 		return
 	}
-	l.held.noteEager(m)
+	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
 	if m.GetType() == raftpb.MsgHeartbeat { // this timestamp is later than the start of any read it confirms
 		l.obeyed.helped(m.GetTerm(), l.n.cfg.Now())
@@ -361,11 +361,11 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 			l.sends.start(m)
 		case m.GetType() == raftpb.MsgHeartbeat:
 			m.Index = new(l.everywhere) // Raft does not use this field in heartbeats
-			l.held.beats(m)
+			l.delayedCommits.beats(m)
 			out = append(out, m)
 		case m.GetType() == raftpb.MsgReadIndexResp:
-			out = l.held.answers(out, m)
-		case l.held.holds(m):
+			out = l.delayedCommits.answers(out, m)
+		case l.delayedCommits.delays(m):
 		default:
 			out = append(out, m)
 		}

@@ -16,7 +16,7 @@ import (
 // a returned slice are never overwritten, because truncation copies.
 type memlog struct {
 	mu        sync.Mutex
-	mark      wal.SnapshotRecord // the entry before the first
+	base      wal.SnapshotRecord // the entry before the first
 	entries   []*raftpb.Entry
 	bytes     uint64 // total entryBytes of entries
 	hardState *raftpb.HardState
@@ -33,17 +33,17 @@ const entryOverhead = 120
 func entryBytes(e *raftpb.Entry) uint64 { return uint64(len(e.GetData())) + entryOverhead }
 
 func newMemlog(c *Config) *memlog {
-	l := &memlog{mark: c.Mark, entries: c.Entries, initial: c.ConfState}
+	l := &memlog{base: c.Snapshot, entries: c.Entries, initial: c.ConfState}
 	for _, e := range c.Entries {
 		l.bytes += entryBytes(e)
 	}
 	// The log's commit index may be older than the database's applied index.
 	l.hardState = &raftpb.HardState{
-		Term:   new(max(c.HardState.GetTerm(), c.Mark.Term)),
+		Term:   new(max(c.HardState.GetTerm(), c.Snapshot.Term)),
 		Vote:   new(c.HardState.GetVote()),
 		Commit: new(max(c.HardState.GetCommit(), c.Applied)),
 	}
-	if c.HardState.GetTerm() < c.Mark.Term {
+	if c.HardState.GetTerm() < c.Snapshot.Term {
 		l.hardState.Vote = new(uint64(0)) // no vote was cast in a term that was never written
 	}
 	if c.Applied > 0 {
@@ -63,12 +63,12 @@ func (l *memlog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case lo <= l.mark.Index:
+	case lo <= l.base.Index:
 		return nil, raft.ErrCompacted
 	case hi > l.last()+1 || lo >= hi:
 		return nil, raft.ErrUnavailable
 	}
-	part := l.entries[lo-l.mark.Index-1 : hi-l.mark.Index-1]
+	part := l.entries[lo-l.base.Index-1 : hi-l.base.Index-1]
 	n, size := 0, uint64(0)
 	for ; n < len(part); n++ {
 		size += entryBytes(part[n])
@@ -88,14 +88,14 @@ func (l *memlog) Term(index uint64) (uint64, error) {
 
 func (l *memlog) term(index uint64) (uint64, error) {
 	switch {
-	case index < l.mark.Index:
+	case index < l.base.Index:
 		return 0, raft.ErrCompacted
 	case index > l.last():
 		return 0, raft.ErrUnavailable
-	case index == l.mark.Index:
-		return l.mark.Term, nil
+	case index == l.base.Index:
+		return l.base.Term, nil
 	}
-	return l.entries[index-l.mark.Index-1].GetTerm(), nil
+	return l.entries[index-l.base.Index-1].GetTerm(), nil
 }
 
 // LastIndex implements raft.Storage.
@@ -105,13 +105,13 @@ func (l *memlog) LastIndex() (uint64, error) {
 	return l.last(), nil
 }
 
-func (l *memlog) last() uint64 { return l.mark.Index + uint64(len(l.entries)) }
+func (l *memlog) last() uint64 { return l.base.Index + uint64(len(l.entries)) }
 
 // FirstIndex implements raft.Storage.
 func (l *memlog) FirstIndex() (uint64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mark.Index + 1, nil
+	return l.base.Index + 1, nil
 }
 
 // Snapshot implements raft.Storage. It returns only the applied position; the data sent is a
@@ -139,13 +139,13 @@ func (l *memlog) setApplied(index, term uint64, cs *raftpb.ConfState) {
 func (l *memlog) append(entries []*raftpb.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for len(entries) > 0 && entries[0].GetIndex() <= l.mark.Index {
+	for len(entries) > 0 && entries[0].GetIndex() <= l.base.Index {
 		entries = entries[1:]
 	}
 	if len(entries) == 0 {
 		return
 	}
-	if keep := entries[0].GetIndex() - l.mark.Index - 1; keep < uint64(len(l.entries)) {
+	if keep := entries[0].GetIndex() - l.base.Index - 1; keep < uint64(len(l.entries)) {
 		for _, e := range l.entries[keep:] {
 			l.bytes -= entryBytes(e)
 		}
@@ -161,7 +161,7 @@ func (l *memlog) append(entries []*raftpb.Entry) {
 func (l *memlog) reset(m wal.SnapshotRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mark, l.entries, l.bytes = m, nil, 0
+	l.base, l.entries, l.bytes = m, nil, 0
 }
 
 // cut drops the entries up to index, which must be applied, and returns the snapshot record that
@@ -169,25 +169,25 @@ func (l *memlog) reset(m wal.SnapshotRecord) {
 func (l *memlog) cut(index uint64) wal.SnapshotRecord {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if index <= l.mark.Index || index > l.last() {
-		return l.mark
+	if index <= l.base.Index || index > l.last() {
+		return l.base
 	}
-	n := index - l.mark.Index
+	n := index - l.base.Index
 	term := l.entries[n-1].GetTerm()
 	for _, e := range l.entries[:n] {
 		l.bytes -= entryBytes(e)
 	}
 	// Copy to a new array, so that the dropped entries can be garbage collected.
 	l.entries = append(make([]*raftpb.Entry, 0, 2*(uint64(len(l.entries))-n)), l.entries[n:]...)
-	l.mark = wal.SnapshotRecord{Index: index, Term: term}
-	return l.mark
+	l.base = wal.SnapshotRecord{Index: index, Term: term}
+	return l.base
 }
 
 // extent returns the index before the first entry, the last index, and the bytes held.
-func (l *memlog) extent() (mark, last, bytes uint64) {
+func (l *memlog) extent() (base, last, bytes uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mark.Index, l.last(), l.bytes
+	return l.base.Index, l.last(), l.bytes
 }
 
 // above returns the smallest index whose following entries take at most limit bytes.
@@ -197,21 +197,21 @@ func (l *memlog) above(limit uint64) uint64 {
 	size := uint64(0)
 	for i, e := range slices.Backward(l.entries) {
 		if size += entryBytes(e); size > limit {
-			return l.mark.Index + uint64(i) + 1
+			return l.base.Index + uint64(i) + 1
 		}
 	}
-	return l.mark.Index
+	return l.base.Index
 }
 
 // exceeds reports whether the entries up to index take more than limit bytes.
 func (l *memlog) exceeds(index, limit uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes <= limit || index <= l.mark.Index {
+	if l.bytes <= limit || index <= l.base.Index {
 		return false
 	}
 	size := uint64(0)
-	for _, e := range l.entries[:min(index, l.last())-l.mark.Index] {
+	for _, e := range l.entries[:min(index, l.last())-l.base.Index] {
 		if size += entryBytes(e); size > limit {
 			return true
 		}

@@ -442,7 +442,7 @@ func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
 }
 
 // Nobody can write while leadership moves: a lost word costs a tick, not an election timeout.
-func TestHandOverIsSaidAgain(t *testing.T) {
+func TestHandOverIsRetried(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		c.mustPut("a")
@@ -538,15 +538,15 @@ func TestLogIsCutOnlyBelowTheDurableIndex(t *testing.T) {
 			c.mustPut(fmt.Sprint("v", i))
 		}
 		time.Sleep(time.Second)
-		_, _, mark := m.log.counts()
-		require.LessOrEqual(t, mark, m.state.Durable())
-		require.Less(t, mark, uint64(20))
+		_, _, base := m.log.counts()
+		require.LessOrEqual(t, base, m.state.Durable())
+		require.Less(t, base, uint64(20))
 		m.state.mu.Lock()
 		m.state.flush()
 		m.state.mu.Unlock()
 		time.Sleep(time.Second)
-		_, _, mark = m.log.counts()
-		require.Equal(t, m.node.Status().Applied-5, mark)
+		_, _, base = m.log.counts()
+		require.Equal(t, m.node.Status().Applied-5, base)
 		require.NoError(t, m.crash())
 		m.start(nil)
 		c.mustPut("after")

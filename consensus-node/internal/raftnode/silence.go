@@ -110,13 +110,13 @@ func (n *Node) Inherited(
 			}()
 		}
 	}
-	return n.gather(ctx, at, since, len(voters)-1)
+	return n.collect(ctx, at, since, len(voters)-1)
 }
 
-// gather returns the earliest time that a quorum including this node agrees is an upper bound. It
+// collect returns the earliest time that a quorum including this node agrees is an upper bound. It
 // waits one more tick after reaching a quorum, because the old leader may be alive and respond
 // first, with the latest time of all.
-func (n *Node) gather(ctx context.Context, own time.Duration, since <-chan time.Duration, others int) (time.Duration, error) {
+func (n *Node) collect(ctx context.Context, own time.Duration, since <-chan time.Duration, others int) (time.Duration, error) {
 	enough := (others + 1) / 2
 	var reports []time.Duration
 	var late <-chan time.Time

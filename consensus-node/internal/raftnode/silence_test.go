@@ -38,7 +38,7 @@ func (m *member) inherited(ctx context.Context, node *Node, term uint64) (time.D
 }
 
 // A leader that was killed confirmed nothing since its last heartbeat, which its heir learns from the others.
-func TestAnHeirKnowsHowLongNothingWasConfirmed(t *testing.T) {
+func TestASuccessorKnowsHowLongNothingWasConfirmed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, bubbleClock())
 		old := c.leader()
@@ -76,7 +76,7 @@ func TestAnHeirKnowsHowLongNothingWasConfirmed(t *testing.T) {
 }
 
 // What a leader confirmed with the help of a member that is gone, it knows itself: as a follower, and when it leads once more.
-func TestAnHeirCountsWhatALeaderDidItself(t *testing.T) {
+func TestASuccessorCountsWhatALeaderDidItself(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, bubbleClock())
 		c.mustPut("a")
@@ -111,16 +111,16 @@ type confirmed struct {
 }
 
 // Nothing that an earlier leader confirmed, however late, began after the moment which a later one has learned.
-func TestNothingIsConfirmedBehindAnHeir(t *testing.T) {
+func TestNothingIsConfirmedBehindASuccessor(t *testing.T) {
 	seed := testSeed(t)
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			bubble(t, func(t *testing.T) { heirsRun(t, seed, size) })
+			bubble(t, func(t *testing.T) { successorsRun(t, seed, size) })
 		})
 	}
 }
 
-func heirsRun(t *testing.T, seed uint64, size int) {
+func successorsRun(t *testing.T, seed uint64, size int) {
 	c := newCluster(t, seed, size, bubbleClock())
 	c.net.set(func() {
 		c.net.faults = faults{drop: 0.02, duplicate: 0.05, delayMin: time.Millisecond, delayMax: 200 * time.Millisecond}
@@ -129,7 +129,7 @@ func heirsRun(t *testing.T, seed uint64, size int) {
 	defer cancel()
 	var mu sync.Mutex
 	var rounds []confirmed
-	heirs := map[uint64]time.Duration{} // by term
+	successors := map[uint64]time.Duration{} // by term
 	var clients sync.WaitGroup
 	for _, m := range c.members {
 		for range 3 {
@@ -152,8 +152,8 @@ func heirsRun(t *testing.T, seed uint64, size int) {
 				at, err := m.inherited(short, node, term)
 				stop()
 				mu.Lock()
-				if known, ok := heirs[term]; err == nil && (!ok || at < known) {
-					heirs[term] = at
+				if known, ok := successors[term]; err == nil && (!ok || at < known) {
+					successors[term] = at
 				}
 				mu.Unlock()
 			}
@@ -162,7 +162,7 @@ func heirsRun(t *testing.T, seed uint64, size int) {
 	breakThings(ctx, c, rand.New(rand.NewPCG(seed, 2)))
 	clients.Wait()
 	early := 0
-	for term, at := range heirs {
+	for term, at := range successors {
 		for _, r := range rounds {
 			if r.term < term && r.began > at {
 				t.Errorf("term %d was told %v, and term %d confirmed what began at %v", term, at, r.term, r.began)
@@ -175,12 +175,12 @@ func heirsRun(t *testing.T, seed uint64, size int) {
 }
 
 // confirm is what a heartbeat of a lease-service asks of a leader.
-func (m *member) confirm(ctx context.Context, node *Node, tell func(confirmed)) {
+func (m *member) confirm(ctx context.Context, node *Node, report func(confirmed)) {
 	short, stop := context.WithTimeout(ctx, 2*time.Second)
 	defer stop()
 	r := confirmed{term: node.Status().Term, began: node.cfg.Now()}
 	if _, err := node.ReadIndex(short); err == nil && node.Status().State == raft.StateLeader && node.Status().Term == r.term {
-		tell(r)
+		report(r)
 	}
 }
 
@@ -188,33 +188,33 @@ func (m *member) confirm(ctx context.Context, node *Node, tell func(confirmed)) 
 func TestAQuorumVouches(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := &Node{cfg: Config{Tick: 100 * time.Millisecond}}
-		gather := func(own time.Duration, others int, told ...time.Duration) (time.Duration, error) {
+		collect := func(own time.Duration, others int, reported ...time.Duration) (time.Duration, error) {
 			since := make(chan time.Duration, others)
-			for _, at := range told {
+			for _, at := range reported {
 				since <- at
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			return n.gather(ctx, own, since, others)
+			return n.collect(ctx, own, since, others)
 		}
 		for _, c := range []struct {
 			own, want time.Duration
 			others    int
-			told      []time.Duration
+			reported  []time.Duration
 		}{
 			{own: 3, want: 3, others: 0},
-			{own: 0, want: 7, others: 1, told: []time.Duration{7}},
-			{own: 0, want: 2, others: 2, told: []time.Duration{9, 2}},
-			{own: 0, want: 9, others: 2, told: []time.Duration{9}},
-			{own: 0, want: 5, others: 4, told: []time.Duration{9, 2, 9, 5}},
-			{own: 6, want: 6, others: 4, told: []time.Duration{9, 2, 9, 5}},
-			{own: 0, want: 9, others: 4, told: []time.Duration{9, 2}},
+			{own: 0, want: 7, others: 1, reported: []time.Duration{7}},
+			{own: 0, want: 2, others: 2, reported: []time.Duration{9, 2}},
+			{own: 0, want: 9, others: 2, reported: []time.Duration{9}},
+			{own: 0, want: 5, others: 4, reported: []time.Duration{9, 2, 9, 5}},
+			{own: 6, want: 6, others: 4, reported: []time.Duration{9, 2, 9, 5}},
+			{own: 0, want: 9, others: 4, reported: []time.Duration{9, 2}},
 		} {
-			at, err := gather(c.own, c.others, c.told...)
+			at, err := collect(c.own, c.others, c.reported...)
 			require.NoError(t, err)
 			require.Equal(t, c.want, at, "%+v", c)
 		}
-		_, err := gather(0, 4, 1)
+		_, err := collect(0, 4, 1)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }

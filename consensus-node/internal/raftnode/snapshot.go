@@ -134,7 +134,7 @@ func (a *appender) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSna
 		return nil, errors.New("raft accepted a snapshot without a database file")
 	}
 	began := time.Now()
-	if err := a.n.cfg.Log.RecordSnapshot(snapshotMark(meta)); err != nil {
+	if err := a.n.cfg.Log.RecordSnapshot(snapshotRecord(meta)); err != nil {
 		return nil, err
 	}
 	if err := a.n.step(SnapshotMarked); err != nil {
@@ -149,7 +149,7 @@ func (a *appender) installSnapshot(meta *raftpb.SnapshotMetadata, s *receivedSna
 	return w, nil
 }
 
-func snapshotMark(meta *raftpb.SnapshotMetadata) wal.SnapshotRecord {
+func snapshotRecord(meta *raftpb.SnapshotMetadata) wal.SnapshotRecord {
 	return wal.SnapshotRecord{Index: meta.GetIndex(), Term: meta.GetTerm(), ConfState: meta.GetConfState()}
 }
 

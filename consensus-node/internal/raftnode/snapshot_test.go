@@ -25,8 +25,8 @@ func aside(t *testing.T, c *cluster) *member {
 		c.mustPut(fmt.Sprint("v", i))
 		time.Sleep(20 * time.Millisecond)
 	}
-	_, _, mark := c.leader().log.counts()
-	require.Greater(t, mark, away.log.durable.last())
+	_, _, base := c.leader().log.counts()
+	require.Greater(t, base, away.log.durable.last())
 	return away
 }
 
@@ -50,7 +50,7 @@ func TestFollowerBehindTheLogCatchesUpBySnapshot(t *testing.T) {
 	})
 }
 
-func TestCrashBetweenMarkAndInstallIsMended(t *testing.T) {
+func TestCrashBetweenRecordAndInstallIsRepaired(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, shortLog)
 		away := aside(t, c)
@@ -58,8 +58,8 @@ func TestCrashBetweenMarkAndInstallIsMended(t *testing.T) {
 		away.start(nil)
 		<-away.node.Stopped()
 		require.ErrorIs(t, away.crash(), away.state.failAt)
-		_, _, mark := away.log.counts()
-		require.Greater(t, mark, away.state.durable.Index, "the log is marked, the database is not replaced")
+		_, _, base := away.log.counts()
+		require.Greater(t, base, away.state.durable.Index, "the log is marked, the database is not replaced")
 
 		away.state.failAt = nil
 		away.start(nil)
@@ -111,7 +111,7 @@ func TestStartRefusesWhatDoesNotBelongTogether(t *testing.T) {
 			"the database is ahead of the log, which has no snapshot record for it (database at index 9, log holds 1 to 8)",
 		},
 		"database behind": {
-			Config{Applied: 4, Mark: wal.SnapshotRecord{Index: 5, Term: 2}},
+			Config{Applied: 4, Snapshot: wal.SnapshotRecord{Index: 5, Term: 2}},
 			"the database ends before the log begins",
 		},
 		"gap": {Config{Entries: append(entries(1, 3), entries(5, 6)...)}, "the log has entry 5 where entry 4 was expected"},

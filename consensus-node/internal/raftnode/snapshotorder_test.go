@@ -16,10 +16,10 @@ func TestASnapshotWaitsForWhatIsCommittedBeforeIt(t *testing.T) {
 	first := &raftpb.ConfState{Voters: []uint64{1, 2, 3}}
 	log, state := &testLog{}, &testState{}
 	state.now.Index, state.now.Term = 5, 1
-	mark := wal.SnapshotRecord{Index: 5, Term: 1, ConfState: first}
-	require.NoError(t, log.RecordSnapshot(mark))
+	base := wal.SnapshotRecord{Index: 5, Term: 1, ConfState: first}
+	require.NoError(t, log.RecordSnapshot(base))
 	n, err := New(Config{
-		ID: 2, Mark: mark, HardState: &raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(5))},
+		ID: 2, Snapshot: base, HardState: &raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(5))},
 		Applied: 5, AppliedTerm: 1, ConfState: first, Log: log,
 	})
 	require.NoError(t, err)

@@ -50,7 +50,7 @@ func (s *Stepper) input(f func()) error {
 func (s *Stepper) round(f func()) (err error) {
 	defer recoverRaft(&err)
 	f()
-	s.n.loop.turn()
+	s.n.loop.iterate()
 	return nil
 }
 

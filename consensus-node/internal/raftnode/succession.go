@@ -57,15 +57,15 @@ func (s *succession) tick(l *loop) {
 		s.gone = 0
 		return
 	}
-	turn, turns := l.turnOf(s.gone)
-	if turn < 0 {
+	rank, ranks := l.rankOf(s.gone)
+	if rank < 0 {
 		return
 	}
 	if l.leader == s.gone {
 		l.n.cfg.Logger.Info("the leader's process has exited", "leader", fmt.Sprintf("%x", s.gone))
 		_ = l.raw.ForgetLeader()
 	}
-	if (s.quiet-quietTicks)%turns == turn {
+	if (s.quiet-quietTicks)%ranks == rank {
 		_ = l.raw.Campaign() // starts a pre-vote; refused while membership changes are unapplied
 	}
 }
@@ -94,13 +94,13 @@ func (c *called) answer(l *loop) {
 	_ = l.raw.Step(c.by)
 }
 
-// turnOf returns this node's position among the voters other than gone, and their number. turn is
+// rankOf returns this node's position among the voters other than gone, and their number. rank is
 // negative if this node is not one of them or the configuration is joint; the normal election
 // timeout applies then.
-func (l *loop) turnOf(gone uint64) (turn, turns int) {
-	turn = -1
+func (l *loop) rankOf(gone uint64) (rank, ranks int) {
+	rank = -1
 	if l.joint {
-		return turn, 0
+		return rank, 0
 	}
 	before := 0
 	for _, id := range l.voters {
@@ -110,12 +110,12 @@ func (l *loop) turnOf(gone uint64) (turn, turns int) {
 		case id < l.n.cfg.ID:
 			before++
 		case id == l.n.cfg.ID:
-			turn = 0
+			rank = 0
 		}
-		turns++
+		ranks++
 	}
-	if turn == 0 {
-		turn = before
+	if rank == 0 {
+		rank = before
 	}
-	return turn, turns
+	return rank, ranks
 }

@@ -66,7 +66,7 @@ func TestAGoneLeaderIsSucceededAtOnce(t *testing.T) {
 }
 
 // A leader that is heard of stays, whatever a member's connections to it come to.
-func TestALeaderThatSpeaksStays(t *testing.T) {
+func TestAResponsiveLeaderStays(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		c.mustPut("first")
@@ -131,9 +131,9 @@ func TestASuccessorThatMustApplyFirstTakesOver(t *testing.T) {
 		c.mustPut("first")
 		time.Sleep(3 * testTick)
 		leader := c.leader()
-		heir := c.members[leader.id%3]
+		successor := c.members[leader.id%3]
 		gate := make(chan struct{})
-		heir.state.hold(gate)
+		successor.state.hold(gate)
 		change := &raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(4))}
 		pos, err := leader.node.ProposeConfChange(t.Context(), change)
 		require.NoError(t, err)
@@ -142,13 +142,13 @@ func TestASuccessorThatMustApplyFirstTakesOver(t *testing.T) {
 		time.Sleep(2 * testTick) // the heir knows that it is committed
 
 		moved := make(chan error, 1)
-		go func() { moved <- leader.node.TransferLeader(t.Context(), heir.id) }()
+		go func() { moved <- leader.node.TransferLeader(t.Context(), successor.id) }()
 		time.Sleep(2 * testTick)
 		require.Equal(t, leader.id, c.leader().id)
-		heir.state.hold(nil)
+		successor.state.hold(nil)
 		close(gate)
 		time.Sleep(testTick)
-		require.Equal(t, heir.id, c.leader().id)
+		require.Equal(t, successor.id, c.leader().id)
 		require.NoError(t, <-moved)
 	})
 }
@@ -163,24 +163,24 @@ func TestASuccessorThatComesTooLateStaysBehind(t *testing.T) {
 			time.Sleep(3 * testTick)
 			leader := c.leader()
 			term := leader.node.Status().Term
-			heir := c.members[leader.id%3]
+			successor := c.members[leader.id%3]
 			gate := make(chan struct{})
-			heir.state.hold(gate)
+			successor.state.hold(gate)
 			change := &raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(4))}
 			_, err := leader.node.ProposeConfChange(t.Context(), change)
 			require.NoError(t, err)
 			time.Sleep(2 * testTick)
 			if behind {
 				c.net.set(func() {
-					c.net.filter = func(m *raftpb.Message) bool { return m.GetTo() != heir.id || m.GetType() != raftpb.MsgApp }
+					c.net.filter = func(m *raftpb.Message) bool { return m.GetTo() != successor.id || m.GetType() != raftpb.MsgApp }
 				})
 				c.mustPut("second")
 				time.AfterFunc(5*testTick, func() { c.net.set(func() { c.net.filter = nil }) })
 			}
-			require.ErrorIs(t, leader.node.TransferLeader(t.Context(), heir.id), ErrTransferFailed)
+			require.ErrorIs(t, leader.node.TransferLeader(t.Context(), successor.id), ErrTransferFailed)
 			c.mustPut("third")
 			time.Sleep(2 * testTick)
-			heir.state.hold(nil)
+			successor.state.hold(nil)
 			close(gate)
 			time.Sleep(5 * testTick)
 			require.Equal(t, leader.id, c.leader().id)

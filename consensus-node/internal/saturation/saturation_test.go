@@ -13,9 +13,9 @@ import (
 func TestMeter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var times atomic.Pointer[Times]
-		var looks atomic.Int64
+		var polls atomic.Int64
 		times.Store(&Times{BusyS: 1000, IdleS: 5})
-		m := NewMeter(func() Times { looks.Add(1); return *times.Load() })
+		m := NewMeter(func() Times { polls.Add(1); return *times.Load() })
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = m.Run(ctx) }()
@@ -29,7 +29,7 @@ func TestMeter(t *testing.T) {
 			return m.Saturated()
 		}
 		time.Sleep(time.Hour)
-		require.Zero(t, looks.Load(), "nobody has asked")
+		require.Zero(t, polls.Load(), "nobody has asked")
 		require.False(t, after(85, 15), "what was before anybody asked does not count")
 		require.False(t, after(0, 0), "a system that does not count")
 		require.True(t, after(95, 5))
@@ -43,10 +43,10 @@ func TestMeter(t *testing.T) {
 		require.False(t, after(80, 20), "in between it stays")
 		require.True(t, after(100, 0))
 
-		before := looks.Load()
+		before := polls.Load()
 		times.Store(&Times{times.Load().BusyS + 100, times.Load().IdleS})
 		time.Sleep(time.Hour)
-		require.Equal(t, before+1, looks.Load(), "it stops looking")
+		require.Equal(t, before+1, polls.Load(), "it stops looking")
 		require.False(t, m.Saturated(), "and forgets")
 	})
 }

@@ -300,8 +300,8 @@ func (c *checker) acknowledged(op *operation, told apply.Outcome) uint64 {
 	return index
 }
 
-// tells is called at the moment when a node hands an outcome out: by then its readers must see the write.
-func (c *checker) tells(op *operation, o propose.Outcome) {
+// reported is called at the moment when a node hands an outcome out: by then its readers must see the write.
+func (c *checker) reported(op *operation, o propose.Outcome) {
 	if o.NotProposed || unknown(o.Err) || op.on.node == nil {
 		return
 	}

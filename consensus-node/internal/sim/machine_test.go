@@ -125,11 +125,11 @@ func (m *machine) open() error {
 	if err != nil {
 		return err
 	}
-	mark := state.Snapshot.Index
+	snapshotIndex := state.Snapshot.Index
 	if w.mutation == lostSnapshot {
-		mark = 0
+		snapshotIndex = 0
 	}
-	if err := m.db.open(mark); err != nil {
+	if err := m.db.open(snapshotIndex); err != nil {
 		return err
 	}
 	meta, err := m.db.meta()
@@ -152,8 +152,8 @@ func (m *machine) open() error {
 	w.note(m, evStart, state.Snapshot.Index, state.Snapshot.Index+uint64(len(state.Entries)), view.Index)
 	m.raft, err = raftnode.New(raftnode.Config{
 		ID: m.id, ElectionTicks: w.faults.ElectionTicks, SnapshotCount: w.faults.SnapshotCount, CatchUpEntries: w.faults.CatchUpEntries,
-		LogBytesMax: w.faults.LogBytesMax, CommitHold: w.faults.CommitHold, UncommittedBytesMax: 64 << 10,
-		Mark: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
+		LogBytesMax: w.faults.LogBytesMax, CommitDelay: w.faults.CommitDelay, UncommittedBytesMax: 64 << 10,
+		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: view.Index, AppliedTerm: view.Term, ConfState: meta.ConfState, Bootstrap: bootstrap,
 		Log:   m.log,
 		Eager: func() bool { return (m.clock()/time.Second+time.Duration(m.id))%2 == 0 }, // now and then
@@ -368,7 +368,7 @@ func (l *memberLog) RecordSnapshot(s wal.SnapshotRecord) error {
 	if err := l.m.point(); err != nil {
 		return err
 	}
-	l.m.w.note(l.m, evMark, s.Index, s.Term, 0)
+	l.m.w.note(l.m, evSnapshotRecord, s.Index, s.Term, 0)
 	if err := l.log.RecordSnapshot(s); err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ type database interface {
 	node.Store
 	// open is the start of a process: the image of mark, if it waits, takes the place of a database that is behind the mark, and all
 	// other received images go.
-	open(mark uint64) error
+	open(snapshotIndex uint64) error
 	// meta is what the committed part says of itself.
 	meta() (store.Meta, error)
 	// commit makes about n of the batches that wait durable, all for n < 0.
@@ -188,8 +188,8 @@ func (m *memory) Flush(context.Context) error { return m.commit(-1) }
 // Durable implements node.Store.
 func (m *memory) Durable() uint64 { return m.committed.index }
 
-func (m *memory) open(mark uint64) error {
-	if path := raftnode.IncomingSnapshot("", mark); mark > 0 && m.dbSnapshots[path] != nil && m.committed.index < mark {
+func (m *memory) open(snapshotIndex uint64) error {
+	if path := raftnode.IncomingSnapshot("", snapshotIndex); snapshotIndex > 0 && m.dbSnapshots[path] != nil && m.committed.index < snapshotIndex {
 		m.take(path)
 	}
 	clear(m.dbSnapshots)

@@ -35,14 +35,14 @@ func (d *onDisk) path() string { return filepath.Join(d.dir, "db") }
 const never = time.Duration(math.MaxInt64)
 
 // open does what the program does before and when it opens its database.
-func (d *onDisk) open(mark uint64) error {
-	if mark > 0 {
+func (d *onDisk) open(snapshotIndex uint64) error {
+	if snapshotIndex > 0 {
 		meta, err := store.ReadMeta(d.path())
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		dbSnapshot := raftnode.IncomingSnapshot(d.dir, mark)
-		if _, err := os.Stat(dbSnapshot); err == nil && meta.Index < mark {
+		dbSnapshot := raftnode.IncomingSnapshot(d.dir, snapshotIndex)
+		if _, err := os.Stat(dbSnapshot); err == nil && meta.Index < snapshotIndex {
 			if err := os.Rename(dbSnapshot, d.path()); err != nil {
 				return err
 			}

@@ -17,12 +17,12 @@ type kind uint8
 
 // The kinds of events, each with the meaning of its numbers.
 const (
-	evTick    kind = iota + 1
-	evDeliver      // from, message type, index
-	evSend         // to, message type, index
-	evLose         // to, message type, index
-	evAppend       // last index, commit, synced
-	evMark         // index, term
+	evTick           kind = iota + 1
+	evDeliver             // from, message type, index
+	evSend                // to, message type, index
+	evLose                // to, message type, index
+	evAppend              // last index, commit, synced
+	evSnapshotRecord      // index, term
 	evAnswer
 	evApply   // first index, last index
 	evBatch   // index, hash of its changes

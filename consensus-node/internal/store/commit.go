@@ -80,7 +80,7 @@ func (s *Store) due() (wait time.Duration, end bool) {
 // slot returns the start of the first commit slot after the given time.
 func (s *Store) slot(after time.Time) time.Time {
 	interval := int64(s.opts.CommitInterval)
-	past := (after.UnixNano() - s.turn.Load()) % interval
+	past := (after.UnixNano() - s.commitSlot.Load()) % interval
 	if past < 0 { // the clock is close to the Unix epoch
 		past += interval
 	}
@@ -91,11 +91,11 @@ func (s *Store) slot(after time.Time) time.Time {
 // replica. If the replicas' clocks agree, their commits are spread evenly over CommitInterval, so
 // most replicas are not committing at any given time. It may be called at any time.
 func (s *Store) SetCommitSlot(number, of int) {
-	s.turn.Store(int64(s.opts.CommitInterval) / int64(max(of, 1)) * int64(number))
+	s.commitSlot.Store(int64(s.opts.CommitInterval) / int64(max(of, 1)) * int64(number))
 }
 
 // CommitSlot returns the offset of this store's commit slot from the multiples of CommitInterval.
-func (s *Store) CommitSlot() time.Duration { return time.Duration(s.turn.Load()) }
+func (s *Store) CommitSlot() time.Duration { return time.Duration(s.commitSlot.Load()) }
 
 // full reports whether g should be committed because of its size alone.
 func (s *Store) full(g *generation) bool {

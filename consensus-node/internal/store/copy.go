@@ -125,15 +125,15 @@ func (w *chunkWriter) flush() error {
 	if !w.throttled {
 		return nil
 	}
-	if err := w.rest(time.Since(w.since)); err != nil {
+	if err := w.pause(time.Since(w.since)); err != nil {
 		return err
 	}
 	w.d.step("chunk")
 	return w.d.store.mayInstall()
 }
 
-// rest pauses the copy if entries were applied since the previous chunk.
-func (w *chunkWriter) rest(took time.Duration) error {
+// pause delays the copy if entries were applied since the previous chunk.
+func (w *chunkWriter) pause(took time.Duration) error {
 	w.d.store.mu.Lock()
 	applied := w.d.store.applied
 	w.d.store.mu.Unlock()

@@ -43,14 +43,14 @@ func createFile(path string, opts Options) (f *file, err error) {
 }
 
 func initialize(tx *bbolt.Tx) error {
-	for _, name := range append(etcdBuckets(), markBucket) {
+	for _, name := range append(etcdBuckets(), markerBucket) {
 		if _, err := tx.CreateBucket([]byte(name)); err != nil {
 			return fmt.Errorf("bucket %s: %w", name, err)
 		}
 	}
 	return errors.Join(
 		tx.Bucket([]byte(BucketMeta)).Put([]byte(keyStorageVersion), []byte(storageVersion)),
-		tx.Bucket([]byte(markBucket)).Put([]byte(markFormat), feature.Base.Row()),
+		tx.Bucket([]byte(markerBucket)).Put([]byte(markerFormat), feature.Base.Row()),
 	)
 }
 

@@ -94,8 +94,8 @@ func TestInstall(t *testing.T) {
 	require.True(t, proto.Equal(&raftpb.ConfState{Voters: []uint64{4, 5}}, dbSnapshot.ConfState))
 
 	opts := testOptions()
-	var told []uint64
-	opts.OnDurable = func(index uint64) { told = append(told, index) }
+	var reported []uint64
+	opts.OnDurable = func(index uint64) { reported = append(reported, index) }
 	s := open(t, filepath.Join(dir, "db"), opts)
 	for i := uint64(1); i <= 30; i++ {
 		require.NoError(t, s.Apply(crashEntry(i)))
@@ -108,7 +108,7 @@ func TestInstall(t *testing.T) {
 	require.NoError(t, s.Install(path))
 
 	require.Equal(t, uint64(90), s.Durable())
-	require.Equal(t, []uint64{20, 90}, told)
+	require.Equal(t, []uint64{20, 90}, reported)
 	requirePrefix(t, s, 90)
 	require.Equal(t, before, content(t, old), "an old reader sees another file")
 	require.Zero(t, s.Pressure())

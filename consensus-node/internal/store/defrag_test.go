@@ -36,7 +36,7 @@ func TestDefragment(t *testing.T) {
 		defer mu.Unlock()
 		durable = append(durable, index)
 	}
-	told := func() []uint64 {
+	reported := func() []uint64 {
 		mu.Lock()
 		defer mu.Unlock()
 		return slices.Clone(durable)
@@ -66,11 +66,11 @@ func TestDefragment(t *testing.T) {
 	require.Greater(t, size, 2*inUse)
 
 	commits := int(before.Generation() - opened)
-	require.Eventually(t, func() bool { return len(told()) == commits }, 10*time.Second, time.Millisecond, "each commit is told, the last one perhaps after Flush")
+	require.Eventually(t, func() bool { return len(reported()) == commits }, 10*time.Second, time.Millisecond, "each commit is told, the last one perhaps after Flush")
 	require.NoError(t, s.Defragment(t.Context()))
 	require.LessOrEqual(t, s.Size(), inUse+inUse/4)
 	require.LessOrEqual(t, s.SizeInUse(), s.Size())
-	require.Equal(t, []uint64{entries}, told()[commits:], "those who publish Readers are told to take a new one")
+	require.Equal(t, []uint64{entries}, reported()[commits:], "those who publish Readers are told to take a new one")
 	require.NoFileExists(t, s.path+copySuffix)
 	after := reader(t, s)
 	require.Greater(t, after.Generation(), before.Generation())
@@ -378,24 +378,24 @@ func TestHash(t *testing.T) {
 }
 
 // While entries come the copy rests after each chunk, for a multiple of what the chunk took; otherwise it does not.
-func TestDefragmentMakesWay(t *testing.T) {
+func TestDefragmentYieldsToWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{applied: 7}
 		w := &chunkWriter{d: &defragmentation{store: s, ctx: t.Context()}}
-		rested := func(took time.Duration) time.Duration {
+		paused := func(took time.Duration) time.Duration {
 			began := time.Now()
-			require.NoError(t, w.rest(took))
+			require.NoError(t, w.pause(took))
 			return time.Since(began)
 		}
-		require.Equal(t, chunkPauses*time.Millisecond, rested(time.Millisecond))
-		require.Zero(t, rested(time.Millisecond))
+		require.Equal(t, chunkPauses*time.Millisecond, paused(time.Millisecond))
+		require.Zero(t, paused(time.Millisecond))
 		s.applied++
-		require.Equal(t, chunkPauses*time.Millisecond, rested(time.Millisecond))
+		require.Equal(t, chunkPauses*time.Millisecond, paused(time.Millisecond))
 		s.applied++
-		require.Equal(t, chunkPauseMax, rested(time.Second))
+		require.Equal(t, chunkPauseMax, paused(time.Second))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		w.d.ctx = ctx
-		require.ErrorIs(t, w.rest(time.Hour), context.Canceled)
+		require.ErrorIs(t, w.pause(time.Hour), context.Canceled)
 	})
 }

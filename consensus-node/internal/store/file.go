@@ -185,7 +185,7 @@ func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error)
 				return damaged(path, err)
 			}
 		}
-		return checkMark(path, tx)
+		return checkMarker(path, tx)
 	})
 }
 
@@ -215,13 +215,13 @@ func checkPagesOf(path string, tx *bbolt.Tx, row func(bucket string, key, value 
 // damaged wraps err with path and ErrCorrupt.
 func damaged(path string, err error) error { return fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err) }
 
-// checkMark rejects a database that etcd or a later Holdfast release wrote, or that lacks a bucket.
-func checkMark(path string, tx *bbolt.Tx) error {
-	mark := tx.Bucket([]byte(markBucket))
-	if mark == nil {
+// checkMarker rejects a database that etcd or a later Holdfast release wrote, or that lacks a bucket.
+func checkMarker(path string, tx *bbolt.Tx) error {
+	marker := tx.Bucket([]byte(markerBucket))
+	if marker == nil {
 		return fmt.Errorf("%s: %w", path, ErrForeign)
 	}
-	if _, err := feature.Parse(mark.Get([]byte(markFormat)), feature.Supported); err != nil {
+	if _, err := feature.Parse(marker.Get([]byte(markerFormat)), feature.Supported); err != nil {
 		return fmt.Errorf("%s: %w: %w", path, ErrFormat, err)
 	}
 	for _, name := range etcdBuckets() {

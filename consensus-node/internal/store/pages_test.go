@@ -55,7 +55,7 @@ func contents(path string) (text []string, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Close(context.Background())) }()
-	for _, bucket := range append(etcdBuckets(), markBucket) {
+	for _, bucket := range append(etcdBuckets(), markerBucket) {
 		if bucket == BucketKey {
 			continue
 		}

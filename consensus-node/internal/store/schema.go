@@ -30,10 +30,10 @@ const (
 // OwnPrefix is the name prefix of Holdfast's own buckets.
 const OwnPrefix = "holdfast_"
 
-// markBucket identifies a Holdfast database. Its markFormat row holds the feature level.
+// markerBucket identifies a Holdfast database. Its markerFormat row holds the feature level.
 const (
-	markBucket = feature.Bucket
-	markFormat = feature.Key
+	markerBucket = feature.Bucket
+	markerFormat = feature.Key
 )
 
 // keyAuthEnabled is etcd's row, in BucketAuth, that is 1 while authentication is on.
@@ -71,8 +71,8 @@ func writable(bucket string, key []byte) bool {
 	case BucketLease, BucketAlarm, BucketCluster, BucketMembers, BucketMembersRemoved,
 		BucketAuth, BucketAuthUsers, BucketAuthRoles:
 		return true
-	case markBucket:
-		return string(key) == markFormat
+	case markerBucket:
+		return string(key) == markerFormat
 	default:
 		return strings.HasPrefix(bucket, OwnPrefix)
 	}

@@ -21,7 +21,7 @@ type Store struct {
 	view       atomic.Pointer[view] // nil once closed
 	generation atomic.Uint64
 	durable    atomic.Uint64
-	turn       atomic.Int64 // see CommitSlot
+	commitSlot atomic.Int64 // see CommitSlot
 	bytes      atomic.Int64 // size of uncommitted changes in memory
 	grows      atomic.Int64 // their estimated size in the database
 	size       atomic.Int64

@@ -128,7 +128,7 @@ func TestCommitsByIntervalOpsAndBytes(t *testing.T) {
 }
 
 // Stores that take the same changes at the same time commit them one after the other, as far apart as can be.
-func TestCommitsInTurns(t *testing.T) {
+func TestCommitsInSlots(t *testing.T) {
 	const stores, interval = 3, 300 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		began := make([]chan time.Time, stores)
@@ -150,7 +150,7 @@ func TestCommitsInTurns(t *testing.T) {
 	})
 }
 
-func TestTurns(t *testing.T) {
+func TestCommitSlots(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())
 	s.opts.CommitInterval = time.Second
 	for _, of := range []int{1, 3, 5, 1000} {

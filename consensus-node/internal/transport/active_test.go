@@ -17,13 +17,13 @@ import (
 
 const (
 	settleMax  = 5 * time.Second
-	settleLook = 2 * time.Millisecond
+	settlePoll = 2 * time.Millisecond
 )
 
 // A member that was removed while its streams are open hears of it although it has nothing to say.
 func TestRemovedMemberIsEvicted(t *testing.T) {
 	var removed atomic.Bool
-	told := make(chan struct{}, 16)
+	notified := make(chan struct{}, 16)
 	lis, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	in := NewServer(Config{ID: 2, ClusterID: cluster, Removed: func(uint64) bool { return removed.Load() }}, &fakeNode{})
@@ -33,18 +33,18 @@ func TestRemovedMemberIsEvicted(t *testing.T) {
 	defer server.Stop()
 	out := New(Config{ID: 1, ClusterID: cluster, OnRemoved: func() {
 		select {
-		case told <- struct{}{}:
+		case notified <- struct{}{}:
 		default:
 		}
 	}})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{"http://" + lis.Addr().String()}))
-	require.Eventually(t, func() bool { return !out.ActiveSince(2).IsZero() }, settleMax, settleLook)
-	require.Empty(t, told)
+	require.Eventually(t, func() bool { return !out.ActiveSince(2).IsZero() }, settleMax, settlePoll)
+	require.Empty(t, notified)
 	removed.Store(true)
 	in.Evict(1)
 	select {
-	case <-told:
+	case <-notified:
 	case <-time.After(settleMax):
 		require.Fail(t, "not told")
 	}
@@ -56,17 +56,17 @@ func TestActiveSince(t *testing.T) {
 	before := time.Now()
 	p := newPair(t, Config{}, &fakeNode{})
 	require.Zero(t, p.out.ActiveSince(3), "not a peer")
-	require.Eventually(t, func() bool { return !p.out.ActiveSince(2).IsZero() }, settleMax, settleLook)
+	require.Eventually(t, func() bool { return !p.out.ActiveSince(2).IsZero() }, settleMax, settlePoll)
 	since := p.out.ActiveSince(2)
 	require.True(t, since.After(before) && since.Before(time.Now()))
 	require.Equal(t, feature.Supported, p.out.FeatureLevel(2))
 	p.stop()
-	require.Eventually(t, func() bool { return p.out.ActiveSince(2).IsZero() }, settleMax, settleLook)
+	require.Eventually(t, func() bool { return p.out.ActiveSince(2).IsZero() }, settleMax, settlePoll)
 	require.Zero(t, p.out.FeatureLevel(2), "it may come back with another release")
 }
 
 // A receiver learns from the hello where the sender listens: its own list may not say it yet.
-func TestHelloSaysWhereTheSenderListens(t *testing.T) {
+func TestHelloReportsWhereTheSenderListens(t *testing.T) {
 	type heard struct {
 		id   uint64
 		urls []string

@@ -193,7 +193,7 @@ func (r *real) start(t *testing.T) {
 		var was *wal.State
 		log, was, err = wal.Open(vfs.OS{}, logDir, opts)
 		require.NoError(t, err)
-		cfg.Mark, cfg.Entries, cfg.HardState = was.Snapshot, was.Entries, was.HardState
+		cfg.Snapshot, cfg.Entries, cfg.HardState = was.Snapshot, was.Entries, was.HardState
 	} else {
 		log, err = wal.Create(vfs.OS{}, logDir, wal.Metadata{}, opts)
 		require.NoError(t, err)

@@ -230,12 +230,12 @@ func TestLeftoversAreRemoved(t *testing.T) {
 }
 
 // An image that would fill the disk is not begun: a full disk stops the writes of all members.
-func TestASnapshotThatHasNoRoomIsRefused(t *testing.T) {
+func TestASnapshotWithoutDiskSpaceIsRefused(t *testing.T) {
 	t.Parallel()
-	const room = 10
+	const capacity = 10
 	var claimed atomic.Int64
 	claim := func(bytes int64) (func(), error) {
-		if bytes > room {
+		if bytes > capacity {
 			return nil, errors.New("the disk is full")
 		}
 		claimed.Add(bytes)
@@ -246,12 +246,12 @@ func TestASnapshotThatHasNoRoomIsRefused(t *testing.T) {
 	out := New(Config{ID: 1, ClusterID: cluster})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
-	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(room + 1), size: room + 1}, calm)
+	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(capacity + 1), size: capacity + 1}, calm)
 	require.ErrorContains(t, err, "the disk is full")
 	names, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, names)
-	require.NoError(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(room), size: room}, calm))
+	require.NoError(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(capacity), size: capacity}, calm))
 	eventually(t, "the room is given back", func() bool { return claimed.Load() == 0 })
 }
 

@@ -43,7 +43,7 @@ type peer struct {
 
 	mu      sync.Mutex
 	targets []target
-	turn    int // index of the last target tried, modulo len(targets)
+	attempt int // index of the last target tried, modulo len(targets)
 	moved   context.CancelFunc
 	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
@@ -209,22 +209,22 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 func (p *peer) nextTarget() target {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.turn++
-	return p.targets[p.turn%len(p.targets)]
+	p.attempt++
+	return p.targets[p.attempt%len(p.targets)]
 }
 
 // current returns the address that was tried last.
 func (p *peer) current() target {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.targets[max(0, p.turn)%len(p.targets)]
+	return p.targets[max(0, p.attempt)%len(p.targets)]
 }
 
 // move replaces the member's addresses and ends the current session.
 func (p *peer) move(targets []target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.targets, p.turn = targets, -1
+	p.targets, p.attempt = targets, -1
 	if p.moved != nil {
 		p.moved()
 	}

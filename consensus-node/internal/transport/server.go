@@ -97,7 +97,7 @@ func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, pe
 			return err
 		}
 		if unacked.sent(size); unacked.due() {
-			unacked.mark(taken)
+			unacked.ack(taken)
 			if err := stream.Send(&peerv1.MessageAck{Taken: taken}); err != nil {
 				return err
 			}

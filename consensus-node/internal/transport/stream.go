@@ -95,14 +95,14 @@ func (s *sender) run(cancel context.CancelCauseFunc) error {
 // acknowledgement is due. It runs in its own goroutine, because a send blocks inside gRPC when the
 // receiver stops reading.
 func (s *sender) watch(over <-chan struct{}, cancel context.CancelCauseFunc) {
-	look := time.NewTicker(s.stall)
-	defer look.Stop()
+	poll := time.NewTicker(s.stall)
+	defer poll.Stop()
 	last := s.moves.Load()
 	for {
 		select {
 		case <-over:
 			return
-		case <-look.C:
+		case <-poll.C:
 		}
 		moves := s.moves.Load()
 		if moves == last && (s.sending.Load() || s.due()) {
@@ -119,15 +119,15 @@ func (s *sender) due() bool {
 	return s.window.due()
 }
 
-func (s *sender) room() bool {
+func (s *sender) hasCapacity() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.window.room()
+	return s.window.hasCapacity()
 }
 
 // sendWaiting sends batches until the queue is empty or the window is full.
 func (s *sender) sendWaiting() error {
-	for s.room() {
+	for s.hasCapacity() {
 		s.batch = s.sendQueue.take(s.batch[:0])
 		if len(s.batch) == 0 {
 			return nil
@@ -158,8 +158,8 @@ func (s *sender) readAcks() error {
 			return err
 		}
 		s.mu.Lock()
-		full := !s.window.room()
-		s.window.mark(ack.GetTaken())
+		full := !s.window.hasCapacity()
+		s.window.ack(ack.GetTaken())
 		s.mu.Unlock()
 		s.moves.Add(1)
 		if full {

@@ -414,17 +414,17 @@ func TestMalformedMessagesEndTheStream(t *testing.T) {
 
 func TestRemovedMemberLearnsIt(t *testing.T) {
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Removed: func(uint64) bool { return true }}, &fakeNode{}, "127.0.0.1:0")
-	told := make(chan struct{}, 16)
+	notified := make(chan struct{}, 16)
 	out := New(Config{ID: 1, ClusterID: cluster, OnRemoved: func() {
 		select {
-		case told <- struct{}{}:
+		case notified <- struct{}{}:
 		default:
 		}
 	}})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
 	select {
-	case <-told:
+	case <-notified:
 	case <-time.After(5 * time.Second):
 		require.Fail(t, "not told")
 	}

@@ -24,9 +24,9 @@ func (w *window) sent(bytes int) {
 	w.bytes += bytes
 }
 
-// mark records a cumulative acknowledgement of taken batches. It ignores one that is stale or
+// ack records a cumulative acknowledgement of taken batches. It ignores one that is stale or
 // exceeds the number sent.
-func (w *window) mark(taken uint64) {
+func (w *window) ack(taken uint64) {
 	if taken <= w.marked || taken-w.marked > uint64(len(w.sizes)) {
 		return
 	}
@@ -37,8 +37,8 @@ func (w *window) mark(taken uint64) {
 	w.sizes, w.marked = w.sizes[n:], taken
 }
 
-// room reports whether another batch may be sent.
-func (w *window) room() bool { return len(w.sizes) < windowBatches && w.bytes < windowBytesMax }
+// hasCapacity reports whether another batch may be sent.
+func (w *window) hasCapacity() bool { return len(w.sizes) < windowBatches && w.bytes < windowBytesMax }
 
 // due reports whether a receiver that had processed every batch would have sent an acknowledgement.
 func (w *window) due() bool { return len(w.sizes) >= ackBatches || w.bytes >= ackBytesMax }

@@ -45,9 +45,9 @@ func benchmarkAppend(b *testing.B, size int, sync bool) {
 			b.Fatal(err)
 		}
 		if next%(1<<17) < uint64(size) { // keep the disk from filling up
-			mark := next - 1
-			require.NoError(b, log.RecordSnapshot(wal.SnapshotRecord{Index: mark, Term: term}))
-			require.NoError(b, log.Release(mark))
+			snapshot := next - 1
+			require.NoError(b, log.RecordSnapshot(wal.SnapshotRecord{Index: snapshot, Term: term}))
+			require.NoError(b, log.Release(snapshot))
 		}
 	}
 }

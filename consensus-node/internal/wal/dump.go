@@ -36,7 +36,7 @@ type Record struct {
 	Metadata  Metadata // set for RecordSegment
 	Entry     *raftpb.Entry
 	HardState *raftpb.HardState
-	Mark      SnapshotRecord
+	Snapshot  SnapshotRecord
 	Reset     bool // the snapshot record discards all earlier entries
 }
 

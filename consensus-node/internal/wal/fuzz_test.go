@@ -26,14 +26,14 @@ func FuzzOpen(f *testing.F) {
 	f.Add(one, two, true)
 	f.Add(one[:300], two[:100], false)
 	f.Add(make([]byte, 2048), []byte{}, true)
-	f.Fuzz(func(t *testing.T, one, two []byte, mend bool) {
+	f.Fuzz(func(t *testing.T, one, two []byte, repair bool) {
 		if len(one)+len(two) > 1<<20 {
 			return
 		}
-		if mend {
+		if repair {
 			one, two = slices.Clone(one), slices.Clone(two)
-			end, chain := mendSegment(one, 1, 0, 0)
-			mendSegment(two, 2, end, chain)
+			end, chain := repairSegment(one, 1, 0, 0)
+			repairSegment(two, 2, end, chain)
 		}
 		fsys := faultfs.New(1)
 		require.NoError(t, fsys.MkdirAll(fuzzDir))
@@ -86,8 +86,8 @@ func requireDamage(t *testing.T, err error) {
 	}
 }
 
-// mendSegment makes the checksums of whatever b holds right, as far as its lengths allow, and returns where its groups end.
-func mendSegment(b []byte, seq uint64, prevEnd int64, prevChain uint32) (int64, uint32) {
+// repairSegment makes the checksums of whatever b holds right, as far as its lengths allow, and returns where its groups end.
+func repairSegment(b []byte, seq uint64, prevEnd int64, prevChain uint32) (int64, uint32) {
 	if len(b) < MinSegmentBytes {
 		return 0, 0
 	}

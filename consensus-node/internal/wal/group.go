@@ -15,8 +15,8 @@ const (
 	recordBase      recordType = 1 // the last index when the segment began, 8 bytes; only in an opening group
 	recordEntry     recordType = 2 // raftpb.Entry
 	recordHardState recordType = 3 // raftpb.HardState
-	recordMark      recordType = 4 // raftpb.SnapshotMetadata: the database covers the log up to it
-	recordReset     recordType = 5 // like recordMark, but also discards all earlier entries
+	recordSnapshot  recordType = 4 // raftpb.SnapshotMetadata: the database covers the log up to it
+	recordReset     recordType = 5 // like recordSnapshot, but also discards all earlier entries
 )
 
 // keepBufferBytes is the largest buffer that is reused for the next group, so that one huge entry
@@ -126,8 +126,8 @@ func (g *group) addState(t *tail) error {
 			return err
 		}
 	}
-	if t.mark.Index > 0 || t.mark.ConfState != nil {
-		return g.addMessage(recordMark, t.mark.message())
+	if t.snapshot.Index > 0 || t.snapshot.ConfState != nil {
+		return g.addMessage(recordSnapshot, t.snapshot.message())
 	}
 	return nil
 }

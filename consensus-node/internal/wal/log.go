@@ -132,10 +132,10 @@ func (l *Log) RecordSnapshot(m SnapshotRecord) error {
 	if l.err != nil {
 		return l.err
 	}
-	if err := l.checkMark(m); err != nil {
+	if err := l.checkSnapshot(m); err != nil {
 		return fmt.Errorf("record a snapshot in the raft log: %w", err)
 	}
-	reset, kind := l.conflicts(m), recordMark
+	reset, kind := l.conflicts(m), recordSnapshot
 	if reset {
 		kind = recordReset
 	}
@@ -149,7 +149,7 @@ func (l *Log) RecordSnapshot(m SnapshotRecord) error {
 	if reset {
 		capLastIndexes(l.segments, m.Index)
 	}
-	l.setMark(m, reset)
+	l.setSnapshot(m, reset)
 	return nil
 }
 

@@ -57,11 +57,11 @@ func errNoLog(dir string) error { return fmt.Errorf("no raft log in %s: %w", dir
 
 func (s *scan) state() *State {
 	hard := s.hard
-	if hard.term < s.mark.Term {
-		hard.term, hard.vote = s.mark.Term, 0 // no vote was cast in a term that was never written
+	if hard.term < s.snapshot.Term {
+		hard.term, hard.vote = s.snapshot.Term, 0 // no vote was cast in a term that was never written
 	}
-	hard.commit = max(hard.commit, s.mark.Index)
-	return &State{Metadata: s.cur.md, Snapshot: s.mark, Entries: s.entries, HardState: hard.message()}
+	hard.commit = max(hard.commit, s.snapshot.Index)
+	return &State{Metadata: s.cur.md, Snapshot: s.snapshot, Entries: s.entries, HardState: hard.message()}
 }
 
 // resume repairs the effects of a crash and makes everything that was read durable.

@@ -52,14 +52,14 @@ func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) err
 		}
 		s.hard = hardState{r.HardState.GetTerm(), r.HardState.GetVote(), r.HardState.GetCommit()}
 		return nil
-	case recordMark, recordReset:
+	case recordSnapshot, recordReset:
 		r.Kind = RecordKindSnapshot
 		var m raftpb.SnapshotMetadata
 		if err := proto.Unmarshal(payload, &m); err != nil {
 			return err
 		}
-		r.Mark, r.Reset = SnapshotRecord{m.GetIndex(), m.GetTerm(), m.GetConfState()}, t == recordReset
-		return s.setMark(r.Mark, r.Reset)
+		r.Snapshot, r.Reset = SnapshotRecord{m.GetIndex(), m.GetTerm(), m.GetConfState()}, t == recordReset
+		return s.setSnapshot(r.Snapshot, r.Reset)
 	}
 	return fmt.Errorf("unknown record type %d", t)
 }
@@ -97,8 +97,8 @@ func (s *scan) entry(e *raftpb.Entry) error {
 	return nil
 }
 
-func (s *scan) setMark(m SnapshotRecord, reset bool) error {
-	if err := s.checkMark(m); err != nil {
+func (s *scan) setSnapshot(m SnapshotRecord, reset bool) error {
+	if err := s.checkSnapshot(m); err != nil {
 		return err
 	}
 	if !reset && m.Index > s.last {
@@ -115,7 +115,7 @@ func (s *scan) setMark(m SnapshotRecord, reset bool) error {
 	}
 	clear(s.entries[:covered]) // let the garbage collector free them
 	s.entries = s.entries[covered:]
-	s.tail.setMark(m, reset)
+	s.tail.setSnapshot(m, reset)
 	return nil
 }
 

@@ -137,7 +137,7 @@ func (l *Log) Release(index uint64) error {
 	if l.err != nil {
 		return l.err
 	}
-	index = min(index, l.mark.Index)
+	index = min(index, l.snapshot.Index)
 	for len(l.segments) > 1 && l.segments[0].lastIndex <= index {
 		if err := l.drop(l.segments[0]); err != nil {
 			return l.fail("release a segment of the raft log", err)

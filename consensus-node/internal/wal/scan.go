@@ -210,10 +210,10 @@ func (s *scan) lastSegment(seg *segment) error {
 
 // finish checks that no entries are missing between the snapshot record and the end of the log.
 func (s *scan) finish() error {
-	if s.last < s.mark.Index || uint64(len(s.entries)) != s.last-s.mark.Index {
-		s.last = s.mark.Index // the entries after the gap are unusable
+	if s.last < s.snapshot.Index || uint64(len(s.entries)) != s.last-s.snapshot.Index {
+		s.last = s.snapshot.Index // the entries after the gap are unusable
 		return s.damage(path(s.dir, s.infos[0].seq), 0,
-			fmt.Sprintf("the log starts too late: entries from %d on are missing", s.mark.Index+1))
+			fmt.Sprintf("the log starts too late: entries from %d on are missing", s.snapshot.Index+1))
 	}
 	return nil
 }

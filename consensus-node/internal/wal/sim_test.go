@@ -72,7 +72,7 @@ type sim struct {
 type model struct {
 	entries []modelEntry
 	hard    [3]uint64
-	mark    [2]uint64
+	base    [2]uint64
 }
 
 type modelEntry struct {
@@ -84,12 +84,12 @@ func (m *model) last() uint64 {
 	if n := len(m.entries); n > 0 {
 		return m.entries[n-1].index
 	}
-	return m.mark[0]
+	return m.base[0]
 }
 
 func (m model) append(entries []modelEntry, hard [3]uint64) model {
 	if len(entries) > 0 {
-		keep := entries[0].index - m.mark[0] - 1
+		keep := entries[0].index - m.base[0] - 1
 		m.entries = append(append([]modelEntry(nil), m.entries[:keep]...), entries...)
 	}
 	if hard != [3]uint64{} {
@@ -99,29 +99,29 @@ func (m model) append(entries []modelEntry, hard [3]uint64) model {
 }
 
 func (m model) snapshot(index, term uint64) model {
-	if index > m.last() || index > m.mark[0] && m.entries[index-m.mark[0]-1].term != term {
+	if index > m.last() || index > m.base[0] && m.entries[index-m.base[0]-1].term != term {
 		m.entries = nil
 	} else {
-		m.entries = m.entries[index-m.mark[0]:]
+		m.entries = m.entries[index-m.base[0]:]
 	}
-	m.mark = [2]uint64{index, term}
+	m.base = [2]uint64{index, term}
 	return m
 }
 
 // String is what Open must return for it.
 func (m model) String() string {
 	hard := m.hard
-	if hard[0] < m.mark[1] {
-		hard[0], hard[1] = m.mark[1], 0
+	if hard[0] < m.base[1] {
+		hard[0], hard[1] = m.base[1], 0
 	}
-	hard[2] = max(hard[2], m.mark[0])
-	return fmt.Sprint(hard, m.mark, m.entries)
+	hard[2] = max(hard[2], m.base[0])
+	return fmt.Sprint(hard, m.base, m.entries)
 }
 
 func stateString(s *wal.State) string {
 	m := model{
 		hard: [3]uint64{s.HardState.GetTerm(), s.HardState.GetVote(), s.HardState.GetCommit()},
-		mark: [2]uint64{s.Snapshot.Index, s.Snapshot.Term},
+		base: [2]uint64{s.Snapshot.Index, s.Snapshot.Term},
 	}
 	for _, e := range s.Entries {
 		m.entries = append(m.entries, modelEntry{e.GetIndex(), e.GetTerm(), string(e.GetData())})
@@ -216,7 +216,7 @@ func (s *sim) step() error {
 	case 0:
 		return s.done(s.log.Confirm(), true)
 	case 1:
-		return s.log.Release(now.mark[0])
+		return s.log.Release(now.base[0])
 	case 2:
 		index, term := s.snapshot(&now)
 		s.versions = append(s.versions, now.snapshot(index, term))
@@ -232,10 +232,10 @@ func (s *sim) step() error {
 func (s *sim) snapshot(m *model) (index, term uint64) {
 	if s.rng.IntN(4) == 0 {
 		s.term++
-		return m.mark[0] + 1 + s.rng.Uint64N(20), s.term
+		return m.base[0] + 1 + s.rng.Uint64N(20), s.term
 	}
 	if len(m.entries) == 0 {
-		return m.mark[0], m.mark[1]
+		return m.base[0], m.base[1]
 	}
 	e := m.entries[s.rng.IntN(len(m.entries))]
 	return e.index, e.term
@@ -257,7 +257,7 @@ func (s *sim) append(m *model) error {
 	var hard [3]uint64
 	var hs *raftpb.HardState
 	if s.rng.IntN(2) == 0 {
-		hard = [3]uint64{s.term, s.rng.Uint64N(3) + 1, m.mark[0]}
+		hard = [3]uint64{s.term, s.rng.Uint64N(3) + 1, m.base[0]}
 		hs = hardState(hard[0], hard[1], hard[2])
 	}
 	sync := s.rng.IntN(3) > 0

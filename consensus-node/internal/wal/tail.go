@@ -17,10 +17,10 @@ func (h hardState) message() *raftpb.HardState {
 // tail is the state needed to append to a log. Writing and replay apply the same changes to it, so
 // replay accepts everything that the writer accepted.
 type tail struct {
-	last uint64 // index of the last entry, or of the snapshot record if no entry follows it
-	hard hardState
-	mark SnapshotRecord
-	runs []termRun // terms of the entries up to last, by ascending index
+	last     uint64 // index of the last entry, or of the snapshot record if no entry follows it
+	hard     hardState
+	snapshot SnapshotRecord
+	runs     []termRun // terms of the entries up to last, by ascending index
 }
 
 // termRun gives the term of the entries from index first up to the next run.
@@ -32,8 +32,8 @@ func (t *tail) checkEntry(index uint64) error {
 	switch {
 	case index > t.last+1:
 		return fmt.Errorf("entry %d does not follow the last one, %d", index, t.last)
-	case index <= t.mark.Index:
-		return fmt.Errorf("entry %d is already covered by the snapshot at %d", index, t.mark.Index)
+	case index <= t.snapshot.Index:
+		return fmt.Errorf("entry %d is already covered by the snapshot at %d", index, t.snapshot.Index)
 	}
 	return nil
 }
@@ -51,8 +51,8 @@ func (t *tail) entry(index, term uint64) {
 
 // term returns the term of an entry, or false if it is unknown.
 func (t *tail) term(index uint64) (uint64, bool) {
-	if index == t.mark.Index {
-		return t.mark.Term, true
+	if index == t.snapshot.Index {
+		return t.snapshot.Term, true
 	}
 	n := sort.Search(len(t.runs), func(i int) bool { return t.runs[i].first > index })
 	if n == 0 || index > t.last {
@@ -72,9 +72,9 @@ func (t *tail) conflicts(m SnapshotRecord) bool {
 	return known && term != m.Term
 }
 
-// setMark applies a snapshot record. reset is the result of conflicts when it was written.
-func (t *tail) setMark(m SnapshotRecord, reset bool) {
-	t.mark = m
+// setSnapshot applies a snapshot record. reset is the result of conflicts when it was written.
+func (t *tail) setSnapshot(m SnapshotRecord, reset bool) {
+	t.snapshot = m
 	if reset {
 		t.last, t.runs = m.Index, t.runs[:0]
 	}
@@ -85,11 +85,11 @@ func (t *tail) setMark(m SnapshotRecord, reset bool) {
 	}
 }
 
-// checkMark returns an error if m is older than the current snapshot record, or has the same index
+// checkSnapshot returns an error if m is older than the current snapshot record, or has the same index
 // and a different term.
-func (t *tail) checkMark(m SnapshotRecord) error {
-	if m.Index < t.mark.Index || m.Index == t.mark.Index && m.Index > 0 && m.Term != t.mark.Term {
-		return fmt.Errorf("snapshot record (index %d, term %d) cannot follow (index %d, term %d)", m.Index, m.Term, t.mark.Index, t.mark.Term)
+func (t *tail) checkSnapshot(m SnapshotRecord) error {
+	if m.Index < t.snapshot.Index || m.Index == t.snapshot.Index && m.Index > 0 && m.Term != t.snapshot.Term {
+		return fmt.Errorf("snapshot record (index %d, term %d) cannot follow (index %d, term %d)", m.Index, m.Term, t.snapshot.Index, t.snapshot.Term)
 	}
 	return nil
 }

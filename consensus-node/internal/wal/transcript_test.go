@@ -172,7 +172,7 @@ func describeRecord(r wal.Record) string {
 	case wal.RecordHardState:
 		fmt.Fprintf(&b, " term %d vote %d commit %d", r.HardState.GetTerm(), r.HardState.GetVote(), r.HardState.GetCommit())
 	case wal.RecordKindSnapshot:
-		fmt.Fprintf(&b, " index %d term %d reset %v", r.Mark.Index, r.Mark.Term, r.Reset)
+		fmt.Fprintf(&b, " index %d term %d reset %v", r.Snapshot.Index, r.Snapshot.Term, r.Reset)
 	case wal.RecordSegment, wal.RecordBase, wal.RecordConfirm, wal.RecordSeal, wal.RecordEnd:
 	}
 	b.WriteString("\n")

@@ -98,8 +98,8 @@ func Ask(ctx context.Context, path, name string) (string, error) {
 		return "", fmt.Errorf("no response to the request to start %s: %w", name, err)
 	}
 	line = strings.TrimSpace(line)
-	if said, ok := strings.CutPrefix(line, "ok "); ok {
-		return said, nil
+	if reply, ok := strings.CutPrefix(line, "ok "); ok {
+		return reply, nil
 	}
 	return "", errors.New(strings.TrimPrefix(line, "error "))
 }

@@ -46,9 +46,9 @@ func serve(t *testing.T, path string) {
 func TestAsk(t *testing.T) {
 	path := socketPath(t)
 	serve(t, path)
-	said, err := control.Ask(t.Context(), path, "n1")
+	reply, err := control.Ask(t.Context(), path, "n1")
 	require.NoError(t, err)
-	require.Equal(t, "n1 pid 42", said)
+	require.Equal(t, "n1 pid 42", reply)
 	_, err = control.Ask(t.Context(), path, "n9")
 	require.EqualError(t, err, "no such process; at all")
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A right lasts for the removal time less what the setting gives up of it.
-func TestDriftShortensTheRight(t *testing.T) {
+func TestDriftShortensTheOwnershipLease(t *testing.T) {
 	self := assignment.Identity{Name: "a", Incarnation: 1}
 	view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "a", Incarnation: 1}}}
 	const sent, removal = 5 * time.Second, 2 * time.Second

@@ -130,7 +130,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 	c.outages(now)
 	news, contiguous := c.adopt(now, view, len(leases))
 	if news {
-		c.fence()
+		c.cancelStaleDecisions()
 	}
 	if table.SettledInMs != nil {
 		c.history.SettledBy(now + time.Duration(*table.SettledInMs)*time.Millisecond)
@@ -270,7 +270,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	if !news {
 		return events
 	}
-	c.fence()
+	c.cancelStaleDecisions()
 	clear(c.clears)
 	if contiguous {
 		c.handOver(now)
@@ -296,9 +296,9 @@ func (c *Core) handOver(now time.Duration) {
 	})
 }
 
-// fence cancels the expiry decisions and checkpoints of earlier epochs. Had they succeeded, they
+// cancelStaleDecisions cancels the expiry decisions and checkpoints of earlier epochs. Had they succeeded, they
 // would precede the new view in the lease sequence; after it, apply rejects them.
-func (c *Core) fence() {
+func (c *Core) cancelStaleDecisions() {
 	c.clocks.Recorded()
 	c.clocks.Each(func(lease expiry.Lease) {
 		if lease.State == expiry.Deciding && c.clocks.Undecide(lease.ID) {

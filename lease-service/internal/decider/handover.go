@@ -10,9 +10,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// JoinHold is the longest that keepalives are delayed for an instance that is about to join. It is below what a client with the
+// JoinDelay is the longest that keepalives are delayed for an instance that is about to join. It is below what a client with the
 // shortest default TTL, 2 s, has left when it renews.
-const JoinHold = 800 * time.Millisecond
+const JoinDelay = 800 * time.Millisecond
 
 // handover tracks the planned moves that take leases away from this instance.
 type handover struct {
@@ -52,9 +52,9 @@ func (c *Core) PrepareLeave(now time.Duration) {
 }
 
 // PrepareJoin schedules checkpoints of the leases that will move to the named instance, and delays their keepalives until it has
-// joined, for at most JoinHold. A renewal would clear the checkpoint, and the joiner would add the removal time to the TTL.
+// joined, for at most JoinDelay. A renewal would clear the checkpoint, and the joiner would add the removal time to the TTL.
 func (c *Core) PrepareJoin(now time.Duration, name string) {
-	c.handover.joining[name] = now + JoinHold
+	c.handover.joining[name] = now + JoinDelay
 	c.planCheckpoints(now)
 }
 

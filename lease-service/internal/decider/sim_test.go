@@ -163,8 +163,8 @@ func (w *world) calm() {
 	}
 }
 
-// plague makes one fault after the other.
-func (w *world) plague() {
+// injectFaults makes one fault after the other.
+func (w *world) injectFaults() {
 	if !w.faults {
 		return
 	}
@@ -196,7 +196,7 @@ func (w *world) plague() {
 		p.wall += w.between(-time.Hour, time.Hour)
 		p.crash(w.between(0, time.Second))
 	}
-	w.after(w.between(100*time.Millisecond, 2*time.Second), w.plague)
+	w.after(w.between(100*time.Millisecond, 2*time.Second), w.injectFaults)
 }
 
 func (w *world) failf(format string, args ...any) {

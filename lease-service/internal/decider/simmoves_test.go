@@ -20,9 +20,9 @@ func newQuietWorld(t *testing.T, seed uint64, instances int) *world {
 	return w
 }
 
-// hold grants a lease and renews it as clientv3 does, after a third of the TTL and up to half a second, until a time. A keepalive is
+// grantAndRenew grants a lease and renews it as clientv3 does, after a third of the TTL and up to half a second, until a time. A keepalive is
 // retried until it is acknowledged, as the proxy does.
-func (w *world) hold(id int64, ttl, until time.Duration) {
+func (w *world) grantAndRenew(id int64, ttl, until time.Duration) {
 	r := w.add(id, ttl)
 	var renew func(sent time.Duration)
 	next := func() { w.after(ttl/3+w.between(0, 500*time.Millisecond), func() { renew(w.now) }) }
@@ -42,10 +42,10 @@ func (w *world) hold(id int64, ttl, until time.Duration) {
 	next()
 }
 
-// holdAll grants 24 leases within a TTL. Their clients stop at random times within two more TTLs, a third of them at once.
-func (w *world) holdAll(ttl time.Duration) {
+// grantAndRenewMany grants 24 leases within a TTL. Their clients stop at random times within two more TTLs, a third of them at once.
+func (w *world) grantAndRenewMany(ttl time.Duration) {
 	for id := int64(1); id <= 24; id++ {
-		w.after(w.between(0, ttl), func() { w.hold(id, ttl, w.now+w.between(-ttl, 2*ttl)) })
+		w.after(w.between(0, ttl), func() { w.grantAndRenew(id, ttl, w.now+w.between(-ttl, 2*ttl)) })
 	}
 }
 
@@ -56,7 +56,7 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 	stop := func(p *process) { p.leave(down(p.world)) }
 	kill := func(p *process) { p.crash(down(p.world)) }
 	first := func(do func(*process)) func(*world, int) { return func(w *world, _ int) { do(w.processes[0]) } }
-	inTurn := func(do func(*process)) func(*world, int) {
+	oneByOne := func(do func(*process)) func(*world, int) {
 		return func(w *world, round int) { do(w.processes[round%len(w.processes)]) }
 	}
 	all := func(do func(*process)) func(*world, int) {
@@ -75,13 +75,13 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 		{"kill the only one", 1, first(kill)},
 		{"stop one", 3, first(stop)},
 		{"kill one", 3, first(kill)},
-		{"stop in turn", 3, inTurn(stop)},
-		{"kill in turn", 3, inTurn(kill)},
+		{"stop in turn", 3, oneByOne(stop)},
+		{"kill in turn", 3, oneByOne(kill)},
 		{"stop all", 3, all(stop)},
 		{"kill all", 3, all(kill)},
 		{"scale", 4, first(func(p *process) { p.leave(p.world.between(time.Second, 5*time.Second)) })},
 		{slowRestart, 3, first(func(p *process) { p.crash(p.world.between(time.Second, 5*time.Second)) })},
-		{"kill in turn with the leader", 3, inTurn(func(p *process) {
+		{"kill in turn with the leader", 3, oneByOne(func(p *process) {
 			kill(p)
 			// The next leader started with the instance that has run longest, and knows no older checkpoint age.
 			oldest := slices.MinFunc(p.world.processes, func(a, b *process) int { return int(a.startedAt - b.startedAt) })
@@ -97,7 +97,7 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 					if test.name == slowRestart && ttl < 10*time.Second {
 						w.lifetimeMax += 3500 * time.Millisecond // see "Limits of the bound" in DESIGN.md
 					}
-					w.holdAll(ttl)
+					w.grantAndRenewMany(ttl)
 					for round, end := 0, w.now+ttl; w.now < end || len(w.leases) > 0; round++ {
 						w.run(period + w.between(0, period/10))
 						test.move(w, round)
@@ -127,10 +127,10 @@ func TestPlannedMove(t *testing.T) {
 					w.lifetimeMax = ttl + time.Second + decider.TickEvery + ttl/100 // a tick and the clocks' drift apply without a move too
 					moveAt := w.now + ttl
 					for id := int64(1); id <= 20; id++ {
-						w.after(w.between(0, ttl), func() { w.hold(id, ttl, moveAt+w.between(-ttl, time.Second)) })
+						w.after(w.between(0, ttl), func() { w.grantAndRenew(id, ttl, moveAt+w.between(-ttl, time.Second)) })
 					}
 					for id := int64(21); id <= 24; id++ {
-						w.hold(id, ttl, time.Hour)
+						w.grantAndRenew(id, ttl, time.Hour)
 					}
 					w.run(ttl)
 					test.move(w)
@@ -148,7 +148,7 @@ func TestRenewedLeasesCostNoEntries(t *testing.T) {
 		ttl := ttlS * time.Second
 		w := newQuietWorld(t, seeds(t)[0], 2)
 		for id := int64(1); id <= 24; id++ {
-			w.hold(id, ttl, 100*time.Hour)
+			w.grantAndRenew(id, ttl, 100*time.Hour)
 		}
 		w.processes[0].leave(time.Second)
 		w.run(ttl/2 + 5*time.Second)

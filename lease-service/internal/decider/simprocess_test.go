@@ -113,7 +113,7 @@ func (p *process) leave(down time.Duration) {
 		p.awaitHandover(p.world.now+900*time.Millisecond, func() {
 			p.core.Leave()
 			instance := p.instance
-			p.toTier(func() {
+			p.toCluster(func() {
 				if p.world.majority {
 					p.world.heard[instance.GetIncarnation()] = heard{instance, p.world.now, true}
 					p.world.decideView()
@@ -174,8 +174,8 @@ func (p *process) join() {
 	}
 }
 
-// toTier and toProcess are the network.
-func (p *process) toTier(do func()) {
+// toCluster and toProcess are the network.
+func (p *process) toCluster(do func()) {
 	if d, ok := p.world.delay(); ok && !p.cut {
 		p.world.after(d, do)
 	}
@@ -206,7 +206,7 @@ func (p *process) beat() {
 		return
 	}
 	w, sent, instance, start := p.world, p.clock(), p.instance, p.starts
-	p.toTier(func() {
+	p.toCluster(func() {
 		if h := w.heard[instance.GetIncarnation()]; h.leaving || !w.majority {
 			return
 		}
@@ -290,14 +290,14 @@ func (p *process) checkpoints(now time.Duration) {
 	}
 }
 
-func (p *process) checkpoint(epoch, sequence uint64, entries []*feedv1.LeaseCheckpoint, underWay *bool) {
+func (p *process) checkpoint(epoch, sequence uint64, entries []*feedv1.LeaseCheckpoint, inFlight *bool) {
 	w, instance, start := p.world, p.instance, p.starts
 	apply := func() {
 		if w.majority {
 			w.checkpoint(instance, epoch, sequence, entries)
 		}
 	}
-	p.toTier(apply)
+	p.toCluster(apply)
 	if w.faults && w.chance(30) {
 		w.after(w.between(0, 5*time.Second), apply)
 	}
@@ -307,7 +307,7 @@ func (p *process) checkpoint(epoch, sequence uint64, entries []*feedv1.LeaseChec
 	}
 	w.after(took, func() {
 		if p.starts == start {
-			*underWay = false
+			*inFlight = false
 		}
 	})
 }
@@ -323,7 +323,7 @@ func (p *process) propose(start uint64, d decider.Decision) {
 		return
 	}
 	w, instance, settled := p.world, p.instance, false
-	p.toTier(func() {
+	p.toCluster(func() {
 		if !w.majority {
 			return
 		}
@@ -374,7 +374,7 @@ func (p *process) apply(changes []*feedv1.LeaseChange) {
 // page reads the next page of the table: a few leases, each page at the sequence of its moment.
 func (p *process) page(build *sequencer.Build, least uint64) {
 	w, start := p.world, p.starts
-	p.toTier(func() {
+	p.toCluster(func() {
 		if w.sequence() < least {
 			return
 		}
@@ -512,7 +512,7 @@ func (p *process) over(id int64, ticket uint64) {
 
 func (p *process) settle(id int64) {
 	w, began, start := p.world, p.clock(), p.starts
-	p.toTier(func() {
+	p.toCluster(func() {
 		sequence := w.sequence()
 		w.toStart(p, start, func() { p.core.Resume(began, id, sequence) })
 	})

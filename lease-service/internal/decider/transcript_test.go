@@ -207,9 +207,9 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 		}
 		return verdicts[verdict]
 	case "rest":
-		verdict, rest := core.Remaining(now, a.ids[0])
+		verdict, remaining := core.Remaining(now, a.ids[0])
 		if verdict == decider.Known {
-			return fmt.Sprintf("rest=%d", rest)
+			return fmt.Sprintf("rest=%d", remaining)
 		}
 		return verdicts[verdict]
 	case "stop":

@@ -98,8 +98,8 @@ func nextWholeSecond(now, end, tolerance time.Duration) time.Duration {
 	return now
 }
 
-// look queues a lease whose checkpoint is due, and sets when it is examined again. The caller restores the heap order.
-func (c *Clocks) look(now time.Duration, s *slot) {
+// considerCheckpoint queues a lease whose checkpoint is due, and sets when it is examined again. The caller restores the heap order.
+func (c *Clocks) considerCheckpoint(now time.Duration, s *slot) {
 	at := c.checkpointAt(now, s)
 	if at <= now {
 		if !s.queued {

@@ -130,7 +130,7 @@ func (c *Clocks) list(now time.Duration) bool {
 		}
 	}
 	for _, i := range early {
-		c.look(now, c.slot(i))
+		c.considerCheckpoint(now, c.slot(i))
 		c.down(int(c.slot(i).pos))
 	}
 	slices.Sort(c.listed)

@@ -22,7 +22,7 @@ type rig struct {
 	state *cluster.State
 }
 
-func newTier() *rig {
+func newRig() *rig {
 	r := &rig{Client: New(cluster.Config{
 		Endpoints: []string{"http://a:1", "http://b:1"}, Dial: func(string) (cluster.Conn, error) { return idle{}, nil },
 		Log: slog.New(slog.DiscardHandler),
@@ -57,72 +57,72 @@ func topology(term, leader uint64, members ...string) *consensusv1.Topology {
 	return t
 }
 
-func preferred(t *testing.T, tier *rig) string {
+func preferred(t *testing.T, nodes *rig) string {
 	t.Helper()
-	node, err := tier.Node()
+	node, err := nodes.Node()
 	require.NoError(t, err)
 	return node.Address
 }
 
 func TestLeaderIsAsked(t *testing.T) {
-	tier := newTier()
-	require.Equal(t, "a:1", preferred(t, tier), "the first endpoint while nothing is known")
-	require.NoError(t, tier.heard("a:1", topology(3, 3, "a", "b", "c")))
-	require.Equal(t, "c:1", preferred(t, tier))
-	require.NoError(t, tier.heard("a:1", topology(2, 1, "a", "b", "c")))
-	require.Equal(t, "c:1", preferred(t, tier), "an older term tells nothing")
+	nodes := newRig()
+	require.Equal(t, "a:1", preferred(t, nodes), "the first endpoint while nothing is known")
+	require.NoError(t, nodes.heard("a:1", topology(3, 3, "a", "b", "c")))
+	require.Equal(t, "c:1", preferred(t, nodes))
+	require.NoError(t, nodes.heard("a:1", topology(2, 1, "a", "b", "c")))
+	require.Equal(t, "c:1", preferred(t, nodes), "an older term tells nothing")
 
-	node, err := tier.Node()
+	node, err := nodes.Node()
 	require.NoError(t, err)
-	tier.Blame(node)
-	require.Equal(t, "a:1", preferred(t, tier))
-	tier.Blame(node)
-	require.Equal(t, "a:1", preferred(t, tier), "blamed once is enough")
-	require.NoError(t, tier.heard("a:1", topology(3, 3, "a", "b", "c")))
-	require.Equal(t, "a:1", preferred(t, tier), "the hint that misled is no news")
-	require.NoError(t, tier.heard("a:1", topology(4, 2, "a", "b")))
-	require.Equal(t, "b:1", preferred(t, tier))
+	nodes.Blame(node)
+	require.Equal(t, "a:1", preferred(t, nodes))
+	nodes.Blame(node)
+	require.Equal(t, "a:1", preferred(t, nodes), "blamed once is enough")
+	require.NoError(t, nodes.heard("a:1", topology(3, 3, "a", "b", "c")))
+	require.Equal(t, "a:1", preferred(t, nodes), "the hint that misled is no news")
+	require.NoError(t, nodes.heard("a:1", topology(4, 2, "a", "b")))
+	require.Equal(t, "b:1", preferred(t, nodes))
 
 	other := topology(9, 1, "x")
 	other.ClusterId = 10
-	require.ErrorContains(t, tier.heard("a:1", other), "belongs to cluster")
-	require.Equal(t, "b:1", preferred(t, tier))
-	tier.Pool().Close()
-	_, err = tier.Node()
+	require.ErrorContains(t, nodes.heard("a:1", other), "belongs to cluster")
+	require.Equal(t, "b:1", preferred(t, nodes))
+	nodes.Pool().Close()
+	_, err = nodes.Node()
 	require.ErrorIs(t, err, ErrNoNode)
 }
 
 // The tier follows the members until none is left that it was started with, and asks those no more; a node that has just joined, and
 // tells the list as it was once, changes nothing.
 func TestMembersAreReplaced(t *testing.T) {
-	tier := newTier()
-	said := func(at string, me, version uint64, told *consensusv1.Topology) {
+	nodes := newRig()
+	report := func(at string, me, version uint64, reported *consensusv1.Topology) {
 		t.Helper()
-		told.MemberId, told.MembersVersion = me, version
-		require.NoError(t, tier.heard(at, told))
+		reported.MemberId, reported.MembersVersion = me, version
+		require.NoError(t, nodes.heard(at, reported))
 	}
-	said("a:1", 1, 0, topology(1, 0))
-	require.Equal(t, []string{"a:1", "b:1"}, tier.addresses(), "a node that has not begun knows no members")
-	said("a:1", 1, 4, topology(2, 1, "a", "b", "c", "d"))
-	said("c:1", 3, 4, topology(2, 1, "a", "b", "c", "d"))
-	require.Equal(t, []string{"a:1", "b:1", "c:1", "d:1"}, tier.addresses())
+	report("a:1", 1, 0, topology(1, 0))
+	require.Equal(t, []string{"a:1", "b:1"}, nodes.addresses(), "a node that has not begun knows no members")
+	report("a:1", 1, 4, topology(2, 1, "a", "b", "c", "d"))
+	report("c:1", 3, 4, topology(2, 1, "a", "b", "c", "d"))
+	require.Equal(t, []string{"a:1", "b:1", "c:1", "d:1"}, nodes.addresses())
 	replaced := topology(3, 3, "", "", "c", "d")
 	replaced.Members = replaced.Members[2:]
-	said("c:1", 3, 6, replaced)
-	require.Equal(t, []string{"c:1", "d:1"}, tier.addresses())
-	require.Equal(t, "c:1", preferred(t, tier))
-	tier.lost("a:1")
-	said("d:1", 4, 1, topology(4, 0, "a"))
-	require.Equal(t, []string{"c:1", "d:1"}, tier.addresses(), "a new member replays an old list")
-	require.Equal(t, "c:1", preferred(t, tier))
-	tier.lost("c:1")
-	tier.lost("d:1")
-	require.Equal(t, []string{"a:1", "b:1", "c:1", "d:1"}, tier.addresses(), "no stream lives: anything may be true")
+	report("c:1", 3, 6, replaced)
+	require.Equal(t, []string{"c:1", "d:1"}, nodes.addresses())
+	require.Equal(t, "c:1", preferred(t, nodes))
+	nodes.lost("a:1")
+	report("d:1", 4, 1, topology(4, 0, "a"))
+	require.Equal(t, []string{"c:1", "d:1"}, nodes.addresses(), "a new member replays an old list")
+	require.Equal(t, "c:1", preferred(t, nodes))
+	nodes.lost("c:1")
+	nodes.lost("d:1")
+	require.Equal(t, []string{"a:1", "b:1", "c:1", "d:1"}, nodes.addresses(), "no stream lives: anything may be true")
 
 	// Whoever is asked is one of them.
-	tier = newTier()
+	nodes = newRig()
 	gone := topology(1, 0, "", "", "c")
 	gone.Members = gone.Members[2:]
-	said("a:1", 1, 1, gone)
-	require.Equal(t, "c:1", preferred(t, tier))
+	report("a:1", 1, 1, gone)
+	require.Equal(t, "c:1", preferred(t, nodes))
 }

@@ -28,9 +28,9 @@ func viewed(sequence, epoch uint64) *feedv1.LeaseChange {
 	return &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_View{View: &feedv1.View{Epoch: epoch}}}
 }
 
-func checkpointed(sequence uint64, id, rest int64) *feedv1.LeaseChange {
+func checkpointed(sequence uint64, id, remaining int64) *feedv1.LeaseChange {
 	return &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_Checkpoint{
-		Checkpoint: &feedv1.LeaseCheckpoint{Id: id, RemainingTtlS: rest},
+		Checkpoint: &feedv1.LeaseCheckpoint{Id: id, RemainingTtlS: remaining},
 	}}
 }
 
@@ -169,7 +169,7 @@ func TestRandomFeeds(t *testing.T) {
 	for round := range 300 {
 		var f sequencer.Follower
 		var log []*feedv1.LeaseChange
-		tier, mine := map[int64]grant{}, map[int64]grant{}
+		cluster, mine := map[int64]grant{}, map[int64]grant{}
 		take := func(changes []*feedv1.LeaseChange) {
 			for _, change := range changes {
 				apply(mine, change)
@@ -178,11 +178,11 @@ func TestRandomFeeds(t *testing.T) {
 		var build *sequencer.Build
 		for range 200 {
 			change := granted(uint64(len(log)+1), r.Int64N(30)-15, 1+r.Int64N(100))
-			if id := change.GetGranted().GetId(); tier[id].ttl != 0 || id == 0 {
+			if id := change.GetGranted().GetId(); cluster[id].ttl != 0 || id == 0 {
 				change = revoked(change.GetSequence(), id)
 			}
 			log = append(log, change)
-			apply(tier, change)
+			apply(cluster, change)
 			if r.IntN(10) > 0 {
 				at := max(0, len(log)-1-r.IntN(3))
 				take(f.Accept(log[at:at+1], nil))
@@ -191,7 +191,7 @@ func TestRandomFeeds(t *testing.T) {
 				build = f.Begin()
 			}
 			if build != nil && r.IntN(2) == 0 {
-				build.Add(readPage(tier, uint64(len(log)), build.After()))
+				build.Add(readPage(cluster, uint64(len(log)), build.After()))
 				if build.Done() {
 					finish(&f, mine, take)
 					build = nil
@@ -200,10 +200,10 @@ func TestRandomFeeds(t *testing.T) {
 		}
 		build = f.Begin()
 		for !build.Done() {
-			build.Add(readPage(tier, uint64(len(log)), build.After()))
+			build.Add(readPage(cluster, uint64(len(log)), build.After()))
 		}
 		finish(&f, mine, take)
-		require.Equal(t, tier, mine, "round %d of seed %d", round, seed)
+		require.Equal(t, cluster, mine, "round %d of seed %d", round, seed)
 		require.False(t, f.Behind())
 	}
 }

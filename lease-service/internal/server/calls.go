@@ -16,8 +16,8 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 	var places []int
 	s.mu.Lock()
 	for i, id := range request.GetLeases() {
-		verdict, rest := s.core.Remaining(now, id)
-		response.Remaining[i] = &leasev1.Remaining{Lease: id, Outcome: outcomeOf(verdict), RemainingTtlS: rest}
+		verdict, remaining := s.core.Remaining(now, id)
+		response.Remaining[i] = &leasev1.Remaining{Lease: id, Outcome: outcomeOf(verdict), RemainingTtlS: remaining}
 		if verdict == decider.Unknown {
 			unknown, places = append(unknown, id), append(places, i)
 		}

@@ -39,7 +39,7 @@ func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 
 // checkpoint makes one call. Its result arrives through the lease sequence, which keepalives wait
 // for. A checkpoint that does not reach the table is proposed again when it is next due.
-func (s *Service) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest, what string, underWay *bool) {
+func (s *Service) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest, what string, inFlight *bool) {
 	sequence, err := s.consensus.checkpoint(ctx, request)
 	if err != nil {
 		what = "failed"
@@ -49,7 +49,7 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	*underWay = false
+	*inFlight = false
 	s.follower.NoteHead(sequence)
 	s.followedLocked(now)
 	if err == nil && len(request.GetCheckpoints()) == checkpointsMax {

@@ -22,14 +22,14 @@ func (s *Service) runExistenceChecks(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		for s.prove(ctx) {
+		for s.checkExistence(ctx) {
 		}
 	}
 }
 
-// prove resolves one batch of requests that wait for a read, and reports whether more may be
+// checkExistence resolves one batch of requests that wait for a read, and reports whether more may be
 // waiting.
-func (s *Service) prove(ctx context.Context) bool {
+func (s *Service) checkExistence(ctx context.Context) bool {
 	s.mu.Lock()
 	n := min(len(s.existenceChecks), readsMax)
 	questions := s.existenceChecks[:n:n]

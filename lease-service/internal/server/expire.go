@@ -96,7 +96,7 @@ type pace struct {
 
 // next records a call that ended at now, with its number of leases and its duration, and returns
 // the pause before the next one. waiting returns the size of the backlog.
-func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting func() int) (rest time.Duration) {
+func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting func() int) (pause time.Duration) {
 	if leases < p.leases {
 		*p = pace{leases: decisionLeast} // no backlog
 		return 0
@@ -156,7 +156,7 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 		if err == nil || !s.core.Standing(decision) || ctx.Err() != nil {
 			s.changedLocked()
 			void := !s.core.Holds(now)
-			rest := s.pacing.next(now, len(decision.IDs), now-began, func() int { return s.core.Overdue(now) })
+			pause := s.pacing.next(now, len(decision.IDs), now-began, func() int { return s.core.Overdue(now) })
 			s.mu.Unlock()
 			if err != nil {
 				span.RecordError(err)
@@ -165,8 +165,8 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 			if void {
 				signal(s.beatNow)
 			}
-			if rest > 0 {
-				s.pause(ctx, rest)
+			if pause > 0 {
+				s.pause(ctx, pause)
 			}
 			s.mu.Lock()
 			s.deciding = false

@@ -14,7 +14,7 @@ import (
 
 const (
 	// joinHandoverTimeout limits a joiner's wait for its peers. It leaves time to change the view
-	// within decider.JoinHold.
+	// within decider.JoinDelay.
 	joinHandoverTimeout = 650 * time.Millisecond
 	// leaveHandoverTimeout limits how long a shutdown waits for its checkpoints.
 	leaveHandoverTimeout = 900 * time.Millisecond

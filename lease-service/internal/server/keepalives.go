@@ -28,7 +28,7 @@ const (
 	answerBytes = 32
 )
 
-func laneLimits() credit.Limits {
+func sendQueueLimits() credit.Limits {
 	return credit.Limits{QueueItems: 1 << 16, QueueBytes: 4 << 20, BatchItems: 4096, BatchBytes: 256 << 10}
 }
 
@@ -37,13 +37,13 @@ var errSlow = status.Error(codes.ResourceExhausted, "lease-service: too many unr
 
 // stream is one proxy's KeepAlives stream.
 type stream struct {
-	lane *credit.Lane[*leasev1.KeepAliveAnswer]
+	sendQueue *credit.Lane[*leasev1.KeepAliveAnswer]
 	// fail ends the stream. It may be called more than once.
 	fail context.CancelCauseFunc
 }
 
 func (st *stream) put(answer *leasev1.KeepAliveAnswer) {
-	if err := st.lane.Put(answer); errors.Is(err, credit.ErrFull) {
+	if err := st.sendQueue.Put(answer); errors.Is(err, credit.ErrFull) {
 		st.fail(errSlow)
 	}
 }
@@ -68,14 +68,14 @@ func (s *Service) KeepAlives(grpc leasev1.Keeper_KeepAlivesServer) error {
 	ctx, cancel := context.WithCancelCause(grpc.Context())
 	defer cancel(nil)
 	st := &stream{
-		lane: credit.NewLane(laneLimits(), func(*leasev1.KeepAliveAnswer) int { return answerBytes }),
-		fail: cancel,
+		sendQueue: credit.NewLane(sendQueueLimits(), func(*leasev1.KeepAliveAnswer) int { return answerBytes }),
+		fail:      cancel,
 	}
-	defer st.lane.Close()
+	defer st.sendQueue.Close()
 	// Recv returns once the handler has returned, so there is no need to wait for this goroutine.
 	go s.receive(grpc, st)
 	for {
-		batch, err := st.lane.Next(ctx)
+		batch, err := st.sendQueue.Next(ctx)
 		switch {
 		case errors.Is(err, credit.ErrClosed):
 			return nil
@@ -96,15 +96,15 @@ func (s *Service) receive(grpc leasev1.Keeper_KeepAlivesServer, st *stream) {
 		batch, err := grpc.Recv()
 		if err != nil {
 			if errors.Is(err, io.EOF) {
-				st.lane.Close()
+				st.sendQueue.Close()
 			} else {
 				st.fail(err)
 			}
 			return
 		}
-		st.lane.Taken(batch.GetTaken())
+		st.sendQueue.Taken(batch.GetTaken())
 		if len(batch.GetKeepAlives()) > 0 {
-			st.lane.Received()
+			st.sendQueue.Received()
 			s.keepAlives(st, batch.GetKeepAlives())
 		}
 	}

@@ -50,7 +50,7 @@ func TestFewGoSooner(t *testing.T) {
 }
 
 // A consensus tier that takes long is given more at a time and no rest, up to a bound.
-func TestSlowTierGetsLargerCalls(t *testing.T) {
+func TestSlowClusterGetsLargerCalls(t *testing.T) {
 	p := pace{leases: decisionLeast}
 	const took = 300 * time.Millisecond
 	for i, want := range []int{256, 512, 1024, 2048, 4096, 4096} {

@@ -35,14 +35,14 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 	if err != nil {
 		return err
 	}
-	keeper, done, err := s.relays.client(s.View(), first.GetInstance())
+	client, done, err := s.relays.client(s.View(), first.GetInstance())
 	if err != nil {
 		return err
 	}
 	defer done()
 	ctx, cancel := context.WithCancel(from.Context())
 	defer cancel()
-	to, err := keeper.KeepAlives(ctx)
+	to, err := client.KeepAlives(ctx)
 	if err != nil {
 		return err
 	}
@@ -72,12 +72,12 @@ func (s *Service) PassKeepAlives(from leasev1.Keeper_PassKeepAlivesServer) error
 
 // PassRemaining forwards the request to the named instance.
 func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
-	keeper, done, err := s.relays.client(s.View(), request.GetInstance())
+	client, done, err := s.relays.client(s.View(), request.GetInstance())
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	return keeper.Remaining(ctx, &leasev1.RemainingRequest{Leases: request.GetLeases()})
+	return client.Remaining(ctx, &leasev1.RemainingRequest{Leases: request.GetLeases()})
 }
 
 // client returns a client for another instance in the view. The caller must call done afterwards.

@@ -42,13 +42,13 @@ func DefaultLimits() Limits {
 	return Limits{QueueBytes: 32 << 20, ResponseBytes: 1 << 20, ResponseEntries: 4096}
 }
 
-// entry is one queued item. At most one of delivery, ended, joined and mark is set; Leave queues an
+// entry is one queued item. At most one of delivery, ended, joined and watermark is set; Leave queues an
 // empty entry.
 type entry struct {
-	delivery *watchv1.Delivery
-	ended    *watchv1.Ended
-	joined   []uint64
-	mark     int64
+	delivery  *watchv1.Delivery
+	ended     *watchv1.Ended
+	joined    []uint64
+	watermark int64
 
 	live  bool  // for delivery: its registrations have joined
 	from  int64 // for joined: lower bound of their earlier positions
@@ -122,8 +122,8 @@ func (q *Queue) Join(id uint64, from int64) {
 	q.entries = append(q.entries, entry{joined: []uint64{id}, from: from})
 }
 
-// Mark queues a watermark at the given live position.
-func (q *Queue) Mark(position int64) {
+// SetWatermark queues a watermark at the given live position.
+func (q *Queue) SetWatermark(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.working = 0 // no earlier delivery is held back any more
@@ -131,11 +131,11 @@ func (q *Queue) Mark(position int64) {
 		return // avoid sending an empty response
 	}
 	q.marked = position
-	if n := len(q.entries); n > 0 && q.entries[n-1].mark > 0 {
-		q.entries[n-1].mark = position
+	if n := len(q.entries); n > 0 && q.entries[n-1].watermark > 0 {
+		q.entries[n-1].watermark = position
 		return
 	}
-	q.entries = append(q.entries, entry{mark: position})
+	q.entries = append(q.entries, entry{watermark: position})
 }
 
 // Leave asks the receiver to move to another hub.
@@ -170,7 +170,7 @@ func (q *Queue) Arm() bool {
 // urgent reports whether the queue holds anything other than a throttled watermark. The caller must
 // hold q.mu.
 func (q *Queue) urgent() bool {
-	if len(q.entries) != 1 || q.entries[0].mark == 0 {
+	if len(q.entries) != 1 || q.entries[0].watermark == 0 {
 		return len(q.entries) > 0
 	}
 	return !q.throttled || q.sent < q.wanted
@@ -233,8 +233,8 @@ func put(response *watchv1.HubResponse, e *entry, low int64) {
 		response.Ended = append(response.Ended, e.ended)
 	case e.joined != nil:
 		response.Joined = append(response.Joined, e.joined...)
-	case e.mark > 0:
-		response.LiveTo = max(response.LiveTo, e.mark)
+	case e.watermark > 0:
+		response.LiveTo = max(response.LiveTo, e.watermark)
 	}
 }
 

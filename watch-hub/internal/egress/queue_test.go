@@ -16,12 +16,12 @@ func limits() egress.Limits {
 func delivery(from, to int64) *watchv1.Delivery { return &watchv1.Delivery{From: from, To: to} }
 
 // A mark is sent with, or after, what was put in before it, and marks of an idle time become one.
-func TestMarksFollowDeliveries(t *testing.T) {
+func TestWatermarksFollowDeliveries(t *testing.T) {
 	q := egress.New(limits())
 	q.Start(10)
 	require.False(t, q.Arm(), "an empty queue needs nobody")
 	for position := int64(11); position < 15; position++ {
-		q.Mark(position)
+		q.SetWatermark(position)
 	}
 	require.True(t, q.Arm())
 	require.False(t, q.Arm())
@@ -29,9 +29,9 @@ func TestMarksFollowDeliveries(t *testing.T) {
 	require.EqualValues(t, 10, r.GetLiveFrom())
 	require.EqualValues(t, 14, r.GetLiveTo())
 	require.True(t, q.Deliver(delivery(14, 15), true, 30))
-	q.Mark(15)
+	q.SetWatermark(15)
 	require.True(t, q.Deliver(delivery(15, 16), true, 30))
-	q.Mark(16)
+	q.SetWatermark(16)
 	r, _ = q.Take()
 	require.Len(t, r.GetDeliveries(), 1)
 	require.EqualValues(t, 15, r.GetLiveTo())

@@ -42,8 +42,8 @@ const (
 	tickEvery = 100 * time.Millisecond
 	// callsMax is the capacity of the engine goroutine's queue. Senders block when it is full.
 	callsMax = 256
-	// callsPerTurn limits how many queued calls run before effects are executed.
-	callsPerTurn = 64
+	// callsPerIteration limits how many queued calls run before effects are executed.
+	callsPerIteration = 64
 )
 
 // Engine runs one hub. Create one with New.
@@ -63,7 +63,7 @@ type Engine struct {
 
 	core    *hub.Core
 	streams map[uint64]*stream
-	passes  map[uint64]*passTask
+	scans   map[uint64]*scanTask
 	feeder  *source.Feeder
 	repair  repair
 	lag     lag
@@ -84,7 +84,7 @@ type Engine struct {
 func New(config Config) *Engine {
 	return &Engine{
 		config: config, calls: make(chan func(), callsMax), started: make(chan struct{}), stopped: make(chan struct{}),
-		streams: map[uint64]*stream{}, passes: map[uint64]*passTask{}, looking: make(chan struct{}, lookUpsMax-1), lookingFew: make(chan struct{}, 1),
+		streams: map[uint64]*stream{}, scans: map[uint64]*scanTask{}, looking: make(chan struct{}, lookUpsMax-1), lookingFew: make(chan struct{}, 1),
 	}
 }
 
@@ -174,7 +174,7 @@ func (e *Engine) loop(ctx context.Context, failed <-chan error) error {
 }
 
 func (e *Engine) takeMore() {
-	for range callsPerTurn {
+	for range callsPerIteration {
 		select {
 		case call := <-e.calls:
 			call()
@@ -213,15 +213,15 @@ func (e *Engine) carryOut(ctx context.Context) {
 	for _, effect := range e.core.Take() {
 		switch effect := effect.(type) {
 		case hub.StartHistory:
-			e.startPass(ctx, effect)
+			e.startScan(ctx, effect)
 		case hub.Processed:
-			if p := e.passes[effect.Pass]; p != nil {
+			if p := e.scans[effect.Scan]; p != nil {
 				p.processed <- struct{}{}
 			}
 		case hub.StopHistory:
-			if p := e.passes[effect.Pass]; p != nil {
+			if p := e.scans[effect.Scan]; p != nil {
 				p.cancel()
-				delete(e.passes, effect.Pass)
+				delete(e.scans, effect.Scan)
 			}
 		case hub.LookUp:
 			e.lookUp(ctx, effect)

@@ -13,19 +13,19 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// passTask is a running history pass.
-type passTask struct {
+// scanTask is a running history pass.
+type scanTask struct {
 	cancel context.CancelFunc
 	// processed is signaled when the core has consumed the last message.
 	processed chan struct{}
 }
 
-// startPass fetches history for a pass. It reads the next message only after the core has consumed
+// startScan fetches history for a pass. It reads the next message only after the core has consumed
 // the previous one.
-func (e *Engine) startPass(ctx context.Context, start hub.StartHistory) {
+func (e *Engine) startScan(ctx context.Context, start hub.StartHistory) {
 	ctx, cancel := context.WithCancel(ctx)
-	p := &passTask{cancel: cancel, processed: make(chan struct{}, 1)}
-	e.passes[start.Pass] = p
+	p := &scanTask{cancel: cancel, processed: make(chan struct{}, 1)}
+	e.scans[start.Scan] = p
 	e.config.Metrics.fetches.Inc()
 	e.tasks.Go(func() {
 		defer cancel()
@@ -33,8 +33,8 @@ func (e *Engine) startPass(ctx context.Context, start hub.StartHistory) {
 		wait(ctx, rand.N(holeDelayMax), nil)
 		err := e.config.Nodes.History(ctx, start.After, start.UpTo, start.Ranges, func(m *feedv1.Message) error {
 			e.post(ctx, func() {
-				if e.passes[start.Pass] == p {
-					e.core.History(start.Pass, m)
+				if e.scans[start.Scan] == p {
+					e.core.History(start.Scan, m)
 				}
 			})
 			select {
@@ -48,9 +48,9 @@ func (e *Engine) startPass(ctx context.Context, start hub.StartHistory) {
 			return
 		}
 		e.post(ctx, func() {
-			if e.passes[start.Pass] == p {
-				delete(e.passes, start.Pass)
-				e.core.HistoryEnded(start.Pass, errors.Is(err, source.ErrCompacted))
+			if e.scans[start.Scan] == p {
+				delete(e.scans, start.Scan)
+				e.core.HistoryEnded(start.Scan, errors.Is(err, source.ErrCompacted))
 			}
 		})
 	})
@@ -66,11 +66,11 @@ const (
 
 // lookUp fetches previous values in the background, one response at a time, until no key is needed
 // any more.
-func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
-	e.config.Metrics.lookups.Add(float64(len(look.Keys)))
+func (e *Engine) lookUp(ctx context.Context, lookup hub.LookUp) {
+	e.config.Metrics.lookups.Add(float64(len(lookup.Keys)))
 	e.tasks.Go(func() {
 		few, taken := e.lookingFew, e.looking
-		if len(look.Keys) > fewKeys {
+		if len(lookup.Keys) > fewKeys {
 			few = nil
 		}
 		waits := len(e.looking) == cap(e.looking)
@@ -82,7 +82,7 @@ func (e *Engine) lookUp(ctx context.Context, look hub.LookUp) {
 			return
 		}
 		defer func() { <-taken }()
-		keys := look.Keys
+		keys := lookup.Keys
 		if waits { // the registrations may have ended during the wait
 			keys = e.answer(ctx, keys, nil)
 		}

@@ -21,9 +21,9 @@ import (
 // stream is one proxy's stream. The queue holds the pending output, and the lane releases one turn
 // for each response that the proxy has credit for.
 type stream struct {
-	id    uint64
-	queue *egress.Queue
-	lane  *credit.Lane[turn]
+	id        uint64
+	queue     *egress.Queue
+	sendQueue *credit.Lane[sendToken]
 	// spoke is true if a response was sent since the last heartbeat check.
 	spoke atomic.Bool
 }
@@ -32,19 +32,19 @@ type stream struct {
 // close a stream, so a proxy relies on heartbeats and moves its watches off a silent hub.
 const heartbeatInterval = time.Second
 
-// turn is a token that permits sending one response.
-type turn struct{}
+// sendToken permits sending one response.
+type sendToken struct{}
 
 func newStream(id uint64, limits egress.Limits) *stream {
-	// The lane needs to hold only one turn, because Arm returns true once per Take.
-	turns := credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}
-	return &stream{id: id, queue: egress.New(limits), lane: credit.NewLane(turns, func(turn) int { return 0 })}
+	// The queue needs to hold only one token, because Arm returns true once per Take.
+	tokens := credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}
+	return &stream{id: id, queue: egress.New(limits), sendQueue: credit.NewLane(tokens, func(sendToken) int { return 0 })}
 }
 
-// arm requests a turn if there is something to send.
+// arm queues a token if there is something to send.
 func (s *stream) arm() {
 	if s.queue.Arm() {
-		_ = s.lane.Put(turn{}) // fails only if the lane is closed or a turn is already queued
+		_ = s.sendQueue.Put(sendToken{}) // fails only if the queue is closed or a token is already queued
 	}
 }
 
@@ -95,13 +95,13 @@ func ended(err error) error {
 // listen processes request and then the proxy's further requests, until the stream fails.
 func (e *Engine) listen(ctx context.Context, s *stream, server watchv1.Hub_WatchServer, request *watchv1.HubRequest) error {
 	for {
-		s.lane.Taken(request.GetTaken())
+		s.sendQueue.Taken(request.GetTaken())
 		if wanted := request.GetWantedRevision(); wanted > 0 {
 			s.queue.Want(wanted)
 			s.arm()
 		}
 		if len(request.GetRegister())+len(request.GetCancel()) > 0 {
-			s.lane.Received()
+			s.sendQueue.Received()
 			asked := request
 			if !e.post(ctx, func() { e.ask(s, asked) }) {
 				return ctx.Err()
@@ -126,7 +126,7 @@ func (e *Engine) ask(s *stream, request *watchv1.HubRequest) {
 // send sends responses as the proxy's credit allows, until the stream fails.
 func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchServer) error {
 	for {
-		batch, err := s.lane.Next(ctx)
+		batch, err := s.sendQueue.Next(ctx)
 		if err != nil {
 			return err
 		}
@@ -166,7 +166,7 @@ func (s *stream) sendHeartbeats(ctx context.Context) {
 			return
 		}
 		if !s.spoke.Swap(false) {
-			_ = s.lane.Put(turn{}) // fails only if the lane is closed or a turn is already queued
+			_ = s.sendQueue.Put(sendToken{}) // fails only if the queue is closed or a token is already queued
 		}
 	}
 }
@@ -178,12 +178,12 @@ func (e *Engine) open(s *stream, name string) {
 	if e.leaving {
 		s.queue.Leave()
 	}
-	_ = s.lane.Put(turn{}) // an immediate heartbeat shows the proxy that the hub is up
+	_ = s.sendQueue.Put(sendToken{}) // an immediate heartbeat shows the proxy that the hub is up
 }
 
 func (e *Engine) close(s *stream, name string) {
 	e.config.Log.Info("proxy disconnected", "proxy", name, "stream", s.id)
-	s.lane.Close()
+	s.sendQueue.Close()
 	delete(e.streams, s.id)
 	e.core.Close(s.id)
 }
@@ -196,8 +196,8 @@ func (e *Engine) Drain(ctx context.Context) {
 		return
 	}
 	left := make(chan struct{})
-	var look func()
-	look = func() {
+	var check func()
+	check = func() {
 		if len(e.streams) == 0 {
 			close(left)
 			return
@@ -206,7 +206,7 @@ func (e *Engine) Drain(ctx context.Context) {
 		go func() {
 			wait(ctx, tickEvery/10, nil)
 			if ctx.Err() == nil {
-				e.post(ctx, look)
+				e.post(ctx, check)
 			}
 		}()
 	}
@@ -215,7 +215,7 @@ func (e *Engine) Drain(ctx context.Context) {
 		for _, s := range e.streams {
 			s.queue.Leave()
 		}
-		look()
+		check()
 	})
 	select {
 	case <-left:

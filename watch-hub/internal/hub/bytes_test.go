@@ -18,7 +18,7 @@ import (
 func TestRequestsAreBoundedInBytes(t *testing.T) {
 	const requestBytes, count = 1 << 20, 12
 	limits := hub.DefaultLimits()
-	limits.Passes = count
+	limits.Scans = count
 	core := hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1, Limits: limits, Follower: window.DefaultLimits()})
 	core.Receive(&feedv1.Message{Version: 1, ClusterId: clusterID, HeadRevision: 9, PreviousRevision: 9, LastRevision: 9})
 	core.Open(1, egress.New(egress.DefaultLimits()))

@@ -72,7 +72,7 @@ func (c *Core) leave(r *registration) {
 	r.place, r.catchUpScan = placeNone, nil
 	delete(p.regs, r)
 	p.index.Remove(r.spec, r.stream.id, r.id)
-	if len(p.regs) == 0 && c.passes[p.id] == p {
+	if len(p.regs) == 0 && c.scans[p.id] == p {
 		c.forget(p)
 		c.effects = append(c.effects, StopHistory{p.id})
 	}
@@ -82,7 +82,7 @@ func (c *Core) leave(r *registration) {
 // whether more work is ready.
 func (c *Core) Work() bool {
 	c.removeClosed()
-	stepped := c.stepPasses()
+	stepped := c.stepScans()
 	return c.catchUp() || stepped || len(c.closed) > 0
 }
 
@@ -90,19 +90,19 @@ func (c *Core) catchUp() bool {
 	if !c.follower.Started() {
 		return false
 	}
-	c.startPasses(&c.near)
-	c.startPasses(&c.far)
+	c.startScans(&c.near)
+	c.startScans(&c.far)
 	if c.windowScan == nil && !c.startWindowScan() {
 		return false
 	}
 	c.windowScanStep()
-	return c.windowScan != nil || c.ready.len()+c.late.len() > 0 || c.near.due(c.limits.Passes) || c.far.due(c.limits.Passes)
+	return c.windowScan != nil || c.ready.len()+c.late.len() > 0 || c.near.due(c.limits.Scans) || c.far.due(c.limits.Scans)
 }
 
-// passStep matches and delivers as much of i as fits into one step. If previous values are missing,
+// scanStep matches and delivers as much of i as fits into one step. If previous values are missing,
 // a history pass waits for them. The sweep serves all proxies, so it continues without the
 // registrations that need them.
-func (c *Core) passStep(p *catchUpScan, i window.Interval) {
+func (c *Core) scanStep(p *catchUpScan, i window.Interval) {
 	shares, to := c.previous.plan(p, i)
 	s := &step{to: to}
 	var held []*delivery

@@ -36,9 +36,9 @@ type Core struct {
 	late       waitQueue       // waiting for the sweep after that
 	again      []*registration // retried at the next Tick
 	windowScan *catchUpScan
-	passes     map[uint64]*catchUpScan
-	lastPass   uint64
-	// near serves registrations that start at most PassSpan before the window, far the others.
+	scans      map[uint64]*catchUpScan
+	lastScan   uint64
+	// near serves registrations that start at most ScanSpan before the window, far the others.
 	near, far catchUpQueue
 
 	previous previousValues
@@ -95,7 +95,7 @@ func New(config Config) *Core {
 		live:     match.NewIndex(),
 		streams:  map[uint64]*stream{},
 		unplaced: map[*registration]struct{}{},
-		passes:   map[uint64]*catchUpScan{},
+		scans:    map[uint64]*catchUpScan{},
 		near:     catchUpQueue{fetching: map[match.Range]*catchUpScan{}},
 		far:      catchUpQueue{fetching: map[match.Range]*catchUpScan{}},
 	}
@@ -257,7 +257,7 @@ func (c *Core) LiveCompacted() bool {
 	c.position = compact - 1
 	c.window.Reset(c.position)
 	for _, st := range c.streams {
-		st.mark(c.position)
+		st.endInterval(c.position)
 	}
 	for r := c.futures.first(); r != nil && r.covered <= c.position; r = c.futures.first() {
 		c.futures.remove(r)

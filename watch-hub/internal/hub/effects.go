@@ -11,18 +11,18 @@ import (
 type Effect interface{ effect() }
 
 // StartHistory requests the changes to Ranges in (After, UpTo]. The caller identifies the results
-// by Pass.
+// by Scan.
 type StartHistory struct {
-	Pass        uint64
+	Scan        uint64
 	After, UpTo int64
 	Ranges      []*consensusv1.KeyRange
 }
 
 // Processed signals that a pass has consumed its last message and is ready for the next.
-type Processed struct{ Pass uint64 }
+type Processed struct{ Scan uint64 }
 
 // StopHistory cancels a pass. The caller must deliver nothing further for it.
-type StopHistory struct{ Pass uint64 }
+type StopHistory struct{ Scan uint64 }
 
 // LookUp requests the key-values written at exactly the given revisions.
 type LookUp struct{ Keys []*consensusv1.KeyAt }
@@ -45,11 +45,11 @@ type Limits struct {
 	// StepRevisions and StepBytes limit one step of the sweep. StepRegistrations limits how many
 	// registrations a step adds or places, and separately how many it removes from closed streams.
 	StepRevisions, StepBytes, StepRegistrations int
-	// Passes limits concurrent history requests and PassRanges the ranges in each. PassSpan is the
+	// Scans limits concurrent history requests and ScanRanges the ranges in each. ScanSpan is the
 	// maximum distance between the start positions of registrations that share a request.
-	// Registrations that start within PassSpan of the window have their own quota of Passes.
-	Passes, PassRanges int
-	PassSpan           int64
+	// Registrations that start within ScanSpan of the window have their own quota of Scans.
+	Scans, ScanRanges int
+	ScanSpan          int64
 	// HeldBytes limits the deliveries per stream that wait for previous values, separately for live
 	// and catch-up deliveries. A step plans for at most HeldBytes/2 of previous values per group.
 	// Values beyond the estimates may use another 2*HeldBytes.
@@ -67,7 +67,7 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		StepRevisions: 1024, StepBytes: 1 << 20, StepRegistrations: 2000,
-		Passes: 4, PassRanges: 256, PassSpan: 4096,
+		Scans: 4, ScanRanges: 256, ScanSpan: 4096,
 		HeldBytes: 16 << 20, LookUpKeys: 512, RequestBytes: 1 << 20,
 		DeliveryBytes: math.MaxInt32 - 64<<20, // gRPC's message limit, less space for registration IDs
 	}

@@ -9,7 +9,7 @@ func Places(c *Core) string {
 		parked += len(st.parked)
 	}
 	return fmt.Sprintf("unplaced %d future %d ready %d late %d behind %d again %d parked %d sweep %+v passes %d", len(c.unplaced), c.futures.len(),
-		c.ready.len(), c.late.len(), c.near.behind.len()+c.far.behind.len(), len(c.again), parked, c.windowScan, len(c.passes))
+		c.ready.len(), c.late.len(), c.near.behind.len()+c.far.behind.len(), len(c.again), parked, c.windowScan, len(c.scans))
 }
 
 // Dropped counts the deliveries that outgrew their room.

@@ -66,7 +66,7 @@ func TestMemoryOfWhatWaitsForPreviousValues(t *testing.T) {
 					case hub.LookUp:
 						core.Values(effect.Keys, make([][]byte, len(effect.Keys)))
 					case hub.StartHistory:
-						core.History(effect.Pass, &feedv1.Message{PreviousRevision: 9, LastRevision: 10, Revisions: []*feedv1.Revision{deletion}})
+						core.History(effect.Scan, &feedv1.Message{PreviousRevision: 9, LastRevision: 10, Revisions: []*feedv1.Revision{deletion}})
 					}
 				}
 				for r, relieved := queue.Take(); r != nil; r, relieved = queue.Take() {

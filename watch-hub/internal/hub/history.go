@@ -13,17 +13,17 @@ type catchUpQueue struct {
 	behind waitQueue
 	// fetching maps a range to the most recently started pass that reads it.
 	fetching map[match.Range]*catchUpScan
-	passes   int
+	scans    int
 }
 
 // due reports whether a registration is waiting and another pass may start.
-func (l *catchUpQueue) due(passesMax int) bool { return l.behind.len() > 0 && l.passes < passesMax }
+func (l *catchUpQueue) due(scansMax int) bool { return l.behind.len() > 0 && l.scans < scansMax }
 
 // forget unregisters a history pass and places the registrations that were waiting for it to reach
 // them.
 func (c *Core) forget(p *catchUpScan) {
-	delete(c.passes, p.id)
-	p.catchUpQueue.passes--
+	delete(c.scans, p.id)
+	p.catchUpQueue.scans--
 	for of, fetching := range p.catchUpQueue.fetching {
 		if fetching == p {
 			delete(p.catchUpQueue.fetching, of)
@@ -53,8 +53,8 @@ func (l *catchUpQueue) await(r *registration) bool {
 	return true
 }
 
-// gather adds to p the waiting registrations that its next step, ending at upTo, will reach.
-func (c *Core) gather(p *catchUpScan, upTo int64) {
+// collect adds to p the waiting registrations that its next step, ending at upTo, will reach.
+func (c *Core) collect(p *catchUpScan, upTo int64) {
 	for r := p.awaits.first(); r != nil && r.covered < upTo; r = p.awaits.first() {
 		p.awaits.remove(r)
 		r.place, r.catchUpScan = placeNone, nil
@@ -66,10 +66,10 @@ func (c *Core) gather(p *catchUpScan, upTo int64) {
 	}
 }
 
-// stepPasses advances the history passes whose last message did not fit into one step. It reports
+// stepScans advances the history passes whose last message did not fit into one step. It reports
 // whether there were any.
-func (c *Core) stepPasses() (stepped bool) {
-	for _, p := range c.passes {
+func (c *Core) stepScans() (stepped bool) {
+	for _, p := range c.scans {
 		if p.step == nil && p.position < p.rest.To {
 			c.historyStep(p, p.rest)
 			stepped = true
@@ -78,8 +78,8 @@ func (c *Core) stepPasses() (stepped bool) {
 	return stepped
 }
 
-// startPasses starts history passes for the registrations queued in l, up to the limit.
-func (c *Core) startPasses(l *catchUpQueue) {
+// startScans starts history passes for the registrations queued in l, up to the limit.
+func (c *Core) startScans(l *catchUpQueue) {
 	for l.behind.len() > 0 {
 		first := l.behind.first()
 		if l.comes(first) {
@@ -87,24 +87,24 @@ func (c *Core) startPasses(l *catchUpQueue) {
 			l.await(first)
 			continue
 		}
-		if l.passes >= c.limits.Passes {
+		if l.scans >= c.limits.Scans {
 			return
 		}
-		l.behind.turn = first.turn + 1 // keep later arrivals that start further back from starving the queue
-		c.lastPass++
-		p := newCatchUpScan(c.lastPass, first.covered)
+		l.behind.round = first.round + 1 // keep later arrivals that start further back from starving the queue
+		c.lastScan++
+		p := newCatchUpScan(c.lastScan, first.covered)
 		p.upTo, p.catchUpQueue = c.position, l
 		ranges := c.board(p)
 		if len(ranges) == 0 {
 			continue
 		}
-		request := StartHistory{Pass: p.id, After: p.position, UpTo: p.upTo}
+		request := StartHistory{Scan: p.id, After: p.position, UpTo: p.upTo}
 		for r := range ranges {
 			l.fetching[r] = p
 			request.Ranges = append(request.Ranges, &consensusv1.KeyRange{Key: []byte(r.Key), RangeEnd: []byte(r.End)})
 		}
-		c.passes[p.id] = p
-		l.passes++
+		c.scans[p.id] = p
+		l.scans++
 		c.effects = append(c.effects, request)
 	}
 }
@@ -113,10 +113,10 @@ func (c *Core) startPasses(l *catchUpQueue) {
 func (c *Core) board(p *catchUpScan) map[match.Range]struct{} {
 	l := p.catchUpQueue
 	ranges, bytes := map[match.Range]struct{}{}, 0
-	for r := l.behind.first(); r != nil && r.covered >= p.position && r.covered <= p.position+c.limits.PassSpan; r = l.behind.first() {
+	for r := l.behind.first(); r != nil && r.covered >= p.position && r.covered <= p.position+c.limits.ScanSpan; r = l.behind.first() {
 		if _, ok := ranges[r.spec.Range]; !ok {
 			bytes += len(r.spec.Key) + len(r.spec.End)
-			if len(ranges) >= c.limits.PassRanges || len(ranges) > 0 && bytes > c.limits.RequestBytes {
+			if len(ranges) >= c.limits.ScanRanges || len(ranges) > 0 && bytes > c.limits.RequestBytes {
 				break
 			}
 		}
@@ -137,7 +137,7 @@ func (c *Core) board(p *catchUpScan) map[match.Range]struct{} {
 // History processes a message for pass id. The message holds only the changes in the pass's ranges,
 // but its interval also covers revisions without such changes.
 func (c *Core) History(id uint64, m *feedv1.Message) {
-	p := c.passes[id]
+	p := c.scans[id]
 	if p == nil || p.step != nil {
 		return
 	}
@@ -153,8 +153,8 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 
 // historyStep advances a history pass by one step into i and saves the remainder.
 func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
-	c.gather(p, i.To)
-	c.passStep(p, i)
+	c.collect(p, i.To)
+	c.scanStep(p, i)
 	p.rest = window.Interval{}
 	if from := p.matched(); from < i.To {
 		_, rest := split(i.Revisions, from)
@@ -169,17 +169,17 @@ func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
 // changes, and otherwise requests the next message once the current one is consumed.
 func (c *Core) processed(p *catchUpScan) {
 	switch {
-	case c.passes[p.id] != p:
+	case c.scans[p.id] != p:
 	case p.position >= c.window.Base():
-		c.endPass(p)
+		c.endScan(p)
 		c.effects = append(c.effects, StopHistory{p.id})
 	case p.position >= p.rest.To:
 		c.effects = append(c.effects, Processed{p.id})
 	}
 }
 
-// endPass ends a history pass and places its registrations.
-func (c *Core) endPass(p *catchUpScan) {
+// endScan ends a history pass and places its registrations.
+func (c *Core) endScan(p *catchUpScan) {
 	c.forget(p)
 	for r := range p.regs {
 		c.leave(r)
@@ -190,12 +190,12 @@ func (c *Core) endPass(p *catchUpScan) {
 // HistoryEnded records that pass id has received everything it requested or, if
 // compacted is true, that no node has the remaining history.
 func (c *Core) HistoryEnded(id uint64, compacted bool) {
-	p := c.passes[id]
+	p := c.scans[id]
 	if p == nil {
 		return
 	}
 	if !compacted {
-		c.endPass(p)
+		c.endScan(p)
 		return
 	}
 	c.forget(p)

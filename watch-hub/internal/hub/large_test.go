@@ -72,11 +72,11 @@ type deletions struct {
 	largest, memory, fetched, requests, deliveries, events int
 
 	valueBytes int
-	tier       *tier
+	cluster    *cluster
 	core       *hub.Core
 	queue      *egress.Queue
 	regs       []*watchv1.Registration // by id
-	looks      [][]*consensusv1.KeyAt
+	lookups    [][]*consensusv1.KeyAt
 }
 
 func (d *deletions) run(t *testing.T, valueBytes int) {
@@ -92,15 +92,15 @@ func (d *deletions) run(t *testing.T, valueBytes int) {
 		for _, effect := range effects {
 			switch effect := effect.(type) {
 			case hub.LookUp:
-				d.looks = append(d.looks, effect.Keys)
+				d.lookups = append(d.lookups, effect.Keys)
 			case hub.StartHistory:
-				d.core.History(effect.Pass, d.tier.message(1, 1, effect.After, effect.UpTo))
+				d.core.History(effect.Scan, d.cluster.message(1, 1, effect.After, effect.UpTo))
 			}
 		}
 		if round%16 == 8 {
 			d.memory = max(d.memory, liveBytes()-before)
 		}
-		if len(d.looks) > 0 {
+		if len(d.lookups) > 0 {
 			d.answer()
 		} else if len(effects) == 0 {
 			d.read(t)
@@ -112,22 +112,22 @@ func (d *deletions) begin() {
 	limits := hub.DefaultLimits()
 	limits.HeldBytes = 16 * mib
 	d.core = hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1 << 30, Limits: limits, Follower: window.DefaultLimits()})
-	d.tier, d.queue = newTier(), egress.New(egress.Limits{QueueBytes: 32 * mib, ResponseBytes: mib, ResponseEntries: 4096})
+	d.cluster, d.queue = newCluster(), egress.New(egress.Limits{QueueBytes: 32 * mib, ResponseBytes: mib, ResponseEntries: 4096})
 	d.core.Open(1, d.queue)
 	keys, value := make([]string, deletedKeys), make([]byte, d.valueBytes)
 	for i := range keys {
 		keys[i] = fmt.Sprint("-k", i)
-		d.tier.write(keys[i][1:])
-		d.tier.revisions[i].Events[0].Kv = value
+		d.cluster.write(keys[i][1:])
+		d.cluster.revisions[i].Events[0].Kv = value
 	}
 	if d.atOnce {
-		d.tier.write(keys...)
+		d.cluster.write(keys...)
 	} else {
 		for _, key := range keys {
-			d.tier.write(key)
+			d.cluster.write(key)
 		}
 	}
-	head := d.tier.head()
+	head := d.cluster.head()
 	base, position := int64(deletedKeys), head
 	if d.known {
 		base = 0
@@ -137,7 +137,7 @@ func (d *deletions) begin() {
 	if d.live > 0 {
 		position = deletedKeys
 	}
-	d.core.Receive(d.tier.message(1, 1, base, position))
+	d.core.Receive(d.cluster.message(1, 1, base, position))
 	if d.each {
 		for _, key := range keys {
 			d.register([]byte(key[1:]), nil, deletedKeys+1)
@@ -146,7 +146,7 @@ func (d *deletions) begin() {
 		d.register([]byte("k"), []byte("l"), deletedKeys+1)
 	}
 	for ; position < head; position += d.live {
-		d.core.Receive(d.tier.message(1, 1, position, min(position+d.live, head)))
+		d.core.Receive(d.cluster.message(1, 1, position, min(position+d.live, head)))
 	}
 }
 
@@ -158,8 +158,8 @@ func (d *deletions) register(key, end []byte, next int64) {
 
 // answer gives as many values as a node does at a time, for each look-up in turn.
 func (d *deletions) answer() {
-	keys := d.core.Wanted(d.looks[0])
-	d.looks = d.looks[1:]
+	keys := d.core.Wanted(d.lookups[0])
+	d.lookups = d.lookups[1:]
 	if len(keys) == 0 {
 		return
 	}
@@ -170,7 +170,7 @@ func (d *deletions) answer() {
 	d.requests++
 	d.fetched += len(kvs)
 	d.core.Values(keys[:len(kvs)], kvs)
-	d.looks = append(d.looks, keys[len(kvs):])
+	d.lookups = append(d.lookups, keys[len(kvs):])
 }
 
 func (d *deletions) read(t *testing.T) {

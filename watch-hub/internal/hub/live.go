@@ -39,7 +39,7 @@ func (d *delivery) size() int { return deliveryBytes + registrationBytes*len(d.i
 // watermark to send after them.
 type heldInterval struct {
 	deliveries []*delivery
-	mark       int64
+	watermark  int64
 }
 
 // accept matches an accepted interval against the live registrations. It splits the interval where
@@ -95,7 +95,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	c.overflowed = c.overflowed[:0]
 	c.position = to
 	for _, st := range c.streams {
-		st.mark(to)
+		st.endInterval(to)
 	}
 	c.dispatched = append(c.dispatched, Dispatched{From: from, To: to, Revisions: revisions, Deliveries: count})
 }
@@ -126,20 +126,20 @@ func (c *Core) deliverLive(d *delivery) {
 	}
 }
 
-// mark ends an interval on a stream, once every delivery up to position is queued or held. It
+// endInterval ends an interval on a stream, once every delivery up to position is queued or held. It
 // queues the watermark, or defers it until the held deliveries are released.
-func (st *stream) mark(position int64) {
+func (st *stream) endInterval(position int64) {
 	switch {
 	case len(st.current) > 0:
-		st.held = append(st.held, heldInterval{deliveries: st.current, mark: position})
+		st.held = append(st.held, heldInterval{deliveries: st.current, watermark: position})
 		st.current = nil
 		if len(st.held) == 1 { // renewed when values arrive, not when changes do
 			st.queue.Working()
 		}
 	case len(st.held) > 0:
-		st.held[len(st.held)-1].mark = position
+		st.held[len(st.held)-1].watermark = position
 	default:
-		st.queue.Mark(position)
+		st.queue.SetWatermark(position)
 	}
 }
 
@@ -164,7 +164,7 @@ func (c *Core) release(st *stream) {
 				c.giveUp(refusal{st, d.ids, 0})
 			}
 		}
-		st.queue.Mark(front.mark)
+		st.queue.SetWatermark(front.watermark)
 	}
 }
 

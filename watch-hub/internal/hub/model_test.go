@@ -125,8 +125,8 @@ func words(r *feedv1.Revision, previous bool) []string {
 	return out
 }
 
-// tier is the history of a naive consensus tier.
-type tier struct {
+// cluster is the history of a naive consensus tier.
+type cluster struct {
 	revisions []*feedv1.Revision // of revision i+1
 	last      map[string]int64   // mod revision of the keys that exist
 	compact   int64
@@ -135,16 +135,16 @@ type tier struct {
 }
 
 // value is what a revision wrote.
-func (t *tier) value(revision int64) []byte {
+func (t *cluster) value(revision int64) []byte {
 	return fmt.Appendf(nil, "v%d%*s", revision, t.pad*int(revision/16%2), "")
 }
 
-func newTier() *tier { return &tier{last: map[string]int64{}} }
+func newCluster() *cluster { return &cluster{last: map[string]int64{}} }
 
-func (t *tier) head() int64 { return int64(len(t.revisions)) }
+func (t *cluster) head() int64 { return int64(len(t.revisions)) }
 
 // write adds a revision; a key that begins with "-" is deleted.
-func (t *tier) write(keys ...string) {
+func (t *cluster) write(keys ...string) {
 	r := &feedv1.Revision{Revision: t.head() + 1}
 	for _, key := range keys {
 		e := &feedv1.Event{Key: []byte(key), Kv: t.value(r.GetRevision())}
@@ -163,10 +163,10 @@ func (t *tier) write(keys ...string) {
 }
 
 // between gives the revisions of (from, to].
-func (t *tier) between(from, to int64) []*feedv1.Revision { return t.revisions[from:to] }
+func (t *cluster) between(from, to int64) []*feedv1.Revision { return t.revisions[from:to] }
 
 // expect is what a watch from a revision on must have got once it has covered upTo.
-func (t *tier) expect(reg *watchv1.Registration, start, upTo int64) []string {
+func (t *cluster) expect(reg *watchv1.Registration, start, upTo int64) []string {
 	spec := match.SpecOf(reg)
 	var want []string
 	for _, r := range t.between(min(start-1, t.head()), min(upTo, t.head())) {
@@ -187,7 +187,7 @@ func (t *tier) expect(reg *watchv1.Registration, start, upTo int64) []string {
 }
 
 // message makes a feed message of (from, to].
-func (t *tier) message(publisher, run uint64, from, to int64) *feedv1.Message {
+func (t *cluster) message(publisher, run uint64, from, to int64) *feedv1.Message {
 	return &feedv1.Message{
 		Version: 1, ClusterId: clusterID, Publisher: publisher, PublisherRun: run, HasLeader: true,
 		HeadRevision: t.head(), CompactRevision: t.compact,

@@ -18,10 +18,10 @@ func TestManyRegistrationsInPieces(t *testing.T) {
 	limits := hub.DefaultLimits()
 	limits.StepRegistrations = piece
 	core := hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1 << 20, Limits: limits, Follower: window.DefaultLimits()})
-	tier := newTier()
+	cluster := newCluster()
 	write := func() {
-		tier.write("k")
-		core.Receive(tier.message(1, 1, tier.head()-1, tier.head()))
+		cluster.write("k")
+		core.Receive(cluster.message(1, 1, cluster.head()-1, cluster.head()))
 	}
 	write()
 	proxies, watches := map[uint64]*proxyModel{}, []*watchModel{}
@@ -60,7 +60,7 @@ func TestManyRegistrationsInPieces(t *testing.T) {
 		require.Empty(t, p.broken, "proxy %d", id)
 	}
 	for _, w := range watches {
-		require.Len(t, w.got, int(tier.head()), fmt.Sprint(w.reg))
+		require.Len(t, w.got, int(cluster.head()), fmt.Sprint(w.reg))
 	}
 
 	core.Close(0)
@@ -70,5 +70,5 @@ func TestManyRegistrationsInPieces(t *testing.T) {
 	require.Equal(t, 1, core.Stats().Live)
 	for took := true; took; took, _ = proxies[1].take() {
 	}
-	require.Len(t, watches[0].got, int(tier.head()))
+	require.Len(t, watches[0].got, int(cluster.head()))
 }

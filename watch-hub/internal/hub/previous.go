@@ -60,8 +60,8 @@ type previousValues struct {
 	streams map[uint64]*stream
 	effects *[]Effect
 
-	waiters map[keyAt][]waiter
-	toLook  []keyAt
+	waiters  map[keyAt][]waiter
+	toLookUp []keyAt
 }
 
 // payload builds g's payload from its matching revisions. If g wants previous values, each event
@@ -79,7 +79,7 @@ func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, h
 			continue
 		}
 		if !copied {
-			if !v.room(g, holds) && slices.ContainsFunc(revisions[i:], v.mustLook) {
+			if !v.hasCapacity(g, holds) && slices.ContainsFunc(revisions[i:], v.needsLookUp) {
 				p.missing = 1 // never resolved
 				return p
 			}
@@ -87,7 +87,7 @@ func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, h
 		}
 		p.revisions[i] = v.fill(p, r)
 	}
-	if len(v.toLook) >= v.limits.LookUpKeys {
+	if len(v.toLookUp) >= v.limits.LookUpKeys {
 		v.flushLookUps() // keep small lookups of other groups out of this large one
 	}
 	return p
@@ -97,18 +97,18 @@ func lacksPrevious(e *feedv1.Event) bool {
 	return e.GetPreviousModRevision() > 0 && len(e.GetPreviousKv()) == 0
 }
 
-// room reports whether any of g's streams can hold more deliveries.
-func (v *previousValues) room(g *match.Group, holds func(*stream) int) bool {
-	room := false
+// hasCapacity reports whether any of g's streams can hold more deliveries.
+func (v *previousValues) hasCapacity(g *match.Group, holds func(*stream) int) bool {
+	hasCapacity := false
 	g.Streams(func(id uint64, _ []uint64) {
 		st := v.streams[id]
-		room = room || st != nil && holds(st) < v.limits.HeldBytes
+		hasCapacity = hasCapacity || st != nil && holds(st) < v.limits.HeldBytes
 	})
-	return room
+	return hasCapacity
 }
 
-// mustLook reports whether r needs a previous value that must be fetched from a node.
-func (v *previousValues) mustLook(r *feedv1.Revision) bool {
+// needsLookUp reports whether r needs a previous value that must be fetched from a node.
+func (v *previousValues) needsLookUp(r *feedv1.Revision) bool {
 	return slices.ContainsFunc(r.GetEvents(), func(e *feedv1.Event) bool {
 		if !lacksPrevious(e) {
 			return false
@@ -140,7 +140,7 @@ func (v *previousValues) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 		}
 		waiting, asked := v.waiters[at]
 		if !asked {
-			v.toLook = append(v.toLook, at)
+			v.toLookUp = append(v.toLookUp, at)
 		}
 		v.waiters[at] = append(waiting, waiter{p, own})
 		p.missing++
@@ -150,17 +150,17 @@ func (v *previousValues) fill(p *payload, r *feedv1.Revision) *feedv1.Revision {
 
 // flushLookUps batches the scheduled lookups into LookUp effects.
 func (v *previousValues) flushLookUps() {
-	var look LookUp
+	var lookup LookUp
 	bytes := 0
-	for i, at := range v.toLook {
-		look.Keys = append(look.Keys, &consensusv1.KeyAt{Key: []byte(at.key), ModRevision: at.revision})
+	for i, at := range v.toLookUp {
+		lookup.Keys = append(lookup.Keys, &consensusv1.KeyAt{Key: []byte(at.key), ModRevision: at.revision})
 		bytes += len(at.key)
-		if next := i + 1; next == len(v.toLook) || len(look.Keys) == v.limits.LookUpKeys || bytes+len(v.toLook[next].key) > v.limits.RequestBytes {
-			*v.effects = append(*v.effects, look)
-			look, bytes = LookUp{}, 0
+		if next := i + 1; next == len(v.toLookUp) || len(lookup.Keys) == v.limits.LookUpKeys || bytes+len(v.toLookUp[next].key) > v.limits.RequestBytes {
+			*v.effects = append(*v.effects, lookup)
+			lookup, bytes = LookUp{}, 0
 		}
 	}
-	v.toLook = nil // release the array, which a large deletion can make huge
+	v.toLookUp = nil // release the array, which a large deletion can make huge
 }
 
 // wanted reports whether any registration still needs the value. Once false, it stays false.

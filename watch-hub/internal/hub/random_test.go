@@ -58,7 +58,7 @@ func TestSimulation(t *testing.T) {
 type sim struct {
 	t       *testing.T
 	rng     *rand.Rand
-	tier    *tier
+	cluster *cluster
 	core    *hub.Core
 	air     []*feedv1.Message // on their way
 	cursors [3]int64
@@ -67,8 +67,8 @@ type sim struct {
 	watches []*watchModel
 	starts  map[*watchModel]int64
 	at      map[*watchModel]uint64 // proxy
-	passes  map[uint64]*simPass
-	looks   []hub.LookUp
+	scans   map[uint64]*simScan
+	lookups []hub.LookUp
 	nextID  uint64
 	loss    int
 	slow    bool
@@ -78,8 +78,8 @@ type sim struct {
 	ended, again, events int
 }
 
-// simPass is a history request on its way.
-type simPass struct {
+// simScan is a history request on its way.
+type simScan struct {
 	hub.StartHistory
 	position int64
 	may      bool
@@ -88,21 +88,21 @@ type simPass struct {
 func newSim(t *testing.T, seed uint64) *sim {
 	t.Helper()
 	s := &sim{
-		t: t, rng: rand.New(rand.NewPCG(seed, 2)), tier: newTier(), proxies: map[uint64]*proxyModel{},
-		cut: 6, starts: map[*watchModel]int64{}, at: map[*watchModel]uint64{}, passes: map[uint64]*simPass{},
+		t: t, rng: rand.New(rand.NewPCG(seed, 2)), cluster: newCluster(), proxies: map[uint64]*proxyModel{},
+		cut: 6, starts: map[*watchModel]int64{}, at: map[*watchModel]uint64{}, scans: map[uint64]*simScan{},
 	}
 	s.loss = s.rng.IntN(40)
 	s.slow = seed%2 == 0
 	held := 200 + s.rng.IntN(5000)
 	if seed%4 >= 2 {
 		held = 100 + s.rng.IntN(400)
-		s.tier.pad = held/2 + s.rng.IntN(2*held)
+		s.cluster.pad = held/2 + s.rng.IntN(2*held)
 	}
 	s.core = hub.New(hub.Config{
 		ClusterID: clusterID, WindowBytes: 400 + s.rng.IntN(20_000),
 		Limits: hub.Limits{
-			StepRevisions: 1 + s.rng.IntN(10), StepBytes: 5000, StepRegistrations: 1 + s.rng.IntN(8), Passes: 1 + s.rng.IntN(3), PassRanges: 1 + s.rng.IntN(4),
-			PassSpan: s.rng.Int64N(30), HeldBytes: held, LookUpKeys: 1 + s.rng.IntN(4), RequestBytes: 1 + s.rng.IntN(12),
+			StepRevisions: 1 + s.rng.IntN(10), StepBytes: 5000, StepRegistrations: 1 + s.rng.IntN(8), Scans: 1 + s.rng.IntN(3), ScanRanges: 1 + s.rng.IntN(4),
+			ScanSpan: s.rng.Int64N(30), HeldBytes: held, LookUpKeys: 1 + s.rng.IntN(4), RequestBytes: 1 + s.rng.IntN(12),
 			DeliveryBytes: math.MaxInt32,
 		},
 		Follower: window.Limits{PendingBytes: s.rng.IntN(20_000), PartsBytes: 10_000},
@@ -154,21 +154,21 @@ func (s *sim) write() {
 		}
 		keys = slices.Compact(keys)
 		for i, key := range keys {
-			if s.tier.last[key] > 0 && s.rng.IntN(4) == 0 {
+			if s.cluster.last[key] > 0 && s.rng.IntN(4) == 0 {
 				keys[i] = "-" + key
 			}
 		}
-		s.tier.write(keys...)
+		s.cluster.write(keys...)
 	}
 }
 
 // publish lets one publisher tell what is new, cut as it likes.
 func (s *sim) publish() {
 	who := s.rng.IntN(len(s.cursors))
-	for s.cursors[who] < s.tier.head() {
+	for s.cursors[who] < s.cluster.head() {
 		from := s.cursors[who]
-		to := min(s.tier.head(), from+1+s.rng.Int64N(4))
-		m := s.tier.message(uint64(who), s.runs[who], from, to)
+		to := min(s.cluster.head(), from+1+s.rng.Int64N(4))
+		m := s.cluster.message(uint64(who), s.runs[who], from, to)
 		s.cursors[who] = to
 		switch s.rng.IntN(12) {
 		case 0:
@@ -181,7 +181,7 @@ func (s *sim) publish() {
 		}
 	}
 	if s.rng.IntN(3) == 0 {
-		m := s.tier.message(uint64(who), s.runs[who], s.cursors[who], s.cursors[who])
+		m := s.cluster.message(uint64(who), s.runs[who], s.cursors[who], s.cursors[who])
 		s.send(m)
 	}
 }
@@ -262,7 +262,7 @@ func (s *sim) register() {
 	case 1:
 		reg.RangeEnd = []byte(s.key())
 	}
-	reg.NextRevision = s.tier.compact + 1 + s.rng.Int64N(s.tier.head()-s.tier.compact+8)
+	reg.NextRevision = s.cluster.compact + 1 + s.rng.Int64N(s.cluster.head()-s.cluster.compact+8)
 	w := &watchModel{reg: reg}
 	s.starts[w] = reg.GetNextRevision()
 	s.watches = append(s.watches, w)
@@ -283,12 +283,12 @@ func (s *sim) place(w *watchModel) {
 
 func (s *sim) history(after, upTo int64, ranges []*consensusv1.KeyRange) *feedv1.Message {
 	to := min(upTo, after+1+s.rng.Int64N(s.cut))
-	m := s.tier.message(9, 9, after, to)
+	m := s.cluster.message(9, 9, after, to)
 	if len(ranges) == 0 {
 		return m
 	}
 	m.Revisions = nil
-	for _, r := range s.tier.between(after, to) {
+	for _, r := range s.cluster.between(after, to) {
 		var events []*feedv1.Event
 		for _, e := range r.GetEvents() {
 			if slices.ContainsFunc(ranges, func(k *consensusv1.KeyRange) bool {
@@ -306,17 +306,17 @@ func (s *sim) history(after, upTo int64, ranges []*consensusv1.KeyRange) *feedv1
 
 // answerHistory moves one pass on.
 func (s *sim) answerHistory() {
-	for _, id := range sortedKeys(s.passes) {
-		p := s.passes[id]
+	for _, id := range sortedKeys(s.scans) {
+		p := s.scans[id]
 		if p == nil || !p.may || s.rng.IntN(3) == 0 { // the answer to another may have ended it
 			continue
 		}
 		switch {
-		case p.position+1 < s.tier.compact:
-			delete(s.passes, id)
+		case p.position+1 < s.cluster.compact:
+			delete(s.scans, id)
 			s.core.HistoryEnded(id, true)
 		case p.position >= p.UpTo:
-			delete(s.passes, id)
+			delete(s.scans, id)
 			s.core.HistoryEnded(id, false)
 		default:
 			m := s.history(p.position, p.UpTo, p.Ranges)
@@ -333,9 +333,9 @@ func (s *sim) fill() {
 	if !ok {
 		return
 	}
-	require.LessOrEqual(s.t, need.UpTo, s.tier.head())
+	require.LessOrEqual(s.t, need.UpTo, s.cluster.head())
 	for position := need.After; position < need.UpTo; {
-		if position+1 < s.tier.compact {
+		if position+1 < s.cluster.compact {
 			s.core.LiveCompacted()
 			return
 		}
@@ -349,23 +349,23 @@ func (s *sim) fill() {
 }
 
 func (s *sim) answerLookUp() {
-	if len(s.looks) == 0 {
+	if len(s.lookups) == 0 {
 		return
 	}
-	i := s.rng.IntN(len(s.looks))
-	look := s.looks[i]
-	s.looks = slices.Delete(s.looks, i, i+1)
-	keys := look.Keys
+	i := s.rng.IntN(len(s.lookups))
+	lookup := s.lookups[i]
+	s.lookups = slices.Delete(s.lookups, i, i+1)
+	keys := lookup.Keys
 	if s.rng.IntN(2) == 0 {
 		keys = s.core.Wanted(keys)
 	}
 	kvs := make([][]byte, min(len(keys), 1+s.rng.IntN(6)))
 	for i := range kvs {
-		kvs[i] = s.tier.value(keys[i].GetModRevision())
+		kvs[i] = s.cluster.value(keys[i].GetModRevision())
 	}
 	s.core.Values(keys[:len(kvs)], kvs)
 	if rest := s.core.Wanted(keys[len(kvs):]); len(rest) > 0 {
-		s.looks = append(s.looks, hub.LookUp{Keys: rest})
+		s.lookups = append(s.lookups, hub.LookUp{Keys: rest})
 	}
 }
 
@@ -402,11 +402,11 @@ func (s *sim) upset() {
 	case 0: // a publisher starts again
 		who := s.rng.IntN(len(s.runs))
 		s.runs[who]++
-		s.cursors[who] = s.tier.head()
+		s.cursors[who] = s.cluster.head()
 	case 1: // a publisher jumps
 		who := s.rng.IntN(len(s.runs))
-		s.cursors[who] = s.tier.head()
-		m := s.tier.message(uint64(who), s.runs[who], s.cursors[who], s.cursors[who])
+		s.cursors[who] = s.cluster.head()
+		m := s.cluster.message(uint64(who), s.runs[who], s.cursors[who], s.cursors[who])
 		m.Reset_ = true
 		s.send(m)
 	case 2: // a proxy goes away; its watches go to others
@@ -425,8 +425,8 @@ func (s *sim) upset() {
 			}
 		}
 	case 3:
-		if s.rng.IntN(8) == 0 && s.tier.head() > 10 {
-			s.tier.compact = max(s.tier.compact, s.tier.head()-s.rng.Int64N(60))
+		if s.rng.IntN(8) == 0 && s.cluster.head() > 10 {
+			s.cluster.compact = max(s.cluster.compact, s.cluster.head()-s.rng.Int64N(60))
 		}
 	case 4:
 		s.core.Tick()
@@ -446,13 +446,13 @@ func (s *sim) settle() {
 		switch e := e.(type) {
 		case hub.StartHistory:
 			require.NotEmpty(s.t, e.Ranges)
-			s.passes[e.Pass] = &simPass{StartHistory: e, position: e.After, may: true}
+			s.scans[e.Scan] = &simScan{StartHistory: e, position: e.After, may: true}
 		case hub.Processed:
-			s.passes[e.Pass].may = true
+			s.scans[e.Scan].may = true
 		case hub.StopHistory:
-			delete(s.passes, e.Pass)
+			delete(s.scans, e.Scan)
 		case hub.LookUp:
-			s.looks = append(s.looks, e)
+			s.lookups = append(s.lookups, e)
 		}
 	}
 }
@@ -464,9 +464,9 @@ func (s *sim) check() {
 	}
 	for _, w := range slices.Clone(s.watches) {
 		position := s.proxies[s.at[w]].position(w)
-		require.Equal(s.t, s.tier.expect(w.reg, s.starts[w], position), w.got, "watch %v from %d at %d", w.reg, s.starts[w], position)
+		require.Equal(s.t, s.cluster.expect(w.reg, s.starts[w], position), w.got, "watch %v from %d at %d", w.reg, s.starts[w], position)
 		if w.compacted > 0 {
-			require.LessOrEqual(s.t, w.compacted, s.tier.compact)
+			require.LessOrEqual(s.t, w.compacted, s.cluster.compact)
 			require.Less(s.t, position+1, w.compacted, "only what is compacted ends")
 			s.ended++
 			s.watches = slices.DeleteFunc(s.watches, func(other *watchModel) bool { return other == w })
@@ -485,10 +485,10 @@ func (s *sim) finish() {
 			places = hub.Places(s.core)
 		}
 		require.Less(s.t, round, 3000, "watches do not catch up: %+v, %s", s.core.Stats(), places)
-		s.core.Receive(s.tier.message(1, s.runs[1], s.tier.head(), s.tier.head()))
+		s.core.Receive(s.cluster.message(1, s.runs[1], s.cluster.head(), s.cluster.head()))
 		s.fill()
 		s.answerHistory()
-		for len(s.looks) > 0 {
+		for len(s.lookups) > 0 {
 			s.answerLookUp()
 		}
 		s.core.Tick()
@@ -497,14 +497,14 @@ func (s *sim) finish() {
 		s.settle()
 		done := true
 		for _, w := range s.watches {
-			done = done && (w.compacted > 0 || s.proxies[s.at[w]].position(w) >= s.tier.head())
+			done = done && (w.compacted > 0 || s.proxies[s.at[w]].position(w) >= s.cluster.head())
 		}
 		if done {
 			break
 		}
 	}
 	s.check()
-	for len(s.looks) > 0 {
+	for len(s.lookups) > 0 {
 		s.answerLookUp()
 	}
 	require.False(s.t, hub.Holds(s.core))

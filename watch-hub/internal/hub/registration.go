@@ -38,8 +38,8 @@ type registration struct {
 	place       place
 	catchUpScan *catchUpScan
 	// at is the index in the heap of its line, and turn is the line's turn when it was added.
-	at   int
-	turn uint64
+	at    int
+	round uint64
 	// valueBytes is the estimated size of a previous value fetched from a node.
 	valueBytes int
 }
@@ -56,9 +56,9 @@ func newRegistration(st *stream, r *watchv1.Registration) *registration {
 // waitQueue is a priority queue of waiting registrations, ordered by turn and then covered position.
 type waitQueue struct {
 	heap registrations
-	// turn is the current round. Registrations added after it is raised queue behind all earlier
+	// round is the current round. Registrations added after it is raised queue behind all earlier
 	// ones.
-	turn uint64
+	round uint64
 }
 
 func (l *waitQueue) len() int { return len(l.heap) }
@@ -71,7 +71,7 @@ func (l *waitQueue) first() *registration {
 }
 
 func (l *waitQueue) add(r *registration) {
-	r.turn = l.turn
+	r.round = l.round
 	heap.Push(&l.heap, r)
 }
 
@@ -83,8 +83,8 @@ type registrations []*registration
 func (h registrations) Len() int { return len(h) }
 
 func (h registrations) Less(i, j int) bool {
-	if h[i].turn != h[j].turn {
-		return h[i].turn < h[j].turn
+	if h[i].round != h[j].round {
+		return h[i].round < h[j].round
 	}
 	return h[i].covered < h[j].covered
 }
@@ -124,7 +124,7 @@ func (c *Core) place(r *registration) {
 	case r.stream.queue.Lagging():
 		r.place = placeParked
 		r.stream.parked[r] = struct{}{}
-	case r.covered < c.window.Base()-c.limits.PassSpan:
+	case r.covered < c.window.Base()-c.limits.ScanSpan:
 		r.place = placeFar
 		c.far.behind.add(r)
 	case r.covered < c.window.Base():

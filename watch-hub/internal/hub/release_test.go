@@ -68,9 +68,9 @@ func TestLookUpsAreLetGo(t *testing.T) {
 	change(core, 10, events...)
 	looked := 0
 	for _, effect := range core.Take() {
-		look := effect.(hub.LookUp) //nolint:forcetypeassert // there is nothing else to do
-		core.Values(look.Keys, make([][]byte, len(look.Keys)))
-		looked += len(look.Keys)
+		lookup := effect.(hub.LookUp) //nolint:forcetypeassert // there is nothing else to do
+		core.Values(lookup.Keys, make([][]byte, len(lookup.Keys)))
+		looked += len(lookup.Keys)
 	}
 	require.Equal(t, keys, looked)
 	for r, _ := queue.Take(); r != nil; r, _ = queue.Take() {

@@ -31,10 +31,10 @@ import (
 //	tick
 //	take STREAM [urgent]     responses until the queue is empty; urgent: none if all may wait
 type script struct {
-	tier   *tier
-	core   *hub.Core
-	queues map[uint64]*egress.Queue
-	limits egress.Limits
+	cluster *cluster
+	core    *hub.Core
+	queues  map[uint64]*egress.Queue
+	limits  egress.Limits
 }
 
 func TestTranscripts(t *testing.T) {
@@ -56,7 +56,7 @@ func (s *script) begin(t *testing.T, d *datadriven.TestData) {
 	d.MaybeScanArgs(t, "window", &bytes)
 	s.limits = egress.DefaultLimits()
 	d.MaybeScanArgs(t, "queue", &s.limits.QueueBytes)
-	s.tier, s.queues = newTier(), map[uint64]*egress.Queue{}
+	s.cluster, s.queues = newCluster(), map[uint64]*egress.Queue{}
 	limits := hub.DefaultLimits()
 	d.MaybeScanArgs(t, "delivery", &limits.DeliveryBytes)
 	s.core = hub.New(hub.Config{ClusterID: clusterID, WindowBytes: bytes, Limits: limits, Follower: window.DefaultLimits()})
@@ -76,12 +76,12 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "write":
 		for _, a := range d.CmdArgs {
-			s.tier.write(a.Key)
+			s.cluster.write(a.Key)
 		}
-		return fmt.Sprintf("head %d\n", s.tier.head())
+		return fmt.Sprintf("head %d\n", s.cluster.head())
 	case "publish":
-		d.MaybeScanArgs(t, "compact", &s.tier.compact)
-		s.core.Receive(s.tier.message(1, 1, arg(t, d, 0), arg(t, d, 1)))
+		d.MaybeScanArgs(t, "compact", &s.cluster.compact)
+		s.core.Receive(s.cluster.message(1, 1, arg(t, d, 0), arg(t, d, 1)))
 	case "open":
 		id := uint64(arg(t, d, 0))
 		s.queues[id] = egress.New(s.limits)
@@ -102,7 +102,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		for s.core.Work() {
 		}
 	case "history":
-		m := s.tier.message(2, 1, arg(t, d, 1), arg(t, d, 2))
+		m := s.cluster.message(2, 1, arg(t, d, 1), arg(t, d, 2))
 		s.core.History(uint64(arg(t, d, 0)), m)
 	case "ended":
 		s.core.HistoryEnded(uint64(arg(t, d, 0)), d.HasArg("compacted"))
@@ -143,11 +143,11 @@ func (s *script) effects() string {
 	for _, e := range s.core.Take() {
 		switch e := e.(type) {
 		case hub.StartHistory:
-			fmt.Fprintf(&out, "history %d: (%d, %d] of %d ranges\n", e.Pass, e.After, e.UpTo, len(e.Ranges))
+			fmt.Fprintf(&out, "history %d: (%d, %d] of %d ranges\n", e.Scan, e.After, e.UpTo, len(e.Ranges))
 		case hub.Processed:
-			fmt.Fprintf(&out, "processed %d\n", e.Pass)
+			fmt.Fprintf(&out, "processed %d\n", e.Scan)
 		case hub.StopHistory:
-			fmt.Fprintf(&out, "stop %d\n", e.Pass)
+			fmt.Fprintf(&out, "stop %d\n", e.Scan)
 		case hub.LookUp:
 			fmt.Fprint(&out, "look up")
 			for _, k := range e.Keys {

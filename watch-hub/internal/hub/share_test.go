@@ -49,7 +49,7 @@ func TestAWalkThroughThePastIsShared(t *testing.T) {
 		}
 		if position < ask.UpTo {
 			to := min(position+77, ask.UpTo)
-			core.History(ask.Pass, message(position, to))
+			core.History(ask.Scan, message(position, to))
 			position = to
 		}
 		response, _ := queue.Take()

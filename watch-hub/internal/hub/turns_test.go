@@ -17,7 +17,7 @@ import (
 func TestNoWatchWaitsForHistoryForEver(t *testing.T) {
 	const head, late = 20_000, 10_000
 	limits := hub.DefaultLimits()
-	limits.Passes = 1
+	limits.Scans = 1
 	core := hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1, Limits: limits, Follower: window.DefaultLimits()})
 	core.Receive(&feedv1.Message{Version: 1, ClusterId: clusterID, HeadRevision: head, PreviousRevision: head, LastRevision: head})
 	core.Open(1, egress.New(egress.DefaultLimits()))
@@ -35,7 +35,7 @@ func TestNoWatchWaitsForHistoryForEver(t *testing.T) {
 		for _, effect := range core.Take() {
 			if start, ok := effect.(hub.StartHistory); ok {
 				begun = append(begun, start.After+1)
-				core.History(start.Pass, &feedv1.Message{PreviousRevision: start.After, LastRevision: start.UpTo})
+				core.History(start.Scan, &feedv1.Message{PreviousRevision: start.After, LastRevision: start.UpTo})
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func TestAShortCatchUpDoesNotWaitForLongOnes(t *testing.T) {
 		key   string
 	}{
 		"of its range":    {1, "far0"},
-		"of other ranges": {2 * limits.Passes, "other"},
+		"of other ranges": {2 * limits.Scans, "other"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			core := hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1, Limits: limits, Follower: window.DefaultLimits()})
@@ -76,14 +76,14 @@ func TestAShortCatchUpDoesNotWaitForLongOnes(t *testing.T) {
 			asked := register(c.key, head-5)
 			require.Len(t, asked, 1)
 			require.Empty(t, register(c.key, head-3), "the short walk is shared")
-			core.History(asked[0].Pass, &feedv1.Message{PreviousRevision: head - 6, LastRevision: head})
+			core.History(asked[0].Scan, &feedv1.Message{PreviousRevision: head - 6, LastRevision: head})
 			require.Equal(t, 2, core.Stats().Live)
 			require.Empty(t, register("far0", head/2), "the long walk is still shared")
 			requests := 0
-			for i := range 3 * limits.Passes {
+			for i := range 3 * limits.Scans {
 				requests += len(register(fmt.Sprint("near", i), head-5))
 			}
-			require.Equal(t, limits.Passes, requests)
+			require.Equal(t, limits.Scans, requests)
 		})
 	}
 }

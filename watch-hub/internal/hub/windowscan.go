@@ -42,7 +42,7 @@ func (c *Core) windowScanStep() {
 		}
 		p.add(r)
 	}
-	c.passStep(p, i)
+	c.scanStep(p, i)
 	if p.position >= c.position || len(p.regs) == 0 {
 		c.endWindowScan()
 	}

@@ -20,13 +20,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
-// speaker is a node whose feed says one word, or nothing.
-type speaker struct {
+// publisher is a node whose feed says one word, or nothing.
+type publisher struct {
 	consensusv1.UnimplementedConsensusServer
 	silent bool
 }
 
-func (s speaker) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus_FeedServer) error {
+func (s publisher) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus_FeedServer) error {
 	if !s.silent {
 		if err := stream.Send(&feedv1.Message{HeadRevision: 1}); err != nil {
 			return err
@@ -40,8 +40,8 @@ func (s speaker) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus_F
 func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := map[string]*direct.Conn{"a:1": direct.New("a"), "b:1": direct.New("b")}
-		consensusv1.RegisterConsensusServer(nodes["a:1"], speaker{silent: true})
-		consensusv1.RegisterConsensusServer(nodes["b:1"], speaker{})
+		consensusv1.RegisterConsensusServer(nodes["a:1"], publisher{silent: true})
+		consensusv1.RegisterConsensusServer(nodes["b:1"], publisher{})
 		log := slog.New(slog.DiscardHandler)
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: log})
 		dial := func(address string) (grpc.ClientConnInterface, error) { return nodes[address], nil }
@@ -60,7 +60,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 }
 
 // An outage of the consensus tier is told for each node at once and then once a minute.
-func TestNodesThatCannotBeReachedAreToldOnceAMinute(t *testing.T) {
+func TestUnreachableNodesAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var loggedAt bytes.Buffer
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})

@@ -56,7 +56,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 
 // A revision that deleted a million keys takes each node longer than the first patience, and is got all the same; one that refuses at once makes
 // nobody more patient with one that is silent.
-func TestPatienceGrowsWithSilence(t *testing.T) {
+func TestTimeoutGrowsWithSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		nodes, begun := NewNodes(members, nil, ""), time.Now()

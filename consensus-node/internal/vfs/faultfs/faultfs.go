@@ -139,8 +139,8 @@ func (f *FS) step(op Op) (Fault, error) {
 	return Fault{}, nil
 }
 
-// room returns ENOSPC if growing the files by n bytes would exceed the capacity.
-func (f *FS) room(n int64) error {
+// checkSpace returns ENOSPC if growing the files by n bytes would exceed the capacity.
+func (f *FS) checkSpace(n int64) error {
 	if f.capacity < 0 || n <= 0 {
 		return nil
 	}

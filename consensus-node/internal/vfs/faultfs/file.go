@@ -125,7 +125,7 @@ func (h *handle) begin(op Op, c change) (Fault, error) {
 	if fault, err := h.fs.step(op); err != nil {
 		return fault, err
 	}
-	return Fault{}, h.fs.room(c.growth(h.node.cache))
+	return Fault{}, h.fs.checkSpace(c.growth(h.node.cache))
 }
 
 // Truncate implements [vfs.File].

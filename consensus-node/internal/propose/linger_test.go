@@ -79,7 +79,7 @@ func TestWritersThatWereAnsweredTogetherShareTheNextEntry(t *testing.T) {
 }
 
 func TestWritersThatHaveGoneAreForgotten(t *testing.T) {
-	for writers, wait := range map[int]time.Duration{20: 20 * propose.GatherPerWriter, 1000: propose.GatherMax} {
+	for writers, wait := range map[int]time.Duration{20: 20 * propose.LingerPerWriter, 1000: propose.LingerMax} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCrowd(t, writers)
 			c.puts(1)
@@ -103,7 +103,7 @@ func TestACrowdThatFellIntoHalvesComesTogetherAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrowd(t, 100)
 		c.puts(50)
-		time.Sleep(propose.GatherMax)
+		time.Sleep(propose.LingerMax)
 		require.Equal(t, []int{50}, c.answer())
 		c.puts(50)
 		require.Empty(t, c.answer())
@@ -121,7 +121,7 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 	}{
 		"processors to spare": {100, func(c *crowd) { c.spare.Store(true); c.puts(1) }, []int{1}},
 		"no leader":           {100, func(c *crowd) { c.following.Store(true); c.puts(1) }, []int{1}},
-		"few writers":         {propose.GatherWritersMin - 1, func(c *crowd) { c.puts(1) }, []int{1}},
+		"few writers":         {propose.LingerWritersMin - 1, func(c *crowd) { c.puts(1) }, []int{1}},
 		"an urgent write":     {100, func(c *crowd) { c.puts(3); c.submit(propose.Write{Command: revoke}) }, []int{4}},
 		"one that goes alone": {100, func(c *crowd) { c.submit(propose.Write{Command: put(1), Exclusive: true}) }, []int{1}},
 		"those before one that goes alone": {100, func(c *crowd) {
@@ -143,14 +143,14 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 
 func TestAnEntryIsExpectedForAMomentAfterWritersWaitedForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		require.False(t, newCrowd(t, propose.GatherWritersMin-1).packer.Expects())
-		c := newCrowd(t, propose.GatherWritersMin)
-		time.Sleep(propose.GatherMax - 1)
+		require.False(t, newCrowd(t, propose.LingerWritersMin-1).packer.Expects())
+		c := newCrowd(t, propose.LingerWritersMin)
+		time.Sleep(propose.LingerMax - 1)
 		require.True(t, c.packer.Expects())
 		time.Sleep(time.Nanosecond)
 		require.False(t, c.packer.Expects())
 		c.spare.Store(true)
-		c.puts(propose.GatherWritersMin)
+		c.puts(propose.LingerWritersMin)
 		require.False(t, c.packer.Expects(), "processors are not saturated")
 	})
 }

@@ -9,11 +9,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// held holds delayed commit notifications: appends without entries. The next append with entries
+// delayedCommits holds delayed commit notifications: appends without entries. The next append with entries
 // carries the same commit index, so a short delay saves each follower a message, a wake-up and a write
-// per request of a single writer. A notification is sent alone after Config.CommitHold, or at the next
+// per request of a single writer. A notification is sent alone after Config.CommitDelay, or at the next
 // tick. It is owned by the loop.
-type held struct {
+type delayedCommits struct {
 	n *Node
 	l *loop
 
@@ -25,32 +25,32 @@ type held struct {
 	eager map[uint64]bool
 }
 
-// eagerMark is the context of such an acknowledgement. Raft ignores it.
-var eagerMark = []byte("eager") //nolint:gochecknoglobals // a constant
+// eagerFlag is the context of such an acknowledgement. Raft ignores it.
+var eagerFlag = []byte("eager") //nolint:gochecknoglobals // a constant
 
-// markEager flags the acknowledgements among msgs if this member wants commits without delay.
-func (a *appender) markEager(msgs []*raftpb.Message) {
+// flagEager flags the acknowledgements among msgs if this member wants commits without delay.
+func (a *appender) flagEager(msgs []*raftpb.Message) {
 	if a.n.cfg.Eager == nil || !a.n.cfg.Eager() {
 		return
 	}
 	for _, m := range msgs {
 		if m.GetType() == raftpb.MsgAppResp {
-			m.Context = eagerMark
+			m.Context = eagerFlag
 		}
 	}
 }
 
 // noteEager records whether an acknowledgement is flagged. When a member becomes eager, the delayed
 // notifications are sent.
-func (h *held) noteEager(m *raftpb.Message) {
-	if h.n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgAppResp {
+func (h *delayedCommits) noteEager(m *raftpb.Message) {
+	if h.n.cfg.CommitDelay == 0 || m.GetType() != raftpb.MsgAppResp {
 		return
 	}
-	marked := bytes.Equal(m.GetContext(), eagerMark)
-	if marked == h.eager[m.GetFrom()] {
+	flagged := bytes.Equal(m.GetContext(), eagerFlag)
+	if flagged == h.eager[m.GetFrom()] {
 		return
 	}
-	if !marked {
+	if !flagged {
 		delete(h.eager, m.GetFrom())
 		return
 	}
@@ -61,9 +61,9 @@ func (h *held) noteEager(m *raftpb.Message) {
 	h.release()
 }
 
-// holds reports whether it has delayed m. An append with entries replaces the delayed notification.
-func (h *held) holds(m *raftpb.Message) bool {
-	if h.n.cfg.CommitHold == 0 || m.GetType() != raftpb.MsgApp || h.eager[m.GetTo()] {
+// delays reports whether it has delayed m. An append with entries replaces the delayed notification.
+func (h *delayedCommits) delays(m *raftpb.Message) bool {
+	if h.n.cfg.CommitDelay == 0 || m.GetType() != raftpb.MsgApp || h.eager[m.GetTo()] {
 		return false
 	}
 	if len(m.GetEntries()) > 0 {
@@ -74,14 +74,14 @@ func (h *held) holds(m *raftpb.Message) bool {
 		h.byMember = map[uint64]*raftpb.Message{}
 	}
 	if len(h.byMember) == 0 && h.n.stepper == nil {
-		h.timer.Reset(h.n.cfg.CommitHold)
+		h.timer.Reset(h.n.cfg.CommitDelay)
 	}
 	h.byMember[m.GetTo()] = m
 	return true
 }
 
 // beats records the commit index of a heartbeat.
-func (h *held) beats(m *raftpb.Message) {
+func (h *delayedCommits) beats(m *raftpb.Message) {
 	if h.beaten == nil {
 		h.beaten = map[uint64]uint64{}
 	}
@@ -90,7 +90,7 @@ func (h *held) beats(m *raftpb.Message) {
 
 // answers appends a read index response to out. A read is waiting on that member, so its delayed
 // notification goes first, unless the round's heartbeat already carried the index.
-func (h *held) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
+func (h *delayedCommits) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
 	if waiting, ok := h.byMember[m.GetTo()]; ok && waiting.GetTerm() == m.GetTerm() && h.beaten[m.GetTo()] < m.GetIndex() {
 		out = append(out, waiting)
 		delete(h.byMember, m.GetTo())
@@ -98,18 +98,18 @@ func (h *held) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Messa
 	return append(out, m)
 }
 
-// holdEnded sends the delayed notifications, unless more entries are expected. On saturated CPUs
+// delayEnded sends the delayed notifications, unless more entries are expected. On saturated CPUs
 // writers take longer than the delay to return, just when separate notifications cost the most.
-func (h *held) holdEnded() {
+func (h *delayedCommits) delayEnded() {
 	if len(h.byMember) > 0 && h.n.cfg.Expects != nil && h.n.cfg.Expects() {
-		h.timer.Reset(h.n.cfg.CommitHold)
+		h.timer.Reset(h.n.cfg.CommitDelay)
 		return
 	}
 	h.release()
 }
 
 // release sends the delayed notifications and drops those of earlier terms.
-func (h *held) release() {
+func (h *delayedCommits) release() {
 	if len(h.byMember) == 0 {
 		return
 	}

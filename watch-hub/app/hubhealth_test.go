@@ -11,7 +11,7 @@ import (
 
 // The leader has applied more than it has published, nearly always. That is no gap, and must not raise the alert of gaps.
 func TestWhatIsOnItsWayIsNoGap(t *testing.T) {
-	inBubble(t, true, func(w *world) { w.gathers = true }, func(r *rig) {
+	inBubble(t, true, func(w *world) { w.lingers = true }, func(r *rig) {
 		r.write(10 * time.Second)
 		r.eventually(func() bool { return r.metric("holdfast_watch_hub_position_revision", "") == 1000 })
 		require.Zero(t, r.metric("holdfast_watch_gaps_total", ""))
@@ -19,33 +19,33 @@ func TestWhatIsOnItsWayIsNoGap(t *testing.T) {
 }
 
 // write puts a hundred times a second.
-func (r *rig) write(lasting time.Duration) {
+func (r *rig) write(duration time.Duration) {
 	const every = 10 * time.Millisecond
-	for range lasting / every {
+	for range duration / every {
 		r.world.put("k")
 		time.Sleep(every)
 	}
 }
 
 // The live path of a hub that hears the bus goes on, but a watch that needs the past would wait there for ever.
-func TestAHubWithoutACurrentNodeIsUnfit(t *testing.T) {
+func TestAHubWithoutACurrentNodeIsUnhealthy(t *testing.T) {
 	inBubble(t, true, nil, func(r *rig) {
 		c := r.client("proxy1")
 		r.write(time.Second)
 		r.nodes[1].Close()
 		r.write(5 * time.Second)
-		require.False(t, c.unfit.Load(), "a follower is as good as the leader")
+		require.False(t, c.unhealthy.Load(), "a follower is as good as the leader")
 		r.world.do(func() { r.world.frozen[2] = r.world.head(2) })
 		r.write(5 * time.Second)
 		require.Zero(t, r.metric("holdfast_watch_lag_seconds", ""))
-		require.True(t, c.unfit.Load())
+		require.True(t, c.unhealthy.Load())
 		r.world.do(func() { delete(r.world.frozen, 2) })
-		r.eventually(func() bool { return !c.unfit.Load() })
+		r.eventually(func() bool { return !c.unhealthy.Load() })
 	})
 }
 
 // It always has something to tell, ever later: it gets 30 revisions a second of a hundred.
-func TestAHubThatFallsBehindIsUnfit(t *testing.T) {
+func TestAHubThatFallsBehindIsUnhealthy(t *testing.T) {
 	slow := func(w *world) {
 		w.historyPause = 100 * time.Millisecond
 		w.drop = func(m *feedv1.Message) bool { return len(m.GetRevisions()) > 0 }
@@ -54,13 +54,13 @@ func TestAHubThatFallsBehindIsUnfit(t *testing.T) {
 		c := r.client("proxy1")
 		c.watch(all(1, 1))
 		r.write(5 * time.Second)
-		require.False(t, c.unfit.Load())
+		require.False(t, c.unhealthy.Load())
 		r.write(5 * time.Second)
-		require.True(t, c.unfit.Load())
+		require.True(t, c.unhealthy.Load())
 		require.InDelta(t, 7, r.metric("holdfast_watch_lag_seconds", ""), 0.5)
 		require.InDelta(t, 700, r.metric("holdfast_watch_lag_revisions", ""), 50)
 		time.Sleep(20 * time.Second)
-		require.True(t, c.unfit.Load(), "until it has caught up")
-		r.eventually(func() bool { return !c.unfit.Load() })
+		require.True(t, c.unhealthy.Load(), "until it has caught up")
+		r.eventually(func() bool { return !c.unhealthy.Load() })
 	})
 }

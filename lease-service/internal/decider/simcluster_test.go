@@ -78,11 +78,11 @@ type record struct {
 	sent time.Duration
 	// renewed is when the last keepalive was acknowledged, or the grant applied.
 	renewed time.Duration
-	// rest is what the table says of it, and marked the sequence of that.
-	rest   int64
-	marked uint64
-	// markedAt is when the checkpoint was committed, and markedSettled what world.settled was then.
-	markedAt, markedSettled time.Duration
+	// remaining is what the table says of it, and marked the sequence of that.
+	remaining          int64
+	checkpointSequence uint64
+	// checkpointAt is when the checkpoint was committed, and checkpointSettled what world.settled was then.
+	checkpointAt, checkpointSettled time.Duration
 	// stopped is who had stopped it, and under which epoch, when a client revoked it.
 	stopped *feedv1.Instance
 	epoch   uint64
@@ -109,7 +109,7 @@ func newWorld(t *testing.T, seed uint64, faults bool) *world {
 	for id := int64(1); id <= 24; id++ {
 		w.after(w.between(0, 5*time.Second), func() { w.grant(id) })
 	}
-	w.after(3*time.Second, w.plague)
+	w.after(3*time.Second, w.injectFaults)
 	return w
 }
 
@@ -123,8 +123,8 @@ func newEmptyWorld(t *testing.T, seed uint64, faults bool, names []string, check
 	for _, name := range names {
 		w.addProcess(name)
 	}
-	w.look()
-	w.speak()
+	w.checkLiveness()
+	w.publish()
 	return w
 }
 
@@ -145,13 +145,13 @@ func (w *world) commit(change *feedv1.LeaseChange) {
 	}
 }
 
-// speak tells the head of the sequence again and again, so that a lost last change is seen.
-func (w *world) speak() {
+// publish tells the head of the sequence again and again, so that a lost last change is seen.
+func (w *world) publish() {
 	for _, p := range w.processes {
 		head := w.sequence()
 		w.toProcess(p, func() { p.follower.NoteHead(head) })
 	}
-	w.after(100*time.Millisecond, w.speak)
+	w.after(100*time.Millisecond, w.publish)
 }
 
 func (w *world) grant(id int64) {
@@ -178,13 +178,13 @@ func (w *world) add(id int64, ttl time.Duration) *record {
 
 // entry returns a row of the table. Like a node, it notices a checkpoint up to 50 ms late.
 func (w *world) entry(id int64, r *record, withAge bool) *consensusv1.LeaseEntry {
-	entry := &consensusv1.LeaseEntry{Id: id, TtlS: int64(r.ttl / time.Second), RemainingTtlS: r.rest, GrantedSequence: r.sequence}
-	if r.rest > 0 && withAge {
-		at, settled := r.markedAt+50*time.Millisecond, r.markedSettled
-		if r.markedAt < w.nodeStarted {
+	entry := &consensusv1.LeaseEntry{Id: id, TtlS: int64(r.ttl / time.Second), RemainingTtlS: r.remaining, GrantedSequence: r.sequence}
+	if r.remaining > 0 && withAge {
+		at, settled := r.checkpointAt+50*time.Millisecond, r.checkpointSettled
+		if r.checkpointAt < w.nodeStarted {
 			at, settled = w.nodeStarted, w.nodeStarted+removal
 		}
-		if r.rest == entry.GetTtlS() {
+		if r.remaining == entry.GetTtlS() {
 			at = max(at, settled)
 		}
 		entry.CheckpointAgeMs = new((w.now - at).Milliseconds() - 1)
@@ -282,8 +282,8 @@ func (w *world) expire(p *feedv1.Instance, d decider.Decision) []consensusv1.Exp
 	return outcomes
 }
 
-// look changes the view where that is due, as a leader does.
-func (w *world) look() {
+// checkLiveness changes the view where that is due, as a leader does.
+func (w *world) checkLiveness() {
 	w.decideView()
 	for id, r := range w.leases {
 		if w.lifetimeMax > 0 && w.now-r.renewed > w.lifetimeMax {
@@ -291,7 +291,7 @@ func (w *world) look() {
 			w.failf("lease %d of %v still exists %v after its last renewal", id, r.ttl, w.now-r.renewed)
 		}
 	}
-	w.after(100*time.Millisecond, w.look)
+	w.after(100*time.Millisecond, w.checkLiveness)
 }
 
 func (w *world) decideView() {
@@ -353,27 +353,27 @@ func (w *world) judge(instance *feedv1.Instance) (stays, released bool) {
 
 // checkpoint applies checkpoints as the tier does.
 func (w *world) checkpoint(p *feedv1.Instance, epoch, decided uint64, entries []*feedv1.LeaseCheckpoint) {
-	for _, rest := range entries {
-		if owner := w.owner(rest.GetId()); epoch != w.view.GetEpoch() || owner.GetIncarnation() != p.GetIncarnation() {
+	for _, entry := range entries {
+		if owner := w.owner(entry.GetId()); epoch != w.view.GetEpoch() || owner.GetIncarnation() != p.GetIncarnation() {
 			return
 		}
 	}
-	for _, rest := range entries {
-		r := w.leases[rest.GetId()]
+	for _, entry := range entries {
+		r := w.leases[entry.GetId()]
 		switch {
 		case r == nil:
 			continue
-		case rest.GetRemainingTtlS() > 0 && max(r.sequence, r.marked) > decided:
+		case entry.GetRemainingTtlS() > 0 && max(r.sequence, r.checkpointSequence) > decided:
 			w.late++
 			continue
-		case rest.GetRemainingTtlS() > 0:
+		case entry.GetRemainingTtlS() > 0:
 			w.recorded++
 		default:
 			w.cleared++
 		}
-		r.rest, r.marked = rest.GetRemainingTtlS(), w.sequence()+1
-		r.markedAt, r.markedSettled = w.now, w.settled
-		w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Checkpoint{Checkpoint: rest}})
+		r.remaining, r.checkpointSequence = entry.GetRemainingTtlS(), w.sequence()+1
+		r.checkpointAt, r.checkpointSettled = w.now, w.settled
+		w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Checkpoint{Checkpoint: entry}})
 	}
 }
 

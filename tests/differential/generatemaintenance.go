@@ -6,9 +6,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// upkeep returns an administrative request: alarms and the requests they block, status, downgrade,
+// maintenance returns an administrative request: alarms and the requests they block, status, downgrade,
 // database maintenance, or authentication while it is disabled.
-func (g *Generator) upkeep() Op {
+func (g *Generator) maintenance() Op {
 	switch g.rng.IntN(6) {
 	case 0:
 		return ask(methodStatus, &pb.StatusRequest{})

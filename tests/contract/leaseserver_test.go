@@ -13,9 +13,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/credit"
 )
 
-func keeperSuites() map[string]suite {
+func leaseServerSuites() map[string]suite {
 	return map[string]suite{
-		"renewed": renewedSuite, "not found": notFoundSuite, "many": manySuite, "credit": keeperCreditSuite,
+		"renewed": renewedSuite, "not found": notFoundSuite, "many": manySuite, "credit": leaseServerCreditSuite,
 		"stop and revoke": stopSuite, "remaining": remainingSuite, "passed on": passedSuite,
 	}
 }
@@ -100,7 +100,7 @@ func (k *keepAlives) next() *leasev1.KeepAliveAnswers {
 	return message
 }
 
-func (k *keepAlives) mark() {
+func (k *keepAlives) ack() {
 	k.t.Helper()
 	require.NoError(k.t, k.stream.Send(&leasev1.KeepAliveBatch{Taken: k.taken}))
 }
@@ -117,7 +117,7 @@ func (k *keepAlives) collect(first uint64, count int) []*leasev1.KeepAliveAnswer
 			missing--
 		}
 		if len(message.GetAnswers()) > 0 {
-			k.mark()
+			k.ack()
 		}
 	}
 	return answers
@@ -180,7 +180,7 @@ func manySuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 }
 
 // Past the window of answers that were not marked as taken nothing arrives but marks. Then everything does.
-func keeperCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
+func leaseServerCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c, k := newCaller(t, conn), newKeepAlives(t, conn)
 	lease := c.grant(1)[0]
 	k.renew(lease) // from here on it is known and answered at once
@@ -209,7 +209,7 @@ func keeperCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface)
 			taken = message.GetTaken()
 		}
 	}
-	k.mark()
+	k.ack()
 	k.collect(first, waiting)
 }
 

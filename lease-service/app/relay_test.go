@@ -34,10 +34,10 @@ func TestCallsArePassedOn(t *testing.T) {
 			require.Equal(t, renewed, answer.GetOutcome())
 			require.EqualValues(t, 5, answer.GetTtlS())
 		}
-		rest, err := b.keeper.PassRemaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{id, other}, Instance: "a"})
+		remaining, err := b.client.PassRemaining(t.Context(), &leasev1.RemainingRequest{Leases: []int64{id, other}, Instance: "a"})
 		require.NoError(t, err)
-		require.Equal(t, renewed, rest.GetRemaining()[0].GetOutcome())
-		require.Equal(t, notOwner, rest.GetRemaining()[1].GetOutcome())
+		require.Equal(t, renewed, remaining.GetRemaining()[0].GetOutcome())
+		require.Equal(t, notOwner, remaining.GetRemaining()[1].GetOutcome())
 		answer := through(leasev1.Ask_ASK_UNSPECIFIED, other)
 		require.Equal(t, notOwner, answer.GetOutcome(), "it is not passed on again, nor answered on the way")
 		require.Len(t, answer.GetView().GetInstances(), 2)
@@ -50,7 +50,7 @@ func TestCallsArePassedOn(t *testing.T) {
 		})
 		require.Equal(t, unavailable, a.keepAlive(id).GetOutcome())
 
-		_, err = b.keeper.PassRemaining(t.Context(), &leasev1.RemainingRequest{Instance: "nobody"})
+		_, err = b.client.PassRemaining(t.Context(), &leasev1.RemainingRequest{Instance: "nobody"})
 		require.Equal(t, codes.Unavailable, status.Code(err))
 	})
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // slowTicks leaves time between two ticks for what is held to go, or not to go, for another reason.
-func slowTicks(hold time.Duration) func(*Config) {
-	return func(c *Config) { c.Tick, c.ElectionTicks, c.CommitHold = 10*time.Second, 2, hold }
+func slowTicks(delay time.Duration) func(*Config) {
+	return func(c *Config) { c.Tick, c.ElectionTicks, c.CommitDelay = 10*time.Second, 2, delay }
 }
 
 // A commit index waits for the next entries: a writer who goes on costs its followers one message for each write.
@@ -49,10 +49,10 @@ func TestCommitIndexTravelsWithTheNextEntries(t *testing.T) {
 // While entries are expected a commit index waits for them beyond the hold, and goes once they no longer are.
 func TestCommitIndexWaitsForEntriesThatAreExpected(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		const hold = 100 * time.Millisecond
+		const delay = 100 * time.Millisecond
 		var expects atomic.Bool
 		c := newCluster(t, 1, 3, func(cfg *Config) {
-			slowTicks(hold)(cfg)
+			slowTicks(delay)(cfg)
 			cfg.Expects = expects.Load
 		})
 		c.mustPut("first")
@@ -60,16 +60,16 @@ func TestCommitIndexWaitsForEntriesThatAreExpected(t *testing.T) {
 		follower := c.members[c.leader().id%3]
 		expects.Store(true)
 		index := c.mustPut("second")
-		time.Sleep(5 * hold)
+		time.Sleep(5 * delay)
 		require.Less(t, follower.state.snapshot().Index, index)
 		expects.Store(false)
-		time.Sleep(2 * hold)
+		time.Sleep(2 * delay)
 		require.Equal(t, index, follower.state.snapshot().Index)
 	})
 }
 
 // Who is asked for a read index hears of the commit at once, however long it may be held.
-func TestReadIndexBringsWhatIsHeld(t *testing.T) {
+func TestReadIndexSendsTheDelayedCommit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, slowTicks(9*time.Second))
 		c.mustPut("first")
@@ -93,7 +93,7 @@ func TestReadIndexBringsWhatIsHeld(t *testing.T) {
 }
 
 // So does one whose acknowledgement the leader has not got yet: the heartbeat of the round tells it no more than it is known to have.
-func TestReadIndexBringsWhatIsHeldToASlowFollower(t *testing.T) {
+func TestReadIndexSendsTheDelayedCommitToASlowFollower(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, slowTicks(4*time.Second))
 		c.mustPut("first")

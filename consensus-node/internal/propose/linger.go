@@ -1,0 +1,85 @@
+package propose
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// LingerWritersMin is the write concurrency below which writes never linger, because batching
+	// would save little.
+	LingerWritersMin = 8
+	// LingerPerWriter is the maximum linger time per concurrent writer. It is about twice the time
+	// to respond to a client, notify a watcher and receive the client's next request.
+	LingerPerWriter = 200 * time.Microsecond
+	// LingerMax limits the total linger time.
+	LingerMax = 20 * time.Millisecond
+	// lingerPercent is the share of the writers to wait for. The others may never return.
+	lingerPercent = 80
+	// Each pack reduces the number of missing writers by 1/forgetShare.
+	forgetShare = 8
+	// A pause of forgetAfter between two writes resets the number of writers.
+	forgetAfter = 5 * LingerMax
+)
+
+// linger makes writes linger for batching while the CPUs are saturated; see the package comment.
+// The Packer's lock guards it.
+type linger struct {
+	saturated func() bool // nil disables lingering
+	// writers is the recent peak of writes queued or in flight.
+	writers int
+	last    time.Duration // arrival time of the last write
+	timer   *time.Timer   // nil until needed
+	// expected is the time.Duration until which another entry is expected. It is read without the
+	// lock.
+	expected atomic.Int64
+}
+
+// Expects reports whether writes are lingering or just were, so that another entry is likely within
+// LingerMax. It never blocks.
+func (p *Packer) Expects() bool { return p.cfg.Now() < time.Duration(p.linger.expected.Load()) }
+
+// active reports whether writes should linger.
+func (g *linger) active() bool {
+	return g.saturated != nil && g.writers >= LingerWritersMin && g.saturated()
+}
+
+// came records that a write was queued.
+func (g *linger) came(outstanding int, now time.Duration) {
+	if now-g.last >= forgetAfter {
+		g.writers = 0
+	}
+	g.writers, g.last = max(g.writers, outstanding), now
+	if g.active() {
+		g.expected.Store(int64(now + LingerMax))
+	}
+}
+
+// packed decays the number of writers after a pack. Clients that are about to send again are not
+// visible here. If they were dropped at once, a group that had split in two would stay split.
+func (g *linger) packed(outstanding int) {
+	g.writers -= (g.writers - outstanding + forgetShare - 1) / forgetShare
+}
+
+// outstanding returns the number of writes queued or in flight. The caller holds the lock.
+func (p *Packer) outstanding() int { return p.backlog.len() + len(p.waiting) }
+
+// lingers reports whether the ordinary writes should wait for more, and if so wakes Run when their
+// linger time ends. The caller holds the lock and has checked that there are some and that they fit
+// in one entry.
+func (p *Packer) lingers() bool {
+	g, q := &p.linger, &p.backlog.ordinary
+	if !g.active() || q.writes[0].alone() || 100*len(q.writes) >= lingerPercent*g.writers {
+		return false
+	}
+	left := q.writes[0].at + min(time.Duration(g.writers)*LingerPerWriter, LingerMax) - p.cfg.Now()
+	switch {
+	case left <= 0:
+		return false
+	case g.timer == nil:
+		g.timer = time.AfterFunc(left, p.signal)
+	default:
+		g.timer.Reset(left)
+	}
+	return true
+}
