@@ -39,9 +39,10 @@ func seeds(t *testing.T) []uint64 {
 	return list
 }
 
-// TestSimulation runs several instances with clocks of their own against one consensus tier, with one global clock that only the
-// checks may read: whatever is lost, delayed, paused, killed and cut off, no lease expires before its TTL has passed since the
-// sending of the last keepalive that was acknowledged, and when all is well again every lease without a client expires.
+// TestSimulation runs several instances, each with its own clock, against one consensus tier. Only the
+// checks read the global clock. Under message loss, delays, pauses, kills and partitions, no lease
+// may expire before its TTL has passed since the last acknowledged keepalive was sent. Once the faults
+// end, every lease without a client must expire.
 func TestSimulation(t *testing.T) {
 	var all world
 	views, runs := uint64(0), 0
@@ -74,12 +75,12 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// TestPunctual runs the same world without faults: no lease lives on for more than two seconds after its time.
+// TestPunctual runs the same world without faults: no lease outlives its TTL by more than two seconds.
 func TestPunctual(t *testing.T) {
 	expired := 0
 	for _, seed := range seeds(t)[:1] {
 		w := newWorld(t, seed, false)
-		// What is granted while the instances start gets the removal time on top.
+		// A lease granted while the instances start also gets the removal timeout.
 		w.run(ttlMax + removal + 5*time.Second)
 		w.punctual = true
 		w.run(200 * time.Second)
@@ -88,7 +89,7 @@ func TestPunctual(t *testing.T) {
 	require.Positive(t, expired)
 }
 
-// event is something that happens at a time.
+// event is an action scheduled on the global clock.
 type event struct {
 	at    time.Duration
 	order uint64
@@ -133,14 +134,14 @@ func (s *scheduler) run(d time.Duration) {
 	s.now = end
 }
 
-// between is a random time.
+// between returns a random duration from a to b.
 func (s *scheduler) between(a, b time.Duration) time.Duration {
 	return a + time.Duration(s.rand.Int64N(int64(b-a)+1))
 }
 
 func (s *scheduler) chance(percent int) bool { return s.rand.IntN(100) < percent }
 
-// delay is how long a message takes; lost ones arrive never.
+// delay returns the latency of a message, and false if it is lost.
 func (w *world) delay() (d time.Duration, arrives bool) {
 	if w.faults {
 		switch roll := w.rand.IntN(100); {
@@ -153,7 +154,7 @@ func (w *world) delay() (d time.Duration, arrives bool) {
 	return w.between(time.Millisecond, 30*time.Millisecond), true
 }
 
-// calm ends all faults and lets all clients die.
+// calm ends all faults and stops all clients.
 func (w *world) calm() {
 	w.faults = false
 	w.clients = false
@@ -163,7 +164,7 @@ func (w *world) calm() {
 	}
 }
 
-// injectFaults makes one fault after the other.
+// injectFaults injects a random fault and schedules the next.
 func (w *world) injectFaults() {
 	if !w.faults {
 		return
@@ -182,7 +183,7 @@ func (w *world) injectFaults() {
 		p.cut = true
 		w.after(w.between(100*time.Millisecond, 6*time.Second), func() { p.cut = false })
 	case 5:
-		// A new leader has heard of nobody.
+		// A new leader has received no heartbeats.
 		clear(w.heard)
 		w.led = w.now
 	case 6:
@@ -192,7 +193,7 @@ func (w *world) injectFaults() {
 		p.deaf = true
 		w.after(w.between(time.Second, 9*time.Second), func() { p.deaf = false })
 	case 8:
-		// Somebody sets the clock of a machine; its process starts anew by that clock.
+		// The wall clock of a machine jumps, and its process restarts.
 		p.wall += w.between(-time.Hour, time.Hour)
 		p.crash(w.between(0, time.Second))
 	}
@@ -204,7 +205,7 @@ func (w *world) failf(format string, args ...any) {
 	w.t.Fatalf("-seed %d %s at %v: %s", w.seed, w.scenario, w.now, fmt.Sprintf(format, args...))
 }
 
-// explain prints what the processes know of the leases that are left.
+// explain prints each process's state of the remaining leases.
 func (w *world) explain() {
 	for id, r := range w.leases {
 		w.t.Logf("lease %d of %v, granted at sequence %d, renewed at %v, now %v; owner %v", id, r.ttl, r.sequence, r.renewed, w.now, w.owner(id))

@@ -15,16 +15,16 @@ import (
 
 const (
 	removal = 2 * time.Second
-	// late is how long a lease may live on while nothing fails.
+	// late is how long a lease may outlive its TTL without faults.
 	late   = 2 * time.Second
 	ttlMax = 8 * time.Second
-	// clocks run at rates that differ from the global one by up to half a percent.
+	// rateOff is the largest difference between the rate of a process clock and the global one.
 	rateOff = 0.005
 	// checkpointEvery is so short that most leases get a checkpoint now and then.
 	checkpointEvery = 2500 * time.Millisecond
 )
 
-// world is the consensus tier, the clients and the network between all.
+// world is the consensus tier, the clients and the network between them.
 type world struct {
 	scheduler
 	t    *testing.T
@@ -33,16 +33,16 @@ type world struct {
 	processes []*process
 	faults    bool
 	clients   bool
-	// majority tells whether the tier can confirm and apply anything.
+	// majority is whether the consensus tier has a quorum.
 	majority bool
 
 	// The replicated state.
 	leases map[int64]*record
-	// last is what was granted last under each id, whether it is there or not.
+	// last holds the latest grant of each ID, even if that lease has ended.
 	last    map[int64]*record
 	changes []*feedv1.LeaseChange
 	view    *feedv1.View
-	// What the leader alone knows.
+	// State local to the leader.
 	heard map[uint64]heard
 	led   time.Duration
 	// nodeStarted is when the leader's process started: it knows nothing of earlier times.
@@ -52,14 +52,14 @@ type world struct {
 
 	// refused counts decisions that met a lease granted after them.
 	expired, refused, acknowledged int
-	// recorded, cleared and late count checkpoints: late ones are refused. stopped counts revokes that went through the owner, again those
-	// that met a change of views.
+	// recorded, cleared and late count checkpoints; late ones are rejected. stopped counts revokes with
+	// a renewal block, and again counts those that overlapped a view change.
 	recorded, cleared, late, stopped, again int
 
 	tickets uint64
-	// incarnations are those of all starts.
+	// incarnations holds every incarnation used so far.
 	incarnations map[uint64]bool
-	// punctual has each expiry held against the bound that counts while nothing fails.
+	// punctual checks each expiry against the bound that applies without faults.
 	punctual bool
 	// lifetimeMax, if set, is how long any lease may exist after its last renewal.
 	lifetimeMax time.Duration
@@ -68,27 +68,29 @@ type world struct {
 	checkpointEvery time.Duration
 }
 
-// record is a lease with what the checks know of it.
+// record is a lease and the state that the checks keep for it.
 type record struct {
 	ttl time.Duration
-	// sequence is that of its grant.
+	// sequence is the lease sequence of the grant.
 	sequence uint64
 	alive    bool // its client still sends keepalives
 	// sent is when the last keepalive that was acknowledged left its client.
 	sent time.Duration
 	// renewed is when the last keepalive was acknowledged, or the grant applied.
 	renewed time.Duration
-	// remaining is what the table says of it, and marked the sequence of that.
+	// remaining is the checkpointed TTL in seconds, and checkpointSequence the lease sequence of
+	// the last checkpoint or clearing.
 	remaining          int64
 	checkpointSequence uint64
-	// checkpointAt is when the checkpoint was committed, and checkpointSettled what world.settled was then.
+	// checkpointAt is when the checkpoint was committed, and checkpointSettled is world.settled at that time.
 	checkpointAt, checkpointSettled time.Duration
-	// stopped is who had stopped it, and under which epoch, when a client revoked it.
+	// stopped is the instance that had blocked renewals when a client revoked the lease, and epoch
+	// is the epoch of that block.
 	stopped *feedv1.Instance
 	epoch   uint64
-	// answered is when a client was told of its revoke, 0 if none was.
+	// answered is when a client got the response to its revoke, or 0.
 	answered time.Duration
-	// to is whom the client's proxy holds for the owner, rightly or not.
+	// to is the process that the client's proxy believes to be the owner.
 	to *process
 	// every is the time between its keepalives.
 	every time.Duration
@@ -100,7 +102,7 @@ type heard struct {
 	leaving  bool
 }
 
-// names are those of the processes.
+// names holds the process names.
 var names = []string{"a", "b", "c", "d"}
 
 func newWorld(t *testing.T, seed uint64, faults bool) *world {
@@ -145,7 +147,7 @@ func (w *world) commit(change *feedv1.LeaseChange) {
 	}
 }
 
-// publish tells the head of the sequence again and again, so that a lost last change is seen.
+// publish announces the head of the sequence periodically, so that a lost last change is noticed.
 func (w *world) publish() {
 	for _, p := range w.processes {
 		head := w.sequence()
@@ -192,7 +194,7 @@ func (w *world) entry(id int64, r *record, withAge bool) *consensusv1.LeaseEntry
 	return entry
 }
 
-// remove revokes a lease. Some client grants the id anew soon, often sooner than messages about the lease have arrived.
+// remove revokes a lease. A client soon grants the ID again, often before messages about the old lease arrive.
 func (w *world) remove(id int64, expired bool) {
 	delete(w.leases, id)
 	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Revoked{Revoked: &feedv1.LeaseRevoked{Ids: []int64{id}, Expired: expired}}})
@@ -203,8 +205,9 @@ func (w *world) remove(id int64, expired bool) {
 	w.after(w.between(0, soon), func() { w.grant(id) })
 }
 
-// keepAlive is a client at work: it asks whom it holds for the owner, often long after that has changed, and dies one day. Any client
-// may revoke the lease, whether the one that keeps it is alive or not, and its proxy does not reach the owner to tell it.
+// keepAlive simulates a client. It renews at the presumed owner, often long after the owner has
+// changed, and eventually dies. Another client may revoke the lease at any time, sometimes through a
+// proxy that cannot reach the owner.
 func (w *world) keepAlive(id int64, r *record) {
 	if w.leases[id] != r {
 		return
@@ -216,7 +219,7 @@ func (w *world) keepAlive(id int64, r *record) {
 			return
 		}
 		w.remove(id, false)
-		// That proxy answers its client when all have heard of the revoke who may still acknowledge.
+		// That proxy responds once every instance that may still acknowledge has seen the revoke.
 		w.after(removal, func() {
 			r.answered = w.now
 			w.probe(id, r, w.now+3*time.Second)
@@ -251,7 +254,7 @@ func (w *world) owner(id int64) *feedv1.Instance {
 	return nil
 }
 
-// expire applies a decision and checks the promise.
+// expire applies a decision and checks the guarantee.
 func (w *world) expire(p *feedv1.Instance, d decider.Decision) []consensusv1.ExpireOutcome {
 	outcomes := make([]consensusv1.ExpireOutcome, len(d.IDs))
 	for i, id := range d.IDs {
@@ -282,7 +285,7 @@ func (w *world) expire(p *feedv1.Instance, d decider.Decision) []consensusv1.Exp
 	return outcomes
 }
 
-// checkLiveness changes the view where that is due, as a leader does.
+// checkLiveness changes the view when a leader would, and checks lifetimeMax.
 func (w *world) checkLiveness() {
 	w.decideView()
 	for id, r := range w.leases {
@@ -332,7 +335,8 @@ func (w *world) decideView() {
 	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_View{View: next}})
 }
 
-// judge tells whether an instance stays, and if not whether its right to acknowledge is surely over.
+// judge reports whether an instance stays in the view and, if not, whether its ownership lease has
+// certainly ended.
 func (w *world) judge(instance *feedv1.Instance) (stays, released bool) {
 	h, ok := w.heard[instance.GetIncarnation()]
 	last := max(w.led, h.at)
@@ -351,7 +355,7 @@ func (w *world) judge(instance *feedv1.Instance) (stays, released bool) {
 	return true, false
 }
 
-// checkpoint applies checkpoints as the tier does.
+// checkpoint applies checkpoints as the consensus tier does.
 func (w *world) checkpoint(p *feedv1.Instance, epoch, decided uint64, entries []*feedv1.LeaseCheckpoint) {
 	for _, entry := range entries {
 		if owner := w.owner(entry.GetId()); epoch != w.view.GetEpoch() || owner.GetIncarnation() != p.GetIncarnation() {
@@ -377,7 +381,7 @@ func (w *world) checkpoint(p *feedv1.Instance, epoch, decided uint64, entries []
 	}
 }
 
-// incarnation is the next number of a process: its wall clock's, which may have been set back.
+// incarnation returns an unused incarnation from the process's wall clock, which may have been set back.
 func (w *world) incarnation(p *process) uint64 {
 	number := uint64(max(0, 1000*time.Hour+w.now+p.wall))
 	for w.incarnations[number] {

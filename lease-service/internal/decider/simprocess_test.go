@@ -11,16 +11,16 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// process is one place where an instance runs, one start after the other.
+// process is a named instance across its restarts.
 type process struct {
 	world *world
 	name  string
 
-	// start is which start this is; what belongs to an earlier one happens no more.
+	// starts numbers the current run. Events of earlier runs are dropped.
 	starts   uint64
 	up       bool
 	cut      bool
-	deaf     bool // hears nothing of the lease sequence, while its heartbeats are confirmed
+	deaf     bool // receives no lease changes, although its heartbeats are confirmed
 	paused   time.Duration
 	instance *feedv1.Instance
 	core     *decider.Core
@@ -38,7 +38,7 @@ type process struct {
 	clearing  bool
 	reading   bool
 	behind    time.Duration
-	// wall is how far the wall clock of the machine is off. Nothing but the incarnation comes from it.
+	// wall is the error of the machine's wall clock. It affects only the incarnation.
 	wall time.Duration
 }
 
@@ -61,7 +61,7 @@ func (p *process) start() {
 	p.every(w.between(0, 100*time.Millisecond), decider.TickEvery-5*time.Millisecond, p.tick)
 }
 
-// when does something as soon as the process runs, if it is still the same start by then.
+// when calls do as soon as the process is not paused, unless it has restarted by then.
 func (p *process) when(do func()) {
 	start := p.starts
 	if wait := p.paused - p.world.now; wait > 0 {
@@ -187,7 +187,7 @@ func (w *world) toProcess(p *process, do func()) {
 	}
 }
 
-// toStart is an answer: it reaches nobody but the start that asked.
+// toStart delivers a response only to the run that sent the request.
 func (w *world) toStart(p *process, start uint64, do func()) {
 	if p.starts != start {
 		return
@@ -212,7 +212,7 @@ func (p *process) beat() {
 		}
 		w.heard[instance.GetIncarnation()] = heard{instance, w.now, false}
 		w.decideView()
-		// The round begins after the heartbeat arrived, and the view is that applied at its end.
+		// The round begins after the heartbeat arrived, and the response has the view applied at its end.
 		w.after(w.between(0, 50*time.Millisecond), func() {
 			if !w.majority {
 				return
@@ -269,8 +269,8 @@ func (p *process) read() {
 	})
 }
 
-// checkpoints records and clears checkpoints, one call of each at a time, which is given up after a while: what it proposed may come late
-// or twice.
+// checkpoints records and clears checkpoints, with one call of each kind in flight. A call
+// times out, and its proposal may still be applied late or twice.
 func (p *process) checkpoints(now time.Duration) {
 	limit := p.batchMax()
 	if epoch, ids := p.core.Clears(limit); len(ids) > 0 && !p.clearing {
@@ -312,8 +312,8 @@ func (p *process) checkpoint(epoch, sequence uint64, entries []*feedv1.LeaseChec
 	})
 }
 
-// propose sends a decision until its outcome comes back. One call has ended, one way or the other, before the next begins; what it
-// proposed may still be on its way, and come late or twice.
+// propose sends a decision until its outcome arrives. Calls do not overlap, but the proposal of an
+// earlier call may still be applied late or twice.
 func (p *process) propose(start uint64, d decider.Decision) {
 	if p.starts != start || !p.up {
 		return
@@ -371,7 +371,7 @@ func (p *process) apply(changes []*feedv1.LeaseChange) {
 	}
 }
 
-// page reads the next page of the table: a few leases, each page at the sequence of its moment.
+// page reads the next page of the table: a few leases at the current lease sequence.
 func (p *process) page(build *sequencer.Build, least uint64) {
 	w, start := p.world, p.starts
 	p.toCluster(func() {
@@ -416,7 +416,7 @@ func (p *process) page(build *sequencer.Build, least uint64) {
 	})
 }
 
-// keepAlive arrives at the process.
+// keepAlive handles a keepalive at the process.
 func (p *process) keepAlive(id int64, r *record, sent time.Duration) {
 	w := p.world
 	verdict, _ := p.core.KeepAlive(p.clock(), id)
@@ -435,8 +435,9 @@ func (p *process) keepAlive(id int64, r *record, sent time.Duration) {
 	}
 }
 
-// stop arrives at the process, and goes on to the tier if it holds. The revoke is of the lease that was stopped, which may not be the one that
-// the client knows. It may be lost on the way; then, sometimes, its proxy says so.
+// stop blocks renewals at the process and, if that succeeds, sends the revoke to the consensus tier.
+// The revoke applies to the blocked grant, which may not be the one that the client knows. It may be
+// lost, which the proxy sometimes reports.
 func (p *process) stop(id int64, r *record) {
 	w := p.world
 	w.tickets++
@@ -462,8 +463,9 @@ func (p *process) stop(id int64, r *record) {
 	}
 }
 
-// revoked is the proxy when the tier has revoked a lease, under an epoch: where the owner was stopped under an earlier one, it stops the owner of now
-// before it answers its client. Keepalives that are sent after the answer must get nothing.
+// revoked simulates the proxy after a lease was revoked in the given epoch. If the block is from an
+// earlier epoch, the proxy also blocks the current owner before it responds. No keepalive sent after
+// the response may be acknowledged.
 func (w *world) revoked(id int64, r *record, ticket, stopped, epoch uint64) {
 	if stopped >= epoch {
 		r.answered = w.now
@@ -504,7 +506,7 @@ func (w *world) named(name string) *process {
 	return nil
 }
 
-// over says that a revoke came to nothing; settle has a read tell what became of the lease.
+// over reports that a revoke is no longer in flight. settle then reads the state of the lease.
 func (p *process) over(id int64, ticket uint64) {
 	p.core.Over(p.clock(), id, ticket)
 	p.settle(id)

@@ -13,14 +13,14 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// scanTask is a running history pass.
+// scanTask is a running history scan.
 type scanTask struct {
 	cancel context.CancelFunc
 	// processed is signaled when the core has consumed the last message.
 	processed chan struct{}
 }
 
-// startScan fetches history for a pass. It reads the next message only after the core has consumed
+// startScan fetches history for a scan. It reads the next message only after the core has consumed
 // the previous one.
 func (e *Engine) startScan(ctx context.Context, start hub.StartHistory) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -29,7 +29,7 @@ func (e *Engine) startScan(ctx context.Context, start hub.StartHistory) {
 	e.config.Metrics.fetches.Inc()
 	e.tasks.Go(func() {
 		defer cancel()
-		// Jitter spreads the requests and gives more registrations time to share the pass.
+		// Jitter spreads the requests and gives more registrations time to share the scan.
 		wait(ctx, rand.N(holeDelayMax), nil)
 		err := e.config.Nodes.History(ctx, start.After, start.UpTo, start.Ranges, func(m *feedv1.Message) error {
 			e.post(ctx, func() {

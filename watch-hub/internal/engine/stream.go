@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
 
-// stream is one proxy's stream. The queue holds the pending output, and the lane releases one turn
+// stream is one proxy's stream. The queue holds the pending output, and sendQueue releases one token
 // for each response that the proxy has credit for.
 type stream struct {
 	id        uint64
@@ -154,8 +154,8 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 	}
 }
 
-// sendHeartbeats requests a turn for a heartbeat whenever nothing was sent between two checks, so the longest
-// silence is twice the check interval. The turn also sends anything queued by then.
+// sendHeartbeats queues a token for a heartbeat whenever nothing was sent between two checks, so the longest
+// silence is twice the check interval. The token also sends anything queued by then.
 func (s *stream) sendHeartbeats(ctx context.Context) {
 	ticker := clock.Boottime{}.NewTicker(heartbeatInterval / 2)
 	defer ticker.Stop()

@@ -5,33 +5,33 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// catchUpScan is a catch-up scan shared by many registrations. It reads either the window (the sweep) or a
+// catchUpScan is a catch-up scan shared by many registrations. It reads either the window or a
 // node's history.
 type catchUpScan struct {
-	id uint64 // 0 for the sweep
-	// position is the revision up to which the pass has delivered.
+	id uint64 // 0 for the window scan
+	// position is the revision up to which the scan has delivered.
 	position int64
 	// from is the start of every delivery's interval, at or below the proxy's position for each
-	// registration. It may be below the start of the pass, because the proxy is not notified of
+	// registration. It may be below the start of the scan, because the proxy is not notified of
 	// revisions without a match.
 	from         int64
-	upTo         int64         // history pass only
-	catchUpQueue *catchUpQueue // history pass only
+	upTo         int64         // history scan only
+	catchUpQueue *catchUpQueue // history scan only
 	index        *match.Index
 	regs         map[*registration]struct{}
 	// reach is an upper bound of the registrations' covered positions. Up to reach, some
 	// registrations may already have the changes.
 	reach int64
-	// step is the step of a history pass that is waiting for previous values, if any.
+	// step is the step of a history scan that is waiting for previous values, if any.
 	step *step
-	// rest is the part of a history pass's last message that has not been matched yet.
+	// rest is the part of a history scan's last message that has not been matched yet.
 	rest window.Interval
-	// awaits holds registrations on the ranges of a history pass that start further ahead. They are
-	// added when the pass reaches them.
+	// awaits holds registrations on the ranges of a history scan that start further ahead. They are
+	// added when the scan reaches them.
 	awaits waitQueue
 }
 
-// step is one interval of a pass.
+// step is one interval of a scan.
 type step struct {
 	to int64
 	// held is the number of deliveries that wait for previous values.
@@ -47,7 +47,7 @@ func newCatchUpScan(id uint64, start int64) *catchUpScan {
 	return &catchUpScan{id: id, position: start, from: start, index: match.NewIndex(), regs: map[*registration]struct{}{}}
 }
 
-// matched returns the revision up to which the pass has matched changes. A registration added now
+// matched returns the revision up to which the scan has matched changes. A registration added now
 // would miss those changes.
 func (p *catchUpScan) matched() int64 {
 	if p.step != nil {
@@ -64,7 +64,7 @@ func (p *catchUpScan) add(r *registration) {
 	p.reach = max(p.reach, r.covered)
 }
 
-// leave removes r from its pass and records its progress. It stops a history pass that has no
+// leave removes r from its scan and records its progress. It stops a history scan that has no
 // registrations left.
 func (c *Core) leave(r *registration) {
 	p := r.catchUpScan
@@ -100,7 +100,7 @@ func (c *Core) catchUp() bool {
 }
 
 // scanStep matches and delivers as much of i as fits into one step. If previous values are missing,
-// a history pass waits for them. The sweep serves all proxies, so it continues without the
+// a history scan waits for them. The window scan serves all proxies, so it continues without the
 // registrations that need them.
 func (c *Core) scanStep(p *catchUpScan, i window.Interval) {
 	shares, to := c.previous.plan(p, i)

@@ -32,8 +32,8 @@ type Core struct {
 
 	unplaced   map[*registration]struct{}
 	futures    waitQueue
-	ready      waitQueue       // waiting for the current or next sweep
-	late       waitQueue       // waiting for the sweep after that
+	ready      waitQueue       // waiting for the current or next window scan
+	late       waitQueue       // waiting for the window scan after that
 	again      []*registration // retried at the next Tick
 	windowScan *catchUpScan
 	scans      map[uint64]*catchUpScan
@@ -291,7 +291,7 @@ func (c *Core) Watched() bool {
 	return false
 }
 
-// Tick retries the registrations whose history pass hit a compaction, and allows streams without
+// Tick retries the registrations whose history scan hit a compaction, and allows streams without
 // deliveries to send a watermark.
 func (c *Core) Tick() {
 	for _, st := range c.streams {

@@ -5,18 +5,18 @@
 //
 //	unplaced   the hub has no position yet
 //	future     starts beyond the live position; joins when that is reached, without earlier changes
-//	ready      its missing changes are in the window; waits for the sweep
-//	late       like ready, but waits for the sweep after the current one
-//	near, far  starts shortly or long before the window; waits in that queue for a history pass
-//	awaiting   waits for a running history pass over its range to reach its position
-//	again      its history pass hit a compaction; is retried at the next Tick
-//	passing    receives changes from a pass, step by step
-//	held       its delivery from the sweep waits for previous values; then needs the next sweep
+//	ready      its missing changes are in the window; waits for the window scan
+//	late       like ready, but waits for the window scan after the current one
+//	near, far  starts shortly or long before the window; waits in that queue for a history scan
+//	awaiting   waits for a running history scan over its range to reach its position
+//	again      its history scan hit a compaction; is retried at the next Tick
+//	passing    receives changes from a scan, step by step
+//	held       its delivery from the window scan waits for previous values; then needs the next window scan
 //	parked     paused by backpressure: its proxy is slow, or too much is held for its stream
 //	live       is matched against every accepted interval
 //
-// A pass is a catch-up scan shared by many registrations. The sweep is the pass over the window,
-// for all ready registrations. A history pass reads many ranges from a node in one request. Neither
+// A scan lets many registrations catch up together. The window scan reads the window for all
+// ready registrations. A history scan reads many ranges from a node in one request. Neither
 // scan is repeated for each registration. Both run in bounded steps so that live traffic continues
 // in between. A registration switches from passing to live atomically between two intervals, so no
 // change is lost or duplicated. Steps are shorter when previous values are expected to be large. A

@@ -18,10 +18,10 @@ type StartHistory struct {
 	Ranges      []*consensusv1.KeyRange
 }
 
-// Processed signals that a pass has consumed its last message and is ready for the next.
+// Processed signals that a scan has consumed its last message and is ready for the next.
 type Processed struct{ Scan uint64 }
 
-// StopHistory cancels a pass. The caller must deliver nothing further for it.
+// StopHistory cancels a scan. The caller must deliver nothing further for it.
 type StopHistory struct{ Scan uint64 }
 
 // LookUp requests the key-values written at exactly the given revisions.
@@ -42,7 +42,7 @@ type Dispatched struct {
 
 // Limits bounds the work and memory of a Core.
 type Limits struct {
-	// StepRevisions and StepBytes limit one step of the sweep. StepRegistrations limits how many
+	// StepRevisions and StepBytes limit one step of the window scan. StepRegistrations limits how many
 	// registrations a step adds or places, and separately how many it removes from closed streams.
 	StepRevisions, StepBytes, StepRegistrations int
 	// Scans limits concurrent history requests and ScanRanges the ranges in each. ScanSpan is the

@@ -7,19 +7,19 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-// catchUpQueue is a queue of registrations together with the history passes that serve it. A registration
-// never waits for a pass in another lane.
+// catchUpQueue is a queue of registrations together with the history scans that serve it. A registration
+// never waits for a scan in another queue.
 type catchUpQueue struct {
 	behind waitQueue
-	// fetching maps a range to the most recently started pass that reads it.
+	// fetching maps a range to the most recently started scan that reads it.
 	fetching map[match.Range]*catchUpScan
 	scans    int
 }
 
-// due reports whether a registration is waiting and another pass may start.
+// due reports whether a registration is waiting and another scan may start.
 func (l *catchUpQueue) due(scansMax int) bool { return l.behind.len() > 0 && l.scans < scansMax }
 
-// forget unregisters a history pass and places the registrations that were waiting for it to reach
+// forget unregisters a history scan and places the registrations that were waiting for it to reach
 // them.
 func (c *Core) forget(p *catchUpScan) {
 	delete(c.scans, p.id)
@@ -36,13 +36,13 @@ func (c *Core) forget(p *catchUpScan) {
 	}
 }
 
-// comes reports whether a running pass over r's range will reach r's position.
+// comes reports whether a running scan over r's range will reach r's position.
 func (l *catchUpQueue) comes(r *registration) bool {
 	p := l.fetching[r.spec.Range]
 	return p != nil && r.covered >= p.matched() && r.covered <= p.upTo
 }
 
-// await makes r wait for the running pass that will reach it, and reports whether there is one.
+// await makes r wait for the running scan that will reach it, and reports whether there is one.
 func (l *catchUpQueue) await(r *registration) bool {
 	if !l.comes(r) {
 		return false
@@ -66,7 +66,7 @@ func (c *Core) collect(p *catchUpScan, upTo int64) {
 	}
 }
 
-// stepScans advances the history passes whose last message did not fit into one step. It reports
+// stepScans advances the history scans whose last message did not fit into one step. It reports
 // whether there were any.
 func (c *Core) stepScans() (stepped bool) {
 	for _, p := range c.scans {
@@ -78,7 +78,7 @@ func (c *Core) stepScans() (stepped bool) {
 	return stepped
 }
 
-// startScans starts history passes for the registrations queued in l, up to the limit.
+// startScans starts history scans for the registrations queued in l, up to the limit.
 func (c *Core) startScans(l *catchUpQueue) {
 	for l.behind.len() > 0 {
 		first := l.behind.first()
@@ -134,7 +134,7 @@ func (c *Core) board(p *catchUpScan) map[match.Range]struct{} {
 	return ranges
 }
 
-// History processes a message for pass id. The message holds only the changes in the pass's ranges,
+// History processes a message for scan id. The message holds only the changes in the scan's ranges,
 // but its interval also covers revisions without such changes.
 func (c *Core) History(id uint64, m *feedv1.Message) {
 	p := c.scans[id]
@@ -151,7 +151,7 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 	c.historyStep(p, i)
 }
 
-// historyStep advances a history pass by one step into i and saves the remainder.
+// historyStep advances a history scan by one step into i and saves the remainder.
 func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
 	c.collect(p, i.To)
 	c.scanStep(p, i)
@@ -165,7 +165,7 @@ func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
 	}
 }
 
-// processed follows each step of a history pass. It ends the pass if the window holds the remaining
+// processed follows each step of a history scan. It ends the scan if the window holds the remaining
 // changes, and otherwise requests the next message once the current one is consumed.
 func (c *Core) processed(p *catchUpScan) {
 	switch {
@@ -178,7 +178,7 @@ func (c *Core) processed(p *catchUpScan) {
 	}
 }
 
-// endScan ends a history pass and places its registrations.
+// endScan ends a history scan and places its registrations.
 func (c *Core) endScan(p *catchUpScan) {
 	c.forget(p)
 	for r := range p.regs {
@@ -187,7 +187,7 @@ func (c *Core) endScan(p *catchUpScan) {
 	}
 }
 
-// HistoryEnded records that pass id has received everything it requested or, if
+// HistoryEnded records that scan id has received everything it requested or, if
 // compacted is true, that no node has the remaining history.
 func (c *Core) HistoryEnded(id uint64, compacted bool) {
 	p := c.scans[id]

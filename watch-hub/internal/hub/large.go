@@ -19,7 +19,7 @@ type share struct {
 	valueBytes int
 }
 
-// plan matches i for a pass and shortens the step until the previous values of every group fit. It
+// plan matches i for a scan and shortens the step until the previous values of every group fit. It
 // returns the matches and the end of the step.
 func (v *previousValues) plan(p *catchUpScan, i window.Interval) (shares []share, to int64) {
 	to = i.To

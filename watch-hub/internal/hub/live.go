@@ -18,9 +18,9 @@ type delivery struct {
 	payload  *payload
 	// held is the size charged when the delivery was held back, and excess its growth since then.
 	held, excess int
-	// live is true if the delivery is not part of a pass. dropped is true if it grew too large.
+	// live is true if the delivery is not part of a scan. dropped is true if it grew too large.
 	live, dropped bool
-	// catchUpScan is the history pass blocked on this delivery, if any.
+	// catchUpScan is the history scan blocked on this delivery, if any.
 	catchUpScan *catchUpScan
 }
 
@@ -105,7 +105,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 func (c *Core) deliverLive(d *delivery) {
 	st := d.stream
 	switch {
-	case d.payload.fromWindow > c.limits.excessMax() && len(d.payload.revisions) > 1: // the sweep will split it
+	case d.payload.fromWindow > c.limits.excessMax() && len(d.payload.revisions) > 1: // the window scan will split it
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})

@@ -30,14 +30,14 @@ type registration struct {
 	id     uint64
 	spec   match.Spec
 	stream *stream
-	// covered is the revision up to which the proxy needs no more changes. During a pass, the
-	// pass's position applies if it is higher.
+	// covered is the revision up to which the proxy needs no more changes. During a scan, the
+	// scan's position applies if it is higher.
 	covered int64
 	// first is the initial value of covered. The proxy's own position is never lower.
 	first       int64
 	place       place
 	catchUpScan *catchUpScan
-	// at is the index in the heap of its line, and turn is the line's turn when it was added.
+	// at is the index in the heap of its queue, and round is the queue's round when it was added.
 	at    int
 	round uint64
 	// valueBytes is the estimated size of a previous value fetched from a node.
@@ -53,7 +53,7 @@ func newRegistration(st *stream, r *watchv1.Registration) *registration {
 	return made
 }
 
-// waitQueue is a priority queue of waiting registrations, ordered by turn and then covered position.
+// waitQueue is a priority queue of waiting registrations, ordered by round and then covered position.
 type waitQueue struct {
 	heap registrations
 	// round is the current round. Registrations added after it is raised queue behind all earlier
@@ -96,7 +96,7 @@ func (h registrations) Swap(i, j int) {
 
 // Push implements heap.Interface.
 func (h *registrations) Push(x any) {
-	r := x.(*registration) //nolint:forcetypeassert // line pushes only *registration
+	r := x.(*registration) //nolint:forcetypeassert // waitQueue pushes only *registration
 	r.at = len(*h)
 	*h = append(*h, r)
 }
@@ -110,7 +110,7 @@ func (h *registrations) Pop() any {
 	return r
 }
 
-// place assigns r a state according to its position. r must not be in any queue or pass.
+// place assigns r a state according to its position. r must not be in any queue or scan.
 func (c *Core) place(r *registration) {
 	switch {
 	case !c.follower.Started():
@@ -171,7 +171,7 @@ func (st *stream) ids(yield func(id uint64) bool) {
 
 func (st *stream) has(id uint64) bool { return st.live[id] != nil || st.regs[id] != nil }
 
-// remove removes a registration from its stream and from any queue or pass. It reports whether the
+// remove removes a registration from its stream and from any queue or scan. It reports whether the
 // registration existed.
 func (c *Core) remove(st *stream, id uint64) bool {
 	if g := st.live[id]; g != nil {

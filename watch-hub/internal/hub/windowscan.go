@@ -1,7 +1,7 @@
 package hub
 
-// startWindowScan starts a sweep at the lowest covered position of the waiting registrations. It reports
-// whether a sweep was started.
+// startWindowScan starts a window scan at the lowest covered position of the waiting registrations. It reports
+// whether a window scan was started.
 func (c *Core) startWindowScan() bool {
 	if c.ready.len() == 0 {
 		c.ready, c.late = c.late, c.ready
@@ -21,7 +21,7 @@ func (c *Core) startWindowScan() bool {
 	return false
 }
 
-// windowScanStep advances the sweep by one bounded step, and ends it if it is complete.
+// windowScanStep advances the window scan by one bounded step, and ends it if it is complete.
 func (c *Core) windowScanStep() {
 	p := c.windowScan
 	if p.position < c.window.Base() {
@@ -48,8 +48,8 @@ func (c *Core) windowScanStep() {
 	}
 }
 
-// endWindowScan places the sweep's registrations; those that have caught up become live, between two
-// intervals. If there are too many for one step, the sweep continues with the remainder.
+// endWindowScan places the window scan's registrations; those that have caught up become live, between two
+// intervals. If there are too many for one step, the window scan continues with the remainder.
 func (c *Core) endWindowScan() {
 	placed := 0
 	for r := range c.windowScan.regs {
@@ -61,7 +61,7 @@ func (c *Core) endWindowScan() {
 		c.place(r)
 	}
 	c.windowScan = nil
-	// Registrations that this sweep did not reach wait for the next one, together with the late
+	// Registrations that this window scan did not reach wait for the next one, together with the late
 	// ones.
 	for r := c.ready.first(); r != nil; r = c.ready.first() {
 		c.ready.remove(r)
