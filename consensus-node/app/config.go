@@ -67,6 +67,7 @@ type Config struct {
 	ListenAdminURLs   *config.URLs
 	ListenMetricsURLs *config.URLs
 	NATSURL           string
+	NATSFiles         process.NATSFiles
 	Profiles          bool // serve profiles on the metrics URLs
 	OTLPEndpoint      string
 	LogLevel          *config.LogLevel
@@ -144,7 +145,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 func (c *Config) processFlags() process.Flags {
 	return process.Flags{
 		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
-		NATSURL: &c.NATSURL,
+		NATSURL: &c.NATSURL, NATSFiles: &c.NATSFiles,
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -25,42 +26,60 @@ type processBus struct {
 	logger *slog.Logger
 }
 
-// newProcessBus starts the bus. If listen is empty, the bus is in memory and opens no port.
-func newProcessBus(listen string, logger *slog.Logger) (*processBus, error) {
-	if listen == "" {
+// newProcessBus starts the bus. Without --bus-listen, the bus is in memory and opens no port.
+func newProcessBus(s busSettings, logger *slog.Logger) (*processBus, error) {
+	if s.listen == "" {
 		return &processBus{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
 	}
-	host, portText, err := net.SplitHostPort(listen)
-	port, portErr := strconv.Atoi(portText)
-	if err = errors.Join(err, portErr); err != nil {
-		return nil, failure.Wrap(failure.Config, fmt.Sprintf("--bus-listen %q must be host:port", listen), err)
-	}
-	if port == 0 {
-		port = server.RANDOM_PORT
-	}
-	// Only this process may publish, because its services trust the messages they receive. External
-	// clients connect without a password and can only subscribe.
-	publisher := &server.User{Username: program, Password: rand.Text()}
-	listener := &server.User{
-		Username: "outsider", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{">"}}},
-	}
-	nats, err := server.NewServer(&server.Options{
-		ServerName: program, Host: host, Port: port, NoSigs: true, NoLog: true,
-		Users: []*server.User{publisher, listener}, NoAuthUser: listener.Username,
-		// A slow subscriber loses messages instead of stalling the publishing node.
-		NoFastProducerStall: true,
-	})
+	password := rand.Text()
+	options, err := serverOptions(s, password, logger)
 	if err != nil {
-		return nil, failure.Wrap(failure.Config, fmt.Sprintf("cannot start the NATS server for --bus-listen %s", listen), err)
+		return nil, err
+	}
+	nats, err := server.NewServer(options)
+	if err != nil {
+		return nil, failure.Wrap(failure.Config, fmt.Sprintf("cannot start the NATS server for --bus-listen %s", s.listen), err)
 	}
 	go nats.Start()
 	const timeout = 5 * time.Second
 	if !nats.ReadyForConnections(timeout) {
 		nats.Shutdown()
-		return nil, failure.New(failure.Config, fmt.Sprintf("cannot listen on --bus-listen %s: free the port or choose another", listen))
+		return nil, failure.New(failure.Config, fmt.Sprintf("cannot listen on --bus-listen %s: free the port or choose another", s.listen))
 	}
-	address := url.URL{Scheme: "nats", User: url.UserPassword(publisher.Username, publisher.Password), Host: nats.Addr().String()}
+	address := url.URL{Scheme: "nats", User: url.UserPassword(program, password), Host: nats.Addr().String()}
 	return &processBus{nats: nats, url: address.String(), logger: logger}, nil
+}
+
+// serverOptions returns the options of a server on which only the holder of password can publish.
+func serverOptions(s busSettings, password string, logger *slog.Logger) (*server.Options, error) {
+	host, portText, err := net.SplitHostPort(s.listen)
+	port, portErr := strconv.Atoi(portText)
+	if err = errors.Join(err, portErr); err != nil {
+		return nil, failure.Wrap(failure.Config, fmt.Sprintf("--bus-listen %q must be host:port", s.listen), err)
+	}
+	if port == 0 {
+		port = server.RANDOM_PORT
+	}
+	auth := &busAuth{publisher: passwordUser(program, password), logger: logger}
+	if s.usersFile != "" {
+		if auth.subscribers, err = certs.Watch(logger, parseBusUsers, s.usersFile); err != nil {
+			return nil, err
+		}
+	}
+	options := &server.Options{
+		ServerName: program, Host: host, Port: port, NoSigs: true, NoLog: true,
+		CustomClientAuthentication: auth, AlwaysEnableNonce: true, // NKey users sign the nonce
+		// A slow subscriber loses messages instead of stalling the publishing node.
+		NoFastProducerStall: true,
+	}
+	if s.certFile != "" {
+		store, err := certs.Load(certs.Config{CertFile: s.certFile, KeyFile: s.keyFile, CAFile: s.caFile, RequireClientCert: s.caFile != ""}, logger)
+		if err != nil {
+			return nil, err
+		}
+		options.TLSConfig = store.ServerConfig() // in-process connections are exempt
+	}
+	return options, nil
 }
 
 // connect returns a bus connection for the named service.

@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 
-	"github.com/spf13/pflag"
-
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
@@ -19,7 +17,7 @@ type settings struct {
 	proxy *proxy.Config
 	lease *lease.Config
 
-	busListen string
+	bus busSettings
 }
 
 // feedBuffer is a quarter of the default for a node in the split system. An in-process watch-hub
@@ -46,9 +44,7 @@ func (s *settings) declare(set *config.Set) {
 	s.node.DeclareMember(set)
 	s.proxy.DeclareClients(set)
 	set.Group("Leases", s.lease.DeclareClock)
-	set.Group("Bus", func(f *pflag.FlagSet) {
-		f.StringVar(&s.busListen, "bus-listen", "", "host:port on which an embedded NATS server accepts external subscribers. Off if empty.")
-	})
+	set.Group("Bus", s.bus.declare)
 	s.processFlags().Declare(set)
 }
 
@@ -56,6 +52,9 @@ func (s *settings) declare(set *config.Set) {
 func (s *settings) finish(outcome config.Outcome) error {
 	if !outcome.File && outcome.Has("listen-client-urls") && !outcome.Has("advertise-client-urls") { // as in etcd, a file is exempt
 		return failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: set it to the URLs that clients use")
+	}
+	if err := s.bus.validate(); err != nil {
+		return err
 	}
 	if err := s.node.Finish(); err != nil {
 		return err

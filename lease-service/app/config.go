@@ -30,6 +30,7 @@ type Config struct {
 	ListenPeerURLs    *config.URLs
 	ListenMetricsURLs *config.URLs
 	NATSURL           string
+	NATSFiles         process.NATSFiles
 	Profiles          bool // serve profiles on the metrics URLs
 	OTLPEndpoint      string
 	OTLPSampleRatio   float64
@@ -73,7 +74,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 func (c *Config) processFlags() process.Flags {
 	return process.Flags{
 		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
-		NATSURL: &c.NATSURL, SampleRatio: &c.OTLPSampleRatio,
+		NATSURL: &c.NATSURL, NATSFiles: &c.NATSFiles, SampleRatio: &c.OTLPSampleRatio,
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/url"
 	"slices"
@@ -16,13 +17,19 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // NATSConfig configures a connection to NATS.
 type NATSConfig struct {
-	// URL is a comma-separated list of nats:// URLs.
+	// URL is a comma-separated list of nats:// or tls:// URLs. If one is tls://, all use TLS.
 	URL string
+	// TLS, if not nil, holds the CA bundle and the client certificate, and makes TLS mandatory.
+	TLS *certs.Store
+	// CredsFile names a file with a user JWT and its seed, and NKeyFile one with only a seed. At most
+	// one may be set. Changes to these files and to those of TLS apply to the next connection attempt.
+	CredsFile, NKeyFile string
 	// Name is the connection name shown by the server.
 	Name   string
 	Limits Limits
@@ -58,6 +65,7 @@ const warnInterval = time.Minute
 type natsBus struct {
 	logger  *slog.Logger
 	limits  Limits
+	servers string                    // for logs
 	conn    atomic.Pointer[nats.Conn] // nil until first connected
 	queue   *queue
 	up      atomic.Bool  // avoids conn's lock, which a write to a slow server can hold
@@ -74,10 +82,11 @@ type natsBus struct {
 }
 
 // NewNATS returns a Bus backed by NATS. It connects in the background and retries indefinitely, so
-// an unreachable server is not an error. A malformed URL is an error of kind failure.Config.
+// an unreachable server is not an error. A malformed URL or an unusable file is an error of kind
+// failure.Config.
 func NewNATS(config NATSConfig) (Bus, error) {
 	b := &natsBus{
-		logger: config.Logger, limits: config.Limits.orDefault(),
+		logger: config.Logger, limits: config.Limits.orDefault(), servers: serverNames(config.URL),
 		written: make(chan struct{}), over: make(chan struct{}),
 		subscriptions: map[*natsSubscription]bool{}, warnedAt: map[string]time.Time{},
 	}
@@ -96,11 +105,15 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	if !errors.Is(err, errNowhere) {
 		return nil, failure.Wrap(failure.Config, "--nats-url cannot be used", err)
 	}
+	identity, err := loadCredentials(config, config.Logger)
+	if err != nil {
+		return nil, err
+	}
 	if config.Metrics != nil {
 		b.show(config.Metrics)
 	}
 	go b.write()
-	go b.keep(config.URL, opts)
+	go b.keep(config.URL, identity, opts)
 	return b, nil
 }
 
@@ -144,15 +157,26 @@ func (nowhere) Dial(string, string) (net.Conn, error) { return nil, errNowhere }
 // keep maintains a connection until Close. It runs in its own goroutine because nats.Connect
 // resolves names and tries each server once before it returns, which can be slow. nats.go
 // reconnects by itself, except that it closes the connection after an unrecognized server error;
-// keep then opens a new one.
-func (b *natsBus) keep(url string, opts []nats.Option) {
+// keep then opens a new one, as it does for a new NKey.
+func (b *natsBus) keep(url string, identity credentials, opts []nats.Option) {
 	for {
 		closed := make(chan struct{})
-		conn, err := nats.Connect(url, append(opts, nats.ClosedHandler(func(*nats.Conn) { close(closed) }))...)
+		onClosed := sync.OnceFunc(func() { close(closed) })
+		var created atomic.Pointer[nats.Conn]
+		conn, err := nats.Connect(url, append(opts, identity.apply,
+			nats.ClosedHandler(func(*nats.Conn) { onClosed() }),
+			nats.CustomReconnectDelay(func(int) time.Duration {
+				if conn := created.Load(); conn != nil && !b.mayRetry(conn, identity) {
+					conn.Close()
+					onClosed()
+				}
+				return reconnectEvery + rand.N(reconnectWithin)
+			}))...)
 		if err != nil {
 			b.logger.Error("cannot create the NATS connection; running without the bus", "error", err) // NewNATS has already validated the URLs
 			return
 		}
+		created.Store(conn)
 		select {
 		case <-closed:
 			b.logger.Warn("bus connection closed", "error", conn.LastError())
@@ -169,6 +193,16 @@ func (b *natsBus) keep(url string, opts []nats.Option) {
 	}
 }
 
+// mayRetry runs between two connection attempts and reports whether conn is still usable. It also
+// logs why a server that was reached did not accept the last attempt, because nats.go has no callback
+// for a failed TLS handshake.
+func (b *natsBus) mayRetry(conn *nats.Conn, identity credentials) bool {
+	if err := conn.LastError(); err != nil && !b.stopped.Load() {
+		b.warn("handshake", "NATS handshake failed", err)
+	}
+	return !identity.outdated(conn)
+}
+
 // detach clears the NATS subscriptions of a closed connection.
 func (b *natsBus) detach() {
 	for _, s := range b.current() {
@@ -181,8 +215,6 @@ func (b *natsBus) options(name string) []nats.Option {
 		nats.Name(name),
 		nats.RetryOnFailedConnect(true),
 		nats.MaxReconnects(-1),
-		nats.ReconnectWait(reconnectEvery),
-		nats.ReconnectJitter(reconnectWithin, reconnectWithin),
 		nats.IgnoreAuthErrorAbort(),
 		nats.Timeout(connectWithin),
 		nats.FlusherTimeout(writeWithin),
@@ -261,7 +293,7 @@ func (b *natsBus) warn(trouble, text string, err error) {
 	}
 	b.mu.Unlock()
 	if !warnedAt {
-		b.logger.Warn(text, "error", err)
+		b.logger.Warn(text, "servers", b.servers, "error", err)
 	}
 }
 

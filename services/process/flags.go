@@ -10,8 +10,9 @@ import (
 type Flags struct {
 	// Name identifies the instance in traces and on the bus.
 	Name *string
-	// NATSURL is nil for a program that does not connect to NATS.
-	NATSURL *string
+	// NATSURL and NATSFiles are nil for a program that does not connect to NATS.
+	NATSURL   *string
+	NATSFiles *NATSFiles
 	// SampleRatio is nil for a program that starts no traces of its own.
 	SampleRatio  *float64
 	OTLPEndpoint *string
@@ -27,7 +28,10 @@ func (c Flags) Declare(set *config.Set) {
 	if c.NATSURL != nil {
 		set.Group("NATS", func(f *pflag.FlagSet) {
 			f.StringVar(c.NATSURL, "nats-url", "",
-				"NATS servers that carry the change feed, as nats://host:port,... Without them, services stream changes from the nodes.")
+				"NATS servers that carry the change feed, as nats://host:port,... or tls://host:port,... Without them, services stream changes from the nodes.")
+			if c.NATSFiles != nil {
+				c.NATSFiles.declare(f)
+			}
 		})
 	}
 	set.Group("Observability", func(f *pflag.FlagSet) {

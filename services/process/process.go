@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -36,6 +35,8 @@ type Process struct {
 	flags   *config.Set
 	outputs []*output
 	closers []func() error
+
+	unauthenticatedBus string
 
 	mu       sync.Mutex // the metrics handler reads tracings
 	tracings []*telemetry.Telemetry
@@ -94,20 +95,6 @@ func (p *Process) droppedSpans() (sum float64) {
 		sum += float64(tracing.Dropped())
 	}
 	return sum
-}
-
-// Bus connects to the servers of --nats-url in the background. It returns nil if there are none.
-func (p *Process) Bus() (bus.Bus, error) {
-	flags := p.program.Flags
-	if *flags.NATSURL == "" {
-		return nil, nil
-	}
-	nats, err := bus.NewNATS(bus.NATSConfig{URL: *flags.NATSURL, Name: *flags.Name, Logger: p.Logger, Metrics: p.Metrics})
-	if err != nil {
-		return nil, err
-	}
-	p.Defer(nats.Close)
-	return nats, nil
 }
 
 // Run logs the version and the effective settings, then runs the parts until ctx ends or one fails;

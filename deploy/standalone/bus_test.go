@@ -1,0 +1,49 @@
+package main
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+func TestBadBusUsersFile(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                         "must end with a newline",
+		"a:s3cret >\nb:s3c":        "must end with a newline",
+		"# comment\n\ns3cret >\n":  "line 3: expected NAME:PASSWORD",
+		"s3cret: >\n":              "line 1: expected NAME:PASSWORD",
+		"a:s3cret\n":               "line 1: no subjects",
+		"a:s3cret x s3cret..end\n": "line 1: subject 2 is malformed",
+	} {
+		path := filepath.Join(t.TempDir(), "users")
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+		_, err := newProcessBus(busSettings{listen: "127.0.0.1:0", usersFile: path}, slog.New(slog.DiscardHandler))
+		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, err, path)
+		require.NotContains(t, err.Error(), "s3c")
+		require.True(t, failure.Is(err, failure.Config), "%v", err)
+	}
+}
+
+func TestIncompleteBusTLS(t *testing.T) {
+	require.ErrorContains(t, (&busSettings{certFile: "crt"}).validate(), "--bus-key-file")
+	require.ErrorContains(t, (&busSettings{caFile: "ca"}).validate(), "--bus-trusted-ca-file needs TLS")
+}
+
+func TestUnauthenticatedBus(t *testing.T) {
+	for s, want := range map[busSettings]string{
+		{}:                                 "",
+		{listen: ":1"}:                     "--bus-listen :1 (no TLS, no credentials)",
+		{listen: ":1", usersFile: "users"}: "--bus-listen :1 (no TLS)",
+		{listen: ":1", certFile: "crt"}:    "--bus-listen :1 (no credentials)",
+		{listen: ":1", certFile: "crt", caFile: "ca"}:   "",
+		{listen: ":1", certFile: "crt", usersFile: "u"}: "",
+	} {
+		require.Equal(t, want, s.unauthenticated())
+	}
+}
