@@ -39,7 +39,7 @@ help:
 build: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service
 
 # These targets are phony because go build decides what is out of date.
-.PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health
+.PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs
 bin/holdfast:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/standalone
 bin/proxy:
@@ -54,6 +54,8 @@ bin/health:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/health
 bin/cluster:
 	@$(GO_BUILD) -o $@ ./deploy/cluster
+bin/certs:
+	@$(GO_BUILD) -o $@ ./deploy/certs
 
 # A tool is rebuilt when its go.mod or go.sum changes.
 define tool # name of the program, directory in tools/, package
@@ -99,6 +101,11 @@ cluster-start: bin/cluster
 	@test -n '$(P)' || { echo 'P is required, for example: make cluster-start P=n1' >&2; exit 1; }
 	@exec bin/cluster start '$(P)'
 
+## certs: Write development CAs and certificates to certs/; CERTS_FLAGS='--user alice' adds flags
+.PHONY: certs
+certs: bin/certs
+	@bin/certs $(CERTS_FLAGS)
+
 ## clean-data: Delete the data of `make run` and `make cluster`
 .PHONY: clean-data
 clean-data:
@@ -134,7 +141,7 @@ images-offline: bin/nats-server bin/jaeger bin/health
 
 ## test: Run all tests of all modules with the race detector
 .PHONY: test
-test: build bin/cluster $(TEST_TOOLS)
+test: build bin/cluster bin/certs $(TEST_TOOLS)
 	go test $(GO_TEST_FLAGS) $(PATTERNS)
 
 # Packages that only `make test` runs: the suites in tests/, and those that start or simulate clusters.

@@ -26,6 +26,7 @@ func programs() map[string]program {
 		"holdfast":       {module: "deploy", pkg: "./standalone"},
 		"proxy":          {module: "proxy", pkg: "./cmd/proxy"},
 		"cluster":        {module: "deploy", pkg: "./cluster"},
+		"certs":          {module: "deploy", pkg: "./certs"},
 		"consensus-node": {module: "consensus-node", pkg: "./cmd/consensus-node"},
 		"watch-hub":      {module: "watch-hub", pkg: "./cmd/watch-hub"},
 		"lease-service":  {module: "lease-service", pkg: "./cmd/lease-service"},

@@ -1,0 +1,51 @@
+// Command certs writes development CAs and certificates for a local cluster, Compose and
+// Kubernetes. It implements `make certs`.
+//
+// Each service gets a directory with exactly the files that it needs, to be mounted into its
+// container or stored as one Kubernetes Secret. A second run keeps the CAs and renews the
+// certificates, so running processes accept the new ones.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+)
+
+func main() {
+	os.Exit(lifecycle.Main("certs", os.Stderr, func(context.Context) error { return run(os.Args[1:], os.Stdout) }))
+}
+
+func run(args []string, stdout io.Writer) error {
+	flags := pflag.NewFlagSet("certs", pflag.ContinueOnError)
+	flags.SetOutput(stdout)
+	dir := flags.String("dir", "certs", "Directory to write to. Only its owner may have access.")
+	hosts := flags.StringSlice("host", nil, "Further host names and IP addresses for the servers' certificates.")
+	users := flags.StringSlice("user", nil, "Users besides root that get a client certificate, each in the directory user-NAME.")
+	switch err := flags.Parse(args); {
+	case errors.Is(err, pflag.ErrHelp):
+		return nil
+	case err != nil:
+		return failure.New(failure.Config, err.Error())
+	case flags.NArg() > 0:
+		return failure.New(failure.Config, fmt.Sprintf("unexpected argument %q: see --help", flags.Arg(0)))
+	}
+	for _, name := range *users {
+		if name == "" || strings.ContainsAny(name, `/\`) {
+			return failure.New(failure.Config, fmt.Sprintf("--user %q must not be empty or contain a slash", name))
+		}
+	}
+	if err := write(*dir, plan(*hosts, *users)); err != nil {
+		return err
+	}
+	fmt.Fprintf(stdout, "Wrote development certificates to %s. They are valid for one year.\n", *dir)
+	return nil
+}
