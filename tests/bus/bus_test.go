@@ -29,7 +29,9 @@ import (
 
 const natsProgram = "nats-server"
 
-func TestMain(m *testing.M) { os.Exit(framework.Main(m, natsProgram, "holdfast")) }
+func TestMain(m *testing.M) {
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "certs")...))
+}
 
 const (
 	host = "127.0.0.1"
@@ -66,6 +68,8 @@ func TestConformance(t *testing.T) {
 type server struct {
 	address string
 	config  string
+	env     []string
+	log     *transcript
 	process *exec.Cmd // nil while it is down
 }
 
@@ -76,6 +80,7 @@ func newServer(t *testing.T) *server {
 	s := &server{
 		address: net.JoinHostPort(host, strconv.Itoa(ports["nats"].Client)),
 		config:  filepath.Join(t.TempDir(), "nats.conf"),
+		log:     &transcript{},
 	}
 	s.configure(t, "")
 	t.Cleanup(func() { s.kill(t) })
@@ -95,6 +100,7 @@ func (s *server) start(t *testing.T) {
 	t.Helper()
 	// It outlives the context of the test, whose clean-up still uses it.
 	s.process = exec.CommandContext(context.WithoutCancel(t.Context()), framework.Program(t, natsProgram), "--config", s.config)
+	s.process.Env, s.process.Stderr = append(os.Environ(), s.env...), s.log
 	require.NoError(t, s.process.Start())
 	require.Eventually(t, func() bool {
 		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(t.Context(), "tcp", s.address)
@@ -102,7 +108,7 @@ func (s *server) start(t *testing.T) {
 			return false
 		}
 		return conn.Close() == nil
-	}, patience, tick, "nats-server listens at %s", s.address)
+	}, patience, tick, "nats-server does not listen at %s:\n%s", s.address, s.log)
 }
 
 // kill ends the server without a farewell, as a crash does.
