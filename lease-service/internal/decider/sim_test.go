@@ -14,9 +14,12 @@ import (
 )
 
 var (
-	seedFlag     = flag.Uint64("seed", 0, "seed of the simulation; 0 uses HOLDFAST_SEED, or else 1 to 24 (seeds from the clock with -duration)")
+	seedFlag     = flag.Uint64("seed", 0, "seed of the simulation; 0 uses HOLDFAST_SEED, or else the default seeds (from the clock with -duration)")
 	durationFlag = flag.Duration("duration", 0, "how long the simulation goes on with seeds that follow; 0 runs each seed once")
 )
+
+// seedGrantDuringJoin makes a grant in TestPlannedMove reach its owner just after a joiner's Prepare.
+const seedGrantDuringJoin = 1798265856708535582
 
 func seeds(t *testing.T) []uint64 {
 	t.Helper()
@@ -36,7 +39,7 @@ func seeds(t *testing.T) []uint64 {
 	for i := range list {
 		list[i] = first + uint64(i)
 	}
-	return list
+	return append(list, seedGrantDuringJoin)
 }
 
 // TestSimulation runs several instances, each with its own clock, against one consensus tier. Only the

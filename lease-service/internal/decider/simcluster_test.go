@@ -63,6 +63,9 @@ type world struct {
 	punctual bool
 	// lifetimeMax, if set, is how long any lease may exist after its last renewal.
 	lifetimeMax time.Duration
+	// missedHandoverExtra is added to lifetimeMax, counted from the grant, for a lease that moved to a
+	// joiner whose handover missed it.
+	missedHandoverExtra time.Duration
 	// scenario is printed with a failure.
 	scenario        string
 	checkpointEvery time.Duration
@@ -78,6 +81,10 @@ type record struct {
 	sent time.Duration
 	// renewed is when the last keepalive was acknowledged, or the grant applied.
 	renewed time.Duration
+	// granted is when the grant was applied.
+	granted time.Duration
+	// missedBy is the joiner, if any, whose Prepare reached the owner before the grant did.
+	missedBy string
 	// remaining is the checkpointed TTL in seconds, and checkpointSequence the lease sequence of
 	// the last checkpoint or clearing.
 	remaining          int64
@@ -172,7 +179,7 @@ func (w *world) grant(id int64) {
 
 // add commits the grant of a lease.
 func (w *world) add(id int64, ttl time.Duration) *record {
-	r := &record{ttl: ttl, sequence: w.sequence() + 1, alive: true, sent: w.now, renewed: w.now}
+	r := &record{ttl: ttl, sequence: w.sequence() + 1, alive: true, sent: w.now, renewed: w.now, granted: w.now}
 	w.leases[id], w.last[id] = r, r
 	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Granted{Granted: &feedv1.LeaseGranted{Id: id, TtlS: int64(ttl / time.Second)}}})
 	return r
@@ -289,7 +296,11 @@ func (w *world) expire(p *feedv1.Instance, d decider.Decision) []consensusv1.Exp
 func (w *world) checkLiveness() {
 	w.decideView()
 	for id, r := range w.leases {
-		if w.lifetimeMax > 0 && w.now-r.renewed > w.lifetimeMax {
+		from := r.renewed
+		if r.missedBy != "" && r.missedBy == w.owner(id).GetName() {
+			from = max(from, r.granted+w.missedHandoverExtra)
+		}
+		if w.lifetimeMax > 0 && w.now-from > w.lifetimeMax {
 			w.explain()
 			w.failf("lease %d of %v still exists %v after its last renewal", id, r.ttl, w.now-r.renewed)
 		}

@@ -110,6 +110,7 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 }
 
 // TestPlannedMove checks that a graceful stop or a join adds at most a second, and costs no live client its lease.
+// The exception is a lease whose grant reaches its owner after a joiner's Prepare; see "Limits of the bound" in DESIGN.md.
 func TestPlannedMove(t *testing.T) {
 	for name, test := range map[string]struct {
 		instances int
@@ -125,6 +126,7 @@ func TestPlannedMove(t *testing.T) {
 				for _, ttl := range []time.Duration{2 * time.Second, 10 * time.Second} {
 					w := newQuietWorld(t, seed, test.instances)
 					w.lifetimeMax = ttl + time.Second + decider.TickEvery + ttl/100 // a tick and the clocks' drift apply without a move too
+					w.missedHandoverExtra = removal
 					moveAt := w.now + ttl
 					for id := int64(1); id <= 20; id++ {
 						w.after(w.between(0, ttl), func() { w.grantAndRenew(id, ttl, moveAt+w.between(-ttl, time.Second)) })

@@ -169,6 +169,12 @@ func (p *process) join() {
 		}
 		w.toStart(peer, peer.starts, func() {
 			peer.core.PrepareJoin(peer.clock(), p.name)
+			applied, _ := peer.core.Sequence()
+			for id, r := range w.leases {
+				if r.sequence > applied && w.owner(id).GetName() == peer.name {
+					r.missedBy = p.name
+				}
+			}
 			peer.awaitHandover(deadline, func() { w.toStart(p, start, answered) })
 		})
 	}
