@@ -28,7 +28,7 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/network"
 )
@@ -133,18 +133,18 @@ func (n *Node) Healthy(ctx context.Context) error {
 // Listed reports whether the applied member list has this node's name and client URLs.
 func (n *Node) Listed() bool { return n.tracker.Listed() }
 
-// PeerAddresses returns the host:port addresses at which others may reach this node: first those in
+// PeerAddresses returns each config.DialAddress at which others may reach this node: first those in
 // the applied member list, then those that it started with.
 func (n *Node) PeerAddresses() (addresses []string) {
 	list := n.views.Members()
 	self, _ := list.Get(n.memberID)
 	for _, url := range slices.Concat(self.PeerURLs, peers.OwnURLs(n.cfg.startURLs(), n.memberID, list)) {
-		addresses = append(addresses, cluster.ParseEndpoint(url).Address)
+		addresses = append(addresses, config.DialAddress(url))
 	}
 	return addresses
 }
 
-// ReachedAt reports whether this node is the one that answers at host:port over the network.
+// ReachedAt reports whether this node is the one that answers at an address over the network.
 func (n *Node) ReachedAt(ctx context.Context, address string) bool {
 	topology, err := n.client.Topology(ctx, address)
 	return err == nil && topology.GetMemberId() == n.memberID

@@ -127,7 +127,7 @@ func (n *Node) watchLeader(ctx context.Context) error {
 
 // initialCheck compares this member with the others before Raft starts, if the gate is enabled.
 func (n *Node) initialCheck(ctx context.Context) error {
-	if !n.cfg.Consistency.Gates.Enabled(gateInitialCheck) {
+	if !n.cfg.Consistency.checksAtStart() {
 		return nil
 	}
 	if err := consistency.New(n.hashes, n.log).Initial(ctx); err != nil {

@@ -111,7 +111,7 @@ func TestChangesOfMembersThatNobodySurvives(t *testing.T) {
 	cfg := testConfig(t, t.TempDir(), "--strict-reconfig-check=false")
 	n := runNode(t, cfg)
 	c := newCaller(t, n.direct)
-	bad := []string{"https://127.0.0.1:1"}
+	bad := []string{"http://127.0.0.1:99999"}
 	for _, refused := range []struct {
 		method  consensusv1.Method
 		request proto.Message

@@ -81,7 +81,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	// Bind before the data directory is touched, so that a port in use leaves nothing written.
 	peerListeners, peerErr := p.Network.ListenPeers(ctx, c.ListenPeerURLs)
 	adminListeners, adminErr := p.Network.Listen(ctx, c.ListenAdminURLs)
-	metricsListeners, metricsErr := p.Network.Listen(ctx, c.ListenMetricsURLs)
+	metricsListeners, metricsErr := p.Network.ListenMetrics(ctx, c.ListenMetricsURLs)
 	if err := cmp.Or(peerErr, adminErr, metricsErr); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}

@@ -28,7 +28,7 @@ func (a *address) start(listed []string) {
 	a.set(listed[0])
 }
 
-// get returns the current address as host:port.
+// get returns the current address as a config.DialAddress.
 func (a *address) get() string { return *a.current.Load() }
 
 func (a *address) set(to string) { a.current.Store(&to) }

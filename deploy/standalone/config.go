@@ -78,7 +78,7 @@ func (s *settings) introduce() error {
 	if err != nil {
 		return err
 	}
-	own := s.node.AdvertisePeerURLs.HostPorts()
+	own := s.node.AdvertisePeerURLs.DialAddresses()
 	if len(own) == 0 {
 		return failure.New(failure.Config, fmt.Sprintf("--initial-advertise-peer-urls is empty: set it to the URLs at which other members reach %s", s.node.Name))
 	}

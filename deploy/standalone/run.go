@@ -67,7 +67,7 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	// Bind before touching the data directory, so that nothing is written if a port is in use.
 	clientListeners, clientErr := a.Network.Listen(ctx, s.proxy.ListenClientURLs)
 	peerListeners, peerErr := a.Network.ListenPeers(ctx, s.node.ListenPeerURLs)
-	metricsListeners, metricsErr := a.Network.Listen(ctx, s.proxy.ListenMetricsURLs)
+	metricsListeners, metricsErr := a.Network.ListenMetrics(ctx, s.proxy.ListenMetricsURLs)
 	if err := cmp.Or(clientErr, peerErr, metricsErr); err != nil {
 		return nil, lifecycle.StartError(ctx, err)
 	}
@@ -123,7 +123,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 	}
 	cfg := hub.NewConfig()
 	cfg.WatchBufferBytes = max(a.settings.node.FeedBufferBytes, hub.WatchBufferBytesMin) // the same changes that the node retains
-	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.HostPorts()[0], a.settings.proxy.ConsensusEndpoints
+	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.DialAddresses()[0], a.settings.proxy.ConsensusEndpoints
 	a.hub, err = hub.New(cfg, hub.Dependencies{
 		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address,
 		Dial: func(address string) (hub.Conn, error) { return a.dial(address) },
@@ -141,7 +141,7 @@ func (a *assembly) buildLease(ctx context.Context, peers grpc.ServiceRegistrar) 
 	if err != nil {
 		return err
 	}
-	a.address.start(a.settings.node.AdvertisePeerURLs.HostPorts())
+	a.address.start(a.settings.node.AdvertisePeerURLs.DialAddresses())
 	a.lease, err = lease.New(a.settings.lease, lease.Dependencies{
 		Logger: component(a.Logger, lease.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes,
 		Dial:    func(address string) (lease.Conn, error) { return a.dial(address) },

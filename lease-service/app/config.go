@@ -2,6 +2,7 @@ package app
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -63,7 +64,7 @@ func (c *Config) DeclareClock(f *pflag.FlagSet) {
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Lease service", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "Unique name of this lease-service. Defaults to the host name.")
-		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http://host:port,... The other nodes are discovered from them.")
+		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http[s]://host:port,... The other nodes are discovered from them.")
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for requests from proxies.")
 		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL at which proxies reach this instance. Defaults to the first of --listen-peer-urls.")
 		c.DeclareClock(f)
@@ -105,8 +106,11 @@ func (c *Config) Finish() error {
 	if err != nil {
 		return err
 	}
-	return c.AdvertisePeerURLs.Set("http://" + address)
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	return c.AdvertisePeerURLs.Set(address)
 }
 
-// address returns the advertised host:port.
-func (c *Config) address() string { return c.AdvertisePeerURLs.HostPorts()[0] }
+// address returns the advertised config.DialAddress.
+func (c *Config) address() string { return c.AdvertisePeerURLs.DialAddresses()[0] }

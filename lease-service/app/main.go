@@ -36,7 +36,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	if err != nil {
 		return err
 	}
-	metricsListeners, err := p.Network.Listen(ctx, c.ListenMetricsURLs)
+	metricsListeners, err := p.Network.ListenMetrics(ctx, c.ListenMetricsURLs)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package app
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -24,7 +25,7 @@ type Config struct {
 	// ConsensusEndpoints lists peer URLs of consensus nodes, in order of preference for
 	// serializable reads. Other members are discovered through them.
 	ConsensusEndpoints []string
-	// Own is the host:port of the consensus node in the proxy's process, or empty if the proxy runs
+	// Own is the config.DialAddress of the consensus node in the proxy's process, or empty if the proxy runs
 	// as a separate process. That node serves reads and per-member requests. The lease-service in
 	// that process has the same Name as the proxy.
 	Own string
@@ -112,6 +113,8 @@ func (c *Config) DeclareClients(set *config.Set) {
 			"Maximum bytes of events queued per watch stream. Above it, a slow client's watches pause and catch up later.")
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Interval between progress notifications for idle watches that request them.")
+		f.DurationVar(&c.WatchNotifyInterval, "experimental-watch-progress-notify-interval", fanout.NotifyIntervalDefault,
+			"Same as --watch-progress-notify-interval, for etcd 3.5's command lines.")
 	})
 }
 
@@ -120,7 +123,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Proxy", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "Name of this proxy. Defaults to the host name.")
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "URLs at which clients reach this proxy, as reported when it is ready.")
-		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http://host:port,... The other nodes are discovered from them.")
+		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http[s]://host:port,... The other nodes are discovered from them.")
 		f.UintVar(&c.ElectionMs, "election-timeout", defaultElectionMs, "Election timeout of the consensus nodes, in milliseconds. Request timeouts are derived from it.")
 		f.UintVar(&c.RequestBytesMax, "max-request-bytes", defaultRequestBytes, "Maximum size of a client request, in bytes.")
 		f.DurationVar(&c.DrainDelay, "drain-delay", 0,
@@ -160,6 +163,8 @@ func (c *Config) Finish() error {
 		return failure.New(failure.Config, "--drain-delay, --drain-timeout, --max-connection-age and --max-connection-age-grace must not be negative")
 	case len(c.ConsensusEndpoints) == 0:
 		return failure.New(failure.Config, "--consensus-endpoints is missing: set it to the peer URL of at least one consensus node")
+	case c.Own == "" && slices.ContainsFunc(c.ConsensusEndpoints, c.listensOn):
+		return failure.New(failure.Config, "--consensus-endpoints has one of this proxy's own --listen-client-urls: set it to peer URLs of consensus nodes")
 	case c.RequestBytesMax == 0:
 		return failure.New(failure.Config, "--max-request-bytes must be at least 1")
 	case c.RequestBytesMax > requestBytesMost:
@@ -170,6 +175,11 @@ func (c *Config) Finish() error {
 	}
 	// The proxy has no heartbeat interval, so check only the election timeout.
 	return config.CheckElection(1, c.ElectionMs)
+}
+
+// listensOn reports whether endpoint is one of the proxy's client URLs.
+func (c *Config) listensOn(endpoint string) bool {
+	return c.ListenClientURLs != nil && slices.Contains(c.ListenClientURLs.DialAddresses(), config.DialAddress(endpoint))
 }
 
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }

@@ -33,7 +33,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}
-	metricsListeners, err := p.Network.Listen(ctx, c.ListenMetricsURLs)
+	metricsListeners, err := p.Network.ListenMetrics(ctx, c.ListenMetricsURLs)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/protobuf/proto"
@@ -122,7 +121,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		Options: []grpc.ServerOption{
 			grpc.ForceServerCodecV2(codec),
-			grpc.Creds(edge.Connections(insecure.NewCredentials())),
+			grpc.Creds(edge.Connections(grpcserver.Credentials())),
 			grpc.MaxSendMsgSize(math.MaxInt32),
 		},
 	}, listeners...)
@@ -139,7 +138,8 @@ func (d Dependencies) clientListeners(ctx context.Context, config *Config) ([]ne
 	case d.Network != nil:
 		return d.Network.Listen(ctx, config.ListenClientURLs)
 	}
-	return d.Files.Listen(ctx, config.ListenClientURLs.HostPorts()...)
+	// The address of a URL with TLS keeps its scheme, so it fails here instead of serving plaintext.
+	return d.Files.Listen(ctx, config.ListenClientURLs.DialAddresses()...)
 }
 
 // wire creates the components and connects them.

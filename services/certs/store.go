@@ -12,11 +12,13 @@ import (
 )
 
 // Config names the files and rules of one role, such as the client or the peer side of a member.
-// Every field is optional, but a server needs CertFile and KeyFile.
+// Every field is optional, but a server needs a certificate.
 type Config struct {
 	// CertFile and KeyFile hold the PEM certificate chain and private key to present.
 	CertFile, KeyFile string
-	// ClientCertFile and ClientKeyFile replace them for outgoing connections.
+	// Certificate is what a server presents if CertFile is empty. It never changes.
+	Certificate *tls.Certificate
+	// ClientCertFile and ClientKeyFile replace CertFile and KeyFile for outgoing connections.
 	ClientCertFile, ClientKeyFile string
 	// CAFile holds the PEM certificates that the other side is verified against. If empty, the
 	// system's are used.
@@ -100,6 +102,8 @@ func (s *Store) currentServerConfig(protocols []string) *tls.Config {
 	config.SessionTicketsDisabled = true
 	if s.server != nil {
 		config.Certificates = []tls.Certificate{*s.server.Get().certificate}
+	} else if s.config.Certificate != nil {
+		config.Certificates = []tls.Certificate{*s.config.Certificate}
 	}
 	if s.config.RequireClientCert {
 		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, s.pool()

@@ -24,8 +24,8 @@ type Config struct {
 	Announcement *consensusv1.Announcement
 	// Health, if set, is polled for the lag and the problem that `holdfast status` shows.
 	Health func() (lag uint64, problem error)
-	// Dial connects to host:port without waiting. If nil, the Client dials through Network, checks the
-	// cluster generation of nodes, and receives long messages into Buffers. Both may be nil.
+	// Dial connects to a config.DialAddress without waiting. If nil, the Client dials through Network,
+	// checks the cluster generation of nodes, and receives long messages into Buffers. Both may be nil.
 	Dial    func(address string) (Conn, error)
 	Network *network.Network
 	Buffers *buffers.Pool
@@ -53,7 +53,7 @@ type Client struct {
 func New(config Config) *Client {
 	c := &Client{config: config, guard: lineage.NewGuard(config.Log), announcer: newAnnouncer(config.Announcement)}
 	c.pool = NewPool(c.Dial)
-	c.state.set(NewState(config.Endpoints, config.Own))
+	c.state.set(newState(config.Endpoints, config.Own, dialEndpoint))
 	return c
 }
 
@@ -69,9 +69,8 @@ func (c *Client) Dial(address string) (Conn, error) {
 	if c.config.Dial != nil {
 		return c.config.Dial(address)
 	}
-	state, _ := c.State()
 	options := grpcclient.Config{Payloads: c.config.Buffers, Options: c.guard.DialOptions()}
-	return c.config.Network.Dial(options, find(state.Endpoints, address).Scheme+"://"+address)
+	return c.config.Network.Dial(options, address)
 }
 
 // Drain announces that the service takes no new work and is shutting down. It does not wait.

@@ -3,13 +3,16 @@ package cluster
 import (
 	"net/url"
 	"strings"
+
+	"github.com/holdfastdb/holdfast/services/config"
 )
 
 // Endpoint is where a node or service is reached.
 type Endpoint struct {
 	// Scheme is "http" unless the URL has another one.
 	Scheme string
-	// Address is host:port. It identifies the endpoint in a State and in a Pool.
+	// Address is host:port. It identifies the endpoint in a State and in a Pool. In those of a Client
+	// it is a config.DialAddress, so that http and https on one port are different endpoints.
 	Address string
 }
 
@@ -21,4 +24,13 @@ func ParseEndpoint(text string) Endpoint {
 		return Endpoint{Scheme: u.Scheme, Address: u.Host}
 	}
 	return Endpoint{Scheme: "http", Address: strings.TrimSuffix(text, "/")}
+}
+
+// dialEndpoint is like ParseEndpoint, but the Address keeps any scheme other than http.
+func dialEndpoint(text string) Endpoint {
+	address := config.DialAddress(text)
+	if scheme, _, ok := strings.Cut(address, "://"); ok {
+		return Endpoint{Scheme: scheme, Address: address}
+	}
+	return Endpoint{Scheme: "http", Address: address}
 }

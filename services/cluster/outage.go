@@ -48,6 +48,7 @@ func Cause(err error) error {
 	if quoted, ok := strings.CutPrefix(text, "connection error: desc = "); ok {
 		if plain, err := strconv.Unquote(quoted); err == nil {
 			text = strings.TrimPrefix(plain, "transport: Error while dialing: ")
+			text = strings.TrimPrefix(text, "transport: authentication handshake failed: ")
 		}
 	}
 	if detail, ok := strings.CutPrefix(text, "error reading server preface: "); ok {

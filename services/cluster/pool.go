@@ -38,7 +38,7 @@ func NewPool(dial func(address string) (Conn, error)) *Pool {
 	return &Pool{dial: dial, conns: map[string]Conn{}}
 }
 
-// Get returns the connection to host:port, opening it if necessary. The Pool owns the connection.
+// Get returns the connection to an address, opening it if necessary. The Pool owns the connection.
 func (p *Pool) Get(address string) (grpc.ClientConnInterface, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -31,6 +31,7 @@ type State struct {
 	// Reports has the latest report of each reachable node, by address.
 	Reports map[string]*consensusv1.Topology
 
+	parse      func(url string) Endpoint
 	configured []Endpoint
 	own        string
 	ownID      uint64
@@ -51,10 +52,12 @@ type Member struct {
 
 // NewState returns the State before any node has reported. own is the address of the node in the
 // caller's process, or empty; that member keeps this address even if its peer URLs change.
-func NewState(endpoints []string, own string) *State {
-	s := &State{own: own, Reports: map[string]*consensusv1.Topology{}, failures: map[string]error{}}
+func NewState(endpoints []string, own string) *State { return newState(endpoints, own, ParseEndpoint) }
+
+func newState(endpoints []string, own string, parse func(url string) Endpoint) *State {
+	s := &State{parse: parse, own: own, Reports: map[string]*consensusv1.Topology{}, failures: map[string]error{}}
 	for _, text := range endpoints {
-		s.configured = appendNew(s.configured, ParseEndpoint(text))
+		s.configured = appendNew(s.configured, parse(text))
 	}
 	s.Endpoints = s.configured
 	return s
@@ -191,14 +194,14 @@ func (s *State) resolve() {
 func (s *State) candidates(m *consensusv1.Member) []Endpoint {
 	var listed []Endpoint
 	for _, url := range m.GetPeerUrls() {
-		listed = appendNew(listed, ParseEndpoint(url))
+		listed = appendNew(listed, s.parse(url))
 	}
 	slices.SortStableFunc(listed, s.compare)
 	// A configured endpoint may be an alias of the member, and an endpoint that was joined before the
 	// member's URLs changed stays in use until it fails.
 	known := slices.Concat(s.configured, listed, s.Endpoints)
 	if s.ownID != 0 && m.GetId() == s.ownID {
-		return []Endpoint{find(known, s.own)}
+		return []Endpoint{s.find(known, s.own)}
 	}
 	for _, e := range known {
 		if report := s.Reports[e.Address]; report != nil && report.GetMemberId() == m.GetId() {
@@ -224,11 +227,11 @@ func index(endpoints []Endpoint, address string) int {
 }
 
 // find returns the endpoint with the address, with the default scheme if there is none.
-func find(endpoints []Endpoint, address string) Endpoint {
+func (s *State) find(endpoints []Endpoint, address string) Endpoint {
 	if i := index(endpoints, address); i >= 0 {
 		return endpoints[i]
 	}
-	return ParseEndpoint(address)
+	return s.parse(address)
 }
 
 func appendNew(endpoints []Endpoint, more ...Endpoint) []Endpoint {

@@ -14,5 +14,5 @@
 // one-line message that states the problem and the fix. Parse prints nothing.
 //
 // The package also provides the value types of etcd's flags (URL lists, the initial cluster,
-// choices and log levels) and etcd's checks across flags.
+// choices and log levels), its TLS flags and etcd's checks across flags.
 package config

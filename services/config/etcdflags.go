@@ -3,8 +3,9 @@ package config
 import "strings"
 
 // etcdFlags lists the flags of etcd 3.7, except hidden and defunct ones, followed by the keys found
-// only in etcd's configuration file or its sample. The list determines the prefix of a flag's
-// environment variable, and whether a setting is rejected as unsupported or as unknown.
+// only in etcd's configuration file or its sample, and by two flags of etcd 3.5 that kubeadm sets. The
+// list determines the prefix of a flag's environment variable, and whether a setting is rejected as
+// unsupported or as unknown.
 const etcdFlags = `
 advertise-client-urls auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention auto-tls
 backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost
@@ -30,6 +31,8 @@ v2-deprecation version wal-dir warning-apply-duration warning-unary-request-dura
 
 client-transport-security discovery discovery-config discovery-proxy peer-transport-security proxy proxy-dial-timeout
 proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout socket-options
+
+experimental-initial-corrupt-check experimental-watch-progress-notify-interval
 `
 
 // isEtcdFlag reports whether name is in etcdFlags.

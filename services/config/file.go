@@ -36,17 +36,69 @@ func (s *Set) fromFile(name string, read func(string) ([]byte, error)) ([]settin
 		if values[key] == nil {
 			continue
 		}
-		if s.isEtcds(flag) {
-			settings = append(settings, etcdKey(flag, values[key], "key "+key, " in "+name)...)
-			continue
+		var more []setting
+		if section := tlsSections()[key]; section != nil && !s.isEtcds(s.all.Lookup(section["cert-file"])) {
+			more, err = s.fromSection(section, values[key], key, name)
+		} else {
+			more, err = s.fromKey(flag, values[key], key, name)
 		}
-		value, ok := scalar(values[key], flag.Value.Type() == "duration")
-		if !ok {
-			return nil, bad("key %s in %s must be one value, not a list or a mapping", key, name)
+		if err != nil {
+			return nil, err
 		}
-		settings = append(settings, setting{flag, value, "key " + key + " in " + name})
+		settings = append(settings, more...)
 	}
 	return settings, nil
+}
+
+// fromKey returns the settings for one key of a file.
+func (s *Set) fromKey(flag *pflag.Flag, value any, key, file string) ([]setting, error) {
+	if s.isEtcds(flag) {
+		return etcdKey(flag, value, "key "+key, " in "+file), nil
+	}
+	text, ok := scalar(value, flag.Value.Type() == "duration")
+	if entries, isList := value.([]any); isList && flag.Value.Type() == listType {
+		text, ok = joinScalars(entries)
+	}
+	if !ok {
+		return nil, bad("key %s in %s must be one value, not a list or a mapping", key, file)
+	}
+	return []setting{{flag, text, "key " + key + " in " + file}}, nil
+}
+
+// fromSection returns the settings for a nested mapping. flags maps its keys to flag names.
+func (s *Set) fromSection(flags map[string]string, value any, section, file string) ([]setting, error) {
+	values, ok := value.(map[string]any)
+	if !ok {
+		return nil, bad("key %s in %s must be a mapping", section, file)
+	}
+	var settings []setting
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		flag := s.all.Lookup(flags[key])
+		if flag == nil {
+			return nil, bad("unknown key %s.%s in the configuration file %s: the keys are %s",
+				section, key, file, strings.Join(slices.Sorted(maps.Keys(flags)), ", "))
+		}
+		if values[key] == nil {
+			continue
+		}
+		more, err := s.fromKey(flag, values[key], section+"."+key, file)
+		if err != nil {
+			return nil, err
+		}
+		settings = append(settings, more...)
+	}
+	return settings, nil
+}
+
+// joinScalars converts a YAML list to flag syntax and reports whether all entries are scalars.
+func joinScalars(entries []any) (text string, ok bool) {
+	texts, ok := make([]string, len(entries)), true
+	for i, entry := range entries {
+		var isScalar bool
+		texts[i], isScalar = scalar(entry, false)
+		ok = ok && isScalar
+	}
+	return strings.Join(texts, ","), ok
 }
 
 // decode parses YAML, keeping numbers as json.Number. A duplicate key is an error.
@@ -89,12 +141,8 @@ func scalar(value any, duration bool) (string, bool) {
 func etcdKey(flag *pflag.Flag, value any, key, in string) []setting {
 	switch v := value.(type) {
 	case []any:
-		var texts []string
-		for _, one := range v {
-			text, _ := scalar(one, false)
-			texts = append(texts, text)
-		}
-		return []setting{{flag, strings.Join(texts, ","), key + in}}
+		text, _ := joinScalars(v)
+		return []setting{{flag, text, key + in}}
 	case map[string]any:
 		var settings []setting
 		for _, name := range slices.Sorted(maps.Keys(v)) {

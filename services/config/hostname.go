@@ -18,15 +18,19 @@ func HostName(flag string) (string, error) {
 	return strings.ToValidUTF8(host, "?"), nil
 }
 
-// DefaultPeerAddress returns the host:port to advertise when --advertise-peer-urls is not set: the
+// DefaultPeerAddress returns the DialAddress to advertise when --advertise-peer-urls is not set: the
 // first of listen (--listen-peer-urls), with the host name in place of a wildcard address, which
 // other hosts cannot dial. Errors are of kind failure.Config.
 func DefaultPeerAddress(listen *URLs) (string, error) {
-	listened := listen.HostPorts()
+	listened := listen.List()
 	if len(listened) == 0 {
 		return "", failure.New(failure.Config, "--listen-peer-urls is empty: set it to a URL on which proxies can connect")
 	}
-	host, port, err := net.SplitHostPort(listened[0])
+	first := listened[0]
+	if isUnix(first.Scheme) {
+		return first.String(), nil
+	}
+	host, port, err := net.SplitHostPort(first.Host)
 	if err != nil {
 		return "", failure.Wrap(failure.Config, "--listen-peer-urls is malformed", err)
 	}
@@ -35,5 +39,5 @@ func DefaultPeerAddress(listen *URLs) (string, error) {
 			return "", err
 		}
 	}
-	return net.JoinHostPort(host, port), nil
+	return DialAddress(first.Scheme + "://" + net.JoinHostPort(host, port)), nil
 }

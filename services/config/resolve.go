@@ -52,7 +52,7 @@ func sameURL(ctx context.Context, a, b string) (bool, error) {
 	}
 	portX, _ := strconv.Atoi(x.Port())
 	portY, _ := strconv.Atoi(y.Port())
-	if x.Scheme != y.Scheme || portX != portY {
+	if x.Scheme != y.Scheme || portX != portY || isUnix(x.Scheme) && a != b {
 		return false, nil
 	}
 	if strings.EqualFold(x.Hostname(), y.Hostname()) {

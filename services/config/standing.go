@@ -16,7 +16,7 @@ func standing() *pflag.FlagSet {
 	for name := range strings.FieldsSeq(`
 		auto-tls client-cert-auth enable-distributed-tracing enable-grpc-gateway enable-log-rotation enable-pprof force-new-cluster
 		memory-mlock peer-auto-tls peer-client-cert-auth peer-skip-client-san-verification
-		socket-reuse-address socket-reuse-port unsafe-no-fsync`) {
+		experimental-initial-corrupt-check socket-reuse-address socket-reuse-port unsafe-no-fsync`) {
 		f.Bool(name, false, "")
 	}
 	f.Bool("pre-vote", true, "")
@@ -50,8 +50,8 @@ func standing() *pflag.FlagSet {
 		return nil
 	})
 
-	// Any value is accepted for the options of features that cannot be enabled (TLS, discovery, log
-	// rotation, etcd's tracing, downgrades and the etcd v2 proxy), and for
+	// Any value is accepted for the options of features that cannot be enabled (TLS in a Set without
+	// its flags, discovery, log rotation, etcd's tracing, downgrades and the etcd v2 proxy), and for
 	// --initial-election-tick-advance. The same holds for the file retention counts: the log is
 	// truncated every --snapshot-count entries, and the database is the only snapshot.
 	f.Bool("discovery-insecure-transport", true, "")

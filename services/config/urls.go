@@ -22,9 +22,9 @@ const (
 	Advertise
 )
 
-// URLs is a pflag.Value for a comma-separated list of URLs. As in etcd, each URL needs a host and a
-// port and must not have a path. The scheme must be http; https and Unix sockets are rejected as
-// unsupported. The list is sorted in etcd's order and has no duplicates.
+// URLs is a pflag.Value for a comma-separated list of URLs. As in etcd, an http or https URL needs a
+// host and a port and must not have a path, and a unix or unixs URL names a socket file. The list is
+// sorted in etcd's order and has no duplicates.
 type URLs struct {
 	role Role
 	list []url.URL
@@ -82,7 +82,16 @@ func (u *URLs) Strings() []string {
 	return texts
 }
 
-// HostPorts returns the "host:port" of each URL, for listening or dialing.
+// DialAddresses returns the DialAddress of each URL.
+func (u *URLs) DialAddresses() []string {
+	addresses := u.Strings()
+	for i := range addresses {
+		addresses[i] = DialAddress(addresses[i])
+	}
+	return addresses
+}
+
+// HostPorts returns the "host:port" of each URL. That loses the scheme; see DialAddresses.
 func (u *URLs) HostPorts() []string {
 	hosts := make([]string, len(u.list))
 	for i := range u.list {
@@ -119,13 +128,14 @@ func parseURL(text string) (url.URL, error) {
 		return url.URL{}, fmt.Errorf("%s is not a URL: use http://host:port", text)
 	}
 	switch u.Scheme {
-	case "http":
-	case "https":
-		return url.URL{}, fmt.Errorf("%s: TLS is not supported yet, use http", text)
+	case "http", "https":
 	case "unix", "unixs":
-		return url.URL{}, fmt.Errorf("%s: unix sockets are not supported, use http://host:port", text)
+		if !strings.Contains(text, "://") || u.Host+u.Path == "" || strings.ContainsAny(text, "?#") {
+			return url.URL{}, fmt.Errorf("%s does not name a socket file: use %s:///path", text, u.Scheme)
+		}
+		return *u, nil
 	default:
-		return url.URL{}, fmt.Errorf("%s: the scheme must be http, use http://host:port", text)
+		return url.URL{}, fmt.Errorf("%s: the scheme must be http, https, unix or unixs, as in http://host:port", text)
 	}
 	_, port, err := net.SplitHostPort(u.Host)
 	if err != nil || port == "" {
@@ -158,6 +168,7 @@ func bracketed(text string) string {
 func (r Role) check(u url.URL) error {
 	host := u.Hostname()
 	switch {
+	case isUnix(u.Scheme):
 	case r == Listen && host != "localhost" && net.ParseIP(host) == nil:
 		return fmt.Errorf("%s: the host of a listen URL must be an IP address or localhost, for example http://0.0.0.0:%s",
 			u.String(), u.Port())

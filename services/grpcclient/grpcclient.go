@@ -2,20 +2,23 @@
 //
 // A connection reconnects to a restarted peer within about a second and resolves host names on
 // every attempt. It detects a dead peer within about 13 seconds, even while idle; this requires a
-// server with grpcserver.Config.Internal set. Connections are not encrypted. The caller must close
-// them.
+// server with grpcserver.Config.Internal set. The scheme of each endpoint decides whether it uses
+// TLS. The caller must close the connections.
 package grpcclient
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math"
+	"net"
+	"net/url"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
@@ -33,6 +36,9 @@ type Config struct {
 	// Payloads is the pool for the payloads of received codec.Carrier messages. If nil, they are
 	// not pooled.
 	Payloads *buffers.Pool
+	// TLS wraps the connection to an https or unixs endpoint. The result must verify serverName and
+	// offer the protocol h2. If TLS is nil, such endpoints are an error.
+	TLS func(conn net.Conn, serverName string) *tls.Conn
 	// Options are additional dial options, such as interceptors.
 	Options []grpc.DialOption
 }
@@ -55,29 +61,25 @@ const (
 	connWindow   = 16 << 20
 )
 
-// Dial returns a connection to a service with one or more "host:port" endpoints. It connects in the
-// background and reconnects indefinitely. While it is disconnected, calls fail with Unavailable
-// unless they use WaitForReady. Dial returns an error only for invalid arguments.
+// Dial returns a connection to a service with one or more endpoints, each a URL or host:port. It
+// connects in the background and reconnects indefinitely. While it is disconnected, calls fail with
+// Unavailable unless they use WaitForReady. Dial returns an error only for invalid arguments.
 func Dial(config Config, endpoints ...string) (*grpc.ClientConn, error) {
-	opts := append(options(config), config.Options...)
-	switch len(endpoints) {
-	case 0:
+	if len(endpoints) == 0 {
 		return nil, errors.New("grpcclient: no endpoint to connect to")
-	case 1:
-		return dial("passthrough:///"+endpoints[0], opts)
 	}
 	var state resolver.State
 	for _, endpoint := range endpoints {
-		state.Endpoints = append(state.Endpoints,
-			resolver.Endpoint{Addresses: []resolver.Address{{Addr: endpoint}}})
+		address, err := config.resolve(endpoint)
+		if err != nil {
+			return nil, err
+		}
+		state.Endpoints = append(state.Endpoints, resolver.Endpoint{Addresses: []resolver.Address{address}})
 	}
 	static := manual.NewBuilderWithScheme("static")
 	static.InitialState(state)
-	return dial("static:///"+endpoints[0], append(opts, grpc.WithResolvers(static)))
-}
-
-func dial(target string, opts []grpc.DialOption) (*grpc.ClientConn, error) {
-	conn, err := grpc.NewClient(target, opts...)
+	target := "static:///" + url.PathEscape(state.Endpoints[0].Addresses[0].ServerName)
+	conn, err := grpc.NewClient(target, slices.Concat(options(config), config.Options, []grpc.DialOption{grpc.WithResolvers(static)})...)
 	if err != nil {
 		return nil, fmt.Errorf("grpcclient: %s: %w", target, err)
 	}
@@ -93,7 +95,7 @@ func options(c Config) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithStaticStreamWindowSize(streamWindow),
 		grpc.WithStaticConnWindowSize(connWindow),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithTransportCredentials(newCredentials(c)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: pingEvery, Timeout: pingTimeout, PermitWithoutStream: true,
 		}),

@@ -1,9 +1,13 @@
-// Package grpcserver serves gRPC and plain HTTP/1 on one port, as etcd clients expect.
+// Package grpcserver serves gRPC and plain HTTP on one port, as etcd clients expect.
 //
 // The first bytes of a connection select the server: the HTTP/2 preface goes to the gRPC server,
 // and anything else to an HTTP/1 server. gRPC never passes through net/http, whose HTTP/2 server
 // starved watch streams in etcd (etcd issue 15402). Protocol detection is limited in time and
 // memory, so clients that connect and send nothing cost little and do not block others.
+//
+// A listener may return *tls.Conn values, whose handshakes share those limits. Over TLS, an HTTP/2
+// connection whose first request is not gRPC moves to the HTTP server, so that curl and browsers work
+// on the same port. A connection carries one kind of request; in plaintext, HTTP/2 is always gRPC.
 //
 // No port is bound before Listen, which reports a port in use as a one-line error. Connections
 // cannot exhaust the process's file descriptors. Stop allows a short grace period, limited by its

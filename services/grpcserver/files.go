@@ -58,9 +58,9 @@ func newFiles(logger *slog.Logger, limit uint64) *Files {
 	}
 }
 
-// Listen binds "host:port" addresses for clients and monitoring, which all share one connection
-// limit. Port 0 selects a free port. If an address cannot be bound, Listen closes the others and
-// returns an error of kind failure.Config.
+// Listen binds "host:port" or "unix://path" addresses for clients and monitoring, which all share one
+// connection limit. Port 0 selects a free port. If an address cannot be bound, Listen closes the others
+// and returns an error of kind failure.Config.
 func (f *Files) Listen(ctx context.Context, addresses ...string) ([]net.Listener, error) {
 	return listen(ctx, addresses, f.forClients)
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
+	"strings"
 	"syscall"
 
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -13,9 +16,8 @@ import (
 // listen binds each address and wraps its listener with bound. On error it closes all of them.
 func listen(ctx context.Context, addresses []string, bound func(net.Listener) net.Listener) ([]net.Listener, error) {
 	var listeners []net.Listener
-	var config net.ListenConfig
 	for _, address := range addresses {
-		l, err := config.Listen(ctx, "tcp", address)
+		l, err := bind(ctx, address)
 		if err != nil {
 			for _, l := range listeners {
 				_ = l.Close()
@@ -27,9 +29,35 @@ func listen(ctx context.Context, addresses []string, bound func(net.Listener) ne
 	return listeners, nil
 }
 
+const unixScheme = "unix://"
+
+func bind(ctx context.Context, address string) (net.Listener, error) {
+	path, isUnix := strings.CutPrefix(address, unixScheme)
+	if !isUnix {
+		return new(net.ListenConfig).Listen(ctx, "tcp", address)
+	}
+	removeStaleSocket(ctx, path)
+	return new(net.ListenConfig).Listen(ctx, "unix", path)
+}
+
+// removeStaleSocket removes the socket file of a process that was killed. It leaves other files and
+// sockets in use, so that binding fails.
+func removeStaleSocket(ctx context.Context, path string) {
+	if info, err := os.Lstat(path); err != nil || info.Mode().Type() != fs.ModeSocket {
+		return
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
+	if err == nil {
+		_ = conn.Close()
+	} else if errors.Is(err, syscall.ECONNREFUSED) {
+		_ = os.Remove(path)
+	}
+}
+
 func listenError(address string, err error) error {
 	text := fmt.Sprintf("cannot listen on %s", address)
 	switch {
+	case strings.HasPrefix(address, unixScheme): // the remedies below are for ports
 	case errors.Is(err, syscall.EADDRINUSE):
 		text += ": the port is in use; stop the process that has it or choose another URL"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"container/list"
+	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -9,15 +10,22 @@ import (
 	"time"
 )
 
-// mux accepts connections on one listener and routes each to the HTTP/2 or HTTP/1 branch.
+// mux accepts connections on one listener and routes each to the branch of the gRPC server, http2, or
+// of the HTTP server, http1.
 type mux struct {
 	logger *slog.Logger
 	under  net.Listener
 	http2  *branch
 	http1  *branch
 
-	quit chan struct{}
-	once sync.Once
+	// grpcOnly leaves every HTTP/2 connection with gRPC, even over TLS.
+	grpcOnly   bool
+	rejections rejectionLog
+
+	open   context.Context // ends when the mux is closed
+	cancel context.CancelFunc
+	quit   <-chan struct{}
+	once   sync.Once
 
 	mu       sync.Mutex
 	sniffing *list.List // net.Conn values in protocol detection, oldest first
@@ -28,7 +36,12 @@ type mux struct {
 }
 
 func newMux(logger *slog.Logger, under net.Listener) *mux {
-	m := &mux{logger: logger, under: under, quit: make(chan struct{}), sniffing: list.New(), sniffsMax: sniffsMax}
+	m := &mux{logger: logger, under: under, sniffing: list.New(), sniffsMax: sniffsMax}
+	m.open, m.cancel = context.WithCancel(context.Background())
+	m.quit = m.open.Done()
+	if secure, ok := under.(interface{ Unwrap() net.Listener }); ok {
+		under = secure.Unwrap()
+	}
 	if l, ok := under.(*listener); ok { // silent connections may hold at most half of the slots
 		m.sniffsMax = min(sniffsMax, max((cap(l.own)+cap(l.shared))/2, 1))
 	}
@@ -70,8 +83,9 @@ func (m *mux) serve() error {
 // warnEvery is the minimum interval between warnings about connection limits.
 const warnEvery = time.Minute
 
-// admit detects the protocol of c in a new goroutine. If too many connections are still undetected,
-// it closes the oldest, so that silent connections cannot lock out other clients.
+// admit runs the TLS handshake of c, if any, and detects its protocol in a new goroutine. If too many
+// connections are still undetected, it closes the oldest, so that silent connections cannot lock out
+// other clients.
 func (m *mux) admit(c net.Conn) {
 	m.mu.Lock()
 	if m.sniffing.Len() >= m.sniffsMax {
@@ -82,29 +96,43 @@ func (m *mux) admit(c net.Conn) {
 			m.logger.Warn("too many connections are waiting for a handshake; closing the oldest", "remote", oldest.RemoteAddr().String())
 		}
 	}
-	place := m.sniffing.PushBack(c)
+	place := m.sniffing.PushBack(transportOf(c))
 	m.mu.Unlock()
 	m.pending.Go(func() {
-		conn, http2, err := sniff(c)
+		conn, to, err := m.route(c)
 		m.mu.Lock()
 		m.sniffing.Remove(place) // no-op if already evicted
 		m.mu.Unlock()
 		if err != nil {
-			_ = c.Close()
+			_ = transportOf(c).Close()
 			return
-		}
-		to := m.http1
-		if http2 {
-			to = m.http2
 		}
 		to.give(conn)
 	})
 }
 
+// route returns the branch for c, and the connection to give to it.
+func (m *mux) route(c net.Conn) (net.Conn, *branch, error) {
+	if err := handshake(m.open, c); err != nil {
+		m.rejections.log(m.open, m.logger, c, err)
+		return nil, nil, err
+	}
+	conn, http2, err := sniff(c)
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case !http2:
+		return conn, m.http1, nil
+	case m.grpcOnly || tlsOf(c) == nil:
+		return conn, m.http2, nil
+	}
+	return newProvisional(conn, m.http1.give), m.http2, nil
+}
+
 // close stops accepting and closes the connections that are still in protocol detection.
 func (m *mux) close() {
 	m.once.Do(func() {
-		close(m.quit)
+		m.cancel()
 		_ = m.under.Close()
 		m.mu.Lock()
 		defer m.mu.Unlock()

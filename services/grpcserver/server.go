@@ -23,7 +23,7 @@ import (
 // Config configures a Server. Only Logger is required.
 type Config struct {
 	Logger *slog.Logger
-	// HTTP handles plain HTTP/1 requests. If nil, they get 404.
+	// HTTP handles the requests that are not gRPC. If nil, they get 404.
 	HTTP http.Handler
 	// RecvBytesMax is the maximum size of a received message; larger ones fail with
 	// ResourceExhausted. 0 means gRPC's default of 4 MiB.
@@ -65,14 +65,14 @@ type Config struct {
 	Options []grpc.ServerOption
 }
 
-// Limits for HTTP/1 clients, which only fetch small pages.
+// Limits for HTTP clients, which only fetch small pages.
 const (
 	httpHeaderWithin   = 5 * time.Second
 	httpIdleMax        = time.Minute
 	httpHeaderBytesMax = 64 << 10
 )
 
-// Server is one gRPC server and one HTTP/1 server on shared listeners.
+// Server is one gRPC server and one HTTP server on shared listeners.
 type Server struct {
 	config Config
 	grpc   *grpc.Server
@@ -92,17 +92,24 @@ func New(config Config, listeners ...net.Listener) *Server {
 		grpc:   grpc.NewServer(options(config)...),
 		health: health.NewServer(),
 		http: &http.Server{
-			Handler:           config.HTTP,
+			Handler:           refuseGRPC(withTLSState(config.HTTP)),
+			ConnContext:       rememberTLS,
+			Protocols:         new(http.Protocols),
+			HTTP2:             httpSettings(config),
 			ReadHeaderTimeout: httpHeaderWithin,
 			IdleTimeout:       httpIdleMax,
 			MaxHeaderBytes:    httpHeaderBytesMax,
 			ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 		},
 	}
+	s.http.Protocols.SetHTTP1(true)
+	s.http.Protocols.SetUnencryptedHTTP2(true) // net/http sees adopted connections as plaintext
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 	s.SetServing(false)
 	for _, l := range listeners {
-		s.muxes = append(s.muxes, newMux(config.Logger, l))
+		m := newMux(config.Logger, l)
+		m.grpcOnly = config.Internal
+		s.muxes = append(s.muxes, m)
 	}
 	return s
 }
@@ -145,6 +152,7 @@ func options(c Config) []grpc.ServerOption {
 		stream, conn, interval = internalStreamWindow, internalConnWindow, internalKeepaliveInterval
 	}
 	opts := []grpc.ServerOption{
+		grpc.Creds(Credentials()),
 		grpc.StaticStreamWindowSize(stream),
 		grpc.StaticConnWindowSize(conn),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{

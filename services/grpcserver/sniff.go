@@ -1,8 +1,6 @@
 package grpcserver
 
 import (
-	"errors"
-	"io"
 	"net"
 	"time"
 )
@@ -13,22 +11,18 @@ const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 // sniffWithin is the time a new connection has to send enough bytes to identify its protocol.
 const sniffWithin = 5 * time.Second
 
-// sniffsMax is the maximum number of connections in protocol detection. Each further connection
-// evicts the oldest.
+// sniffsMax is the maximum number of connections in the TLS handshake or in protocol detection. Each
+// further connection evicts the oldest.
 const sniffsMax = 4096
 
-// frameHeaderBytes is the size of an HTTP/2 frame header, which begins with the frame's length. A
-// client's first frame holds its settings, which are far smaller than settingsBytesMax.
-const (
-	frameHeaderBytes = 9
-	settingsBytesMax = 4 << 10
-)
+// settingsBytesMax limits a client's first frame, which holds its settings and is far smaller.
+const settingsBytesMax = 4 << 10
 
 // sniff reads from c until it can report whether the client uses HTTP/2. An HTTP/1 method differs
 // from the preface within three bytes. For HTTP/2 it also reads the whole first frame, because gRPC
 // would wait for that frame indefinitely and cannot stop while it waits. The returned connection
 // replays the bytes that were read.
-func sniff(c net.Conn) (conn net.Conn, http2 bool, err error) {
+func sniff(c net.Conn) (conn *replayed, http2 bool, err error) {
 	if err := c.SetReadDeadline(time.Now().Add(sniffWithin)); err != nil {
 		return nil, false, err
 	}
@@ -44,29 +38,16 @@ func sniff(c net.Conn) (conn net.Conn, http2 bool, err error) {
 		}
 	}
 	if http2 = string(buf) == preface; http2 {
-		if buf, err = firstFrame(c, buf); err != nil {
+		settings, err := readFrame(c, settingsBytesMax)
+		if err != nil {
 			return nil, false, err
 		}
+		buf = append(buf, settings...)
 	}
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		return nil, false, err
 	}
 	return &replayed{Conn: c, head: buf}, http2, nil
-}
-
-// firstFrame reads one frame and appends it to buf.
-func firstFrame(c net.Conn, buf []byte) ([]byte, error) {
-	header := make([]byte, frameHeaderBytes)
-	if _, err := io.ReadFull(c, header); err != nil {
-		return nil, err
-	}
-	length := int(header[0])<<16 | int(header[1])<<8 | int(header[2])
-	if length > settingsBytesMax {
-		return nil, errors.New("grpcserver: the first frame is too large")
-	}
-	buf = append(append(buf, header...), make([]byte, length)...)
-	_, err := io.ReadFull(c, buf[len(buf)-length:])
-	return buf, err
 }
 
 // replayed is a connection whose first bytes, head, have already been read. It does not support
@@ -75,6 +56,9 @@ type replayed struct {
 	net.Conn
 	head []byte
 }
+
+// NetConn returns the wrapped connection.
+func (r *replayed) NetConn() net.Conn { return r.Conn }
 
 // Read returns the bytes of head before it reads from the connection.
 func (r *replayed) Read(p []byte) (int, error) {

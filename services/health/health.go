@@ -2,12 +2,14 @@
 // host. Container runtimes check health by a command's exit code, and images that hold only a
 // static binary have no shell or curl.
 //
-// Requests use plain HTTP/1, ignore proxy environment variables and time out after Timeout. The
+// Requests use HTTP/1, ignore proxy environment variables and time out after Timeout. The
 // package does not depend on any service.
 package health
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -48,18 +51,45 @@ func Asked(args []string) (rest []string, asked bool) {
 // failure.Config if the address is missing or malformed, and failure.Unavailable if the check
 // fails.
 func Own(ctx context.Context, out io.Writer, flag string, addresses []string) error {
+	return OwnTLS(ctx, out, flag, addresses, func() (*tls.Config, error) {
+		return nil, failure.Wrap(failure.Config, "--"+flag, errors.ErrUnsupported)
+	})
+}
+
+// OwnTLS is like Own, but also accepts listen URLs. It calls load if the first one uses TLS.
+func OwnTLS(ctx context.Context, out io.Writer, flag string, addresses []string, load func() (*tls.Config, error)) error {
 	if len(addresses) == 0 {
 		return failure.New(failure.Config, fmt.Sprintf("--%s is empty: set it to the URL on which the process serves /health", flag))
 	}
-	host, port, err := net.SplitHostPort(addresses[0])
+	socket, err := config.ParseSocket(addresses[0])
 	if err != nil {
 		return failure.Wrap(failure.Config, "--"+flag+" is malformed", err)
 	}
-	// A wildcard listener is reachable on localhost.
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = "localhost"
+	target, transport := url.URL{Scheme: "http", Host: localAddress(socket), Path: "/health"}, &http.Transport{DisableKeepAlives: true}
+	if socket.TLS {
+		target.Scheme = "https"
+		if transport.TLSClientConfig, err = load(); err != nil {
+			return err
+		}
 	}
-	return Ask(ctx, out, "http://"+net.JoinHostPort(host, port)+"/health")
+	if socket.Network == "unix" {
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket.Address)
+		}
+	}
+	return fetch(ctx, out, target.String(), transport)
+}
+
+// localAddress returns the host of the URL at which this host reaches a listener.
+func localAddress(socket config.Socket) string {
+	host, port, err := net.SplitHostPort(socket.Address)
+	switch ip := net.ParseIP(host); {
+	case err != nil || socket.Network == "unix":
+		return "localhost"
+	case host == "" || ip != nil && ip.IsUnspecified():
+		return net.JoinHostPort("localhost", port)
+	}
+	return socket.Address
 }
 
 // Ask fetches the URL and writes the response body to out. A status other than 200, or no response
@@ -70,13 +100,17 @@ func Ask(ctx context.Context, out io.Writer, address string) error {
 	if err != nil || parsed.Scheme != "http" || parsed.Host == "" {
 		return failure.New(failure.Config, fmt.Sprintf("invalid health check URL %q: use http://host:port/path", address))
 	}
+	return fetch(ctx, out, address, &http.Transport{DisableKeepAlives: true})
+}
+
+func fetch(ctx context.Context, out io.Writer, address string, transport *http.Transport) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, http.NoBody)
 	if err != nil {
 		return failure.Wrap(failure.Config, "cannot create a request for "+address, err)
 	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: transport}
 	response, err := client.Do(request)
 	if err != nil {
 		return failure.Wrap(failure.Unavailable, "not healthy", err)

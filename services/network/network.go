@@ -1,46 +1,122 @@
 // Package network is the one place where a Holdfast process listens, serves gRPC and dials other
 // processes. A rule for every connection, such as transport security, belongs here.
+//
+// As in etcd, the scheme of a URL decides whether it uses TLS. Client, admin and metrics URLs use the
+// client settings. Peer URLs and every outgoing connection use the peer settings.
 package network
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
-	"strings"
+	"slices"
 
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 )
 
-// Network holds the listeners of one process and the limit on their connections. Serve and Dial
-// also work on a nil Network, with the defaults. Listen, ListenPeers and Close must not be called
-// concurrently.
+// Network holds the listeners of one process, the limit on their connections, and its TLS
+// credentials. Serve, Dial, ClientCertAuth and UnverifiedPeerURLs also work on a nil Network, which
+// has no TLS. ConfigureTLS, the Listen methods and Close must not be called concurrently.
 type Network struct {
+	logger    *slog.Logger
 	files     *grpcserver.Files
 	listeners []net.Listener
+
+	client, peer *role
+	// dialer is nil until ConfigureTLS is called.
+	dialer     *dialer
+	stores     *stores
+	unverified []string
 }
 
-// New returns the network of a process.
-func New(logger *slog.Logger) *Network { return &Network{files: grpcserver.NewFiles(logger)} }
+// New returns the network of a process. It supports TLS once ConfigureTLS has been called.
+func New(logger *slog.Logger) *Network {
+	n := &Network{logger: logger, files: grpcserver.NewFiles(logger), stores: &stores{logger: logger}}
+	n.client, n.peer = n.newRoles(config.TLS{}, "")
+	return n
+}
 
-// Listen binds URLs for clients and monitoring. The error is of kind failure.Config.
+// ConfigureTLS applies the TLS settings. Call it once, before listening or dialing. It loads the
+// files for outgoing connections; those of a listener are loaded when the first one needs them.
+// Auto-TLS keeps its certificates under dataDir, or in memory if that is empty. The error is of kind
+// failure.Config.
+func (n *Network) ConfigureTLS(settings config.TLS, dataDir string) (err error) {
+	if err := settings.Check(); err != nil {
+		return err
+	}
+	warnInsecureCiphers(n.logger, settings.CipherSuites)
+	n.client, n.peer = n.newRoles(settings, dataDir)
+	n.dialer, err = n.peer.newDialer()
+	return err
+}
+
+// ClientCertAuth reports whether --client-cert-auth is in effect, so that the common name of a
+// verified client certificate may identify a user.
+func (n *Network) ClientCertAuth() bool { return n != nil && n.client.settings.ClientCertAuth }
+
+// UnverifiedPeerURLs returns the URLs passed to ListenPeers that accept any caller: those without TLS,
+// with auto-TLS, or that require no client certificate.
+func (n *Network) UnverifiedPeerURLs() []string {
+	if n == nil {
+		return nil
+	}
+	return slices.Clone(n.unverified)
+}
+
+// Listen binds URLs for clients. The error is of kind failure.Config.
 func (n *Network) Listen(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {
-	return n.keep(n.files.Listen(ctx, urls.HostPorts()...))
+	n.client.warnPlaintext(urls)
+	return n.listen(ctx, urls, n.files.Listen, n.client, false)
 }
 
-// ListenPeers binds URLs for members and services, which have file descriptors reserved for them.
+// ListenMetrics is like Listen, for monitoring. As in etcd, a caller's certificate must also match
+// the caller's address.
+func (n *Network) ListenMetrics(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {
+	return n.listen(ctx, urls, n.files.Listen, n.client, true)
+}
+
+// ListenPeers binds URLs for members and services, which have file descriptors reserved for them. A
+// caller's certificate must match the caller's address.
 func (n *Network) ListenPeers(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {
-	return n.keep(n.files.ListenPeers(ctx, urls.HostPorts()...))
+	n.peer.warnPlaintext(urls)
+	for _, url := range urls.Strings() {
+		if !usesTLS(url) || !n.peer.verifiesCallers() {
+			n.unverified = append(n.unverified, url)
+		}
+	}
+	return n.listen(ctx, urls, n.files.ListenPeers, n.peer, true)
 }
 
-func (n *Network) keep(listeners []net.Listener, err error) ([]net.Listener, error) {
-	n.listeners = append(n.listeners, listeners...)
-	return listeners, err
+type binder func(ctx context.Context, addresses ...string) ([]net.Listener, error)
+
+func (n *Network) listen(ctx context.Context, urls *config.URLs, bind binder, r *role, checkAddress bool) (all []net.Listener, _ error) {
+	for _, url := range urls.Strings() {
+		socket, err := config.ParseSocket(url)
+		if err != nil {
+			return nil, failure.Wrap(failure.Config, "cannot listen", err)
+		}
+		address := socket.Address
+		if socket.Network == "unix" {
+			address = "unix://" + address
+		}
+		bound, err := bind(ctx, address)
+		if err == nil {
+			all, n.listeners = append(all, bound[0]), append(n.listeners, bound[0])
+		}
+		if err == nil && socket.TLS {
+			all[len(all)-1], err = r.secure(bound[0], url, urls, checkAddress)
+		}
+		if err != nil {
+			return nil, errors.Join(err, n.closeLast(len(all)))
+		}
+	}
+	return all, nil
 }
 
 // Serve returns a server for gRPC and HTTP on the listeners. It accepts connections once its Part runs.
@@ -49,26 +125,34 @@ func (n *Network) Serve(cfg grpcserver.Config, listeners ...net.Listener) *grpcs
 }
 
 // Dial returns a connection to one process that has the given endpoints, each a URL or a plain
-// host:port. It connects in the background; the only error is an endpoint that cannot be used.
+// host:port. It connects in the background; the only error is an endpoint that cannot be used. Unless
+// cfg.TLS is set, https and unixs endpoints use the peer settings.
 func (n *Network) Dial(cfg grpcclient.Config, endpoints ...string) (*grpc.ClientConn, error) {
-	addresses := make([]string, len(endpoints))
-	for i, endpoint := range endpoints {
-		address := strings.TrimPrefix(endpoint, "http://")
-		if _, _, err := net.SplitHostPort(address); err != nil || strings.Contains(address, "://") {
-			return nil, fmt.Errorf("cannot connect to %q: the endpoint must be http://host:port", endpoint)
-		}
-		addresses[i] = address
+	if cfg.TLS == nil && n != nil && n.dialer != nil {
+		cfg.TLS = n.dialer.client
 	}
-	return grpcclient.Dial(cfg, addresses...)
+	return grpcclient.Dial(cfg, endpoints...)
 }
 
-// Close closes the listeners that no server has closed, as after a failed start.
+// Close stops the reloading of credentials, and closes the listeners that no server has closed, as
+// after a failed start.
 func (n *Network) Close() error {
+	n.stores.close()
+	return n.closeLast(len(n.listeners))
+}
+
+// closeLast closes the count listeners that were bound last.
+func (n *Network) closeLast(count int) error {
 	var errs []error
-	for _, l := range n.listeners {
+	for _, l := range n.listeners[len(n.listeners)-count:] {
 		if err := l.Close(); !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func usesTLS(url string) bool {
+	socket, _ := config.ParseSocket(url) // listen reports the error
+	return socket.TLS
 }

@@ -1,14 +1,17 @@
 package process
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/version"
@@ -16,7 +19,7 @@ import (
 
 // commandTree returns the program's commands and those that every program has, and lists them in
 // the help text of set.
-func (prog Program) commandTree(set *config.Set, src config.Source) *cobra.Command {
+func (prog Program) commandTree(set *config.Set, security *config.TLS, src config.Source) *cobra.Command {
 	root := Command{
 		Use: prog.Name, Summary: prog.Summary, Commands: prog.Commands,
 		Flags: func(f *pflag.FlagSet) { f.AddFlagSet(set.Flags()) },
@@ -30,7 +33,7 @@ func (prog Program) commandTree(set *config.Set, src config.Source) *cobra.Comma
 	root.SilenceErrors, root.SilenceUsage = true, true
 	help := helpCommand()
 	root.SetHelpCommand(help)
-	root.AddCommand(help, prog.healthCommand(set, src), versionCommand(), completionCommand(prog.Name), describeCommand())
+	root.AddCommand(help, prog.healthCommand(set, security, src), versionCommand(), completionCommand(prog.Name), describeCommand())
 	set.Summary(prog.Summary)
 	listCommands(set, root, "")
 	return root
@@ -106,7 +109,7 @@ func completionCommand(program string) *cobra.Command {
 
 // healthCommand parses the server's own flags, so that a container's health check finds the port
 // from the same variables or configuration file as the server.
-func (prog Program) healthCommand(set *config.Set, src config.Source) *cobra.Command {
+func (prog Program) healthCommand(set *config.Set, security *config.TLS, src config.Source) *cobra.Command {
 	flag, urls := "listen-metrics-urls", prog.Flags.MetricsURLs
 	if prog.HealthURLs != nil {
 		flag, urls = "listen-client-urls", prog.HealthURLs
@@ -114,12 +117,14 @@ func (prog Program) healthCommand(set *config.Set, src config.Source) *cobra.Com
 	cmd := Command{
 		Use: health.Command, Summary: "Check a running process on this host; exit with 0 if it is healthy and 1 if not.",
 		Flags: func(f *pflag.FlagSet) {
-			f.AddFlag(set.Flags().Lookup(flag))
-			f.AddFlag(set.Flags().Lookup("config-file"))
+			for _, name := range []string{flag, "config-file", "cert-file", "key-file", "client-cert-file", "client-key-file"} {
+				f.AddFlag(set.Flags().Lookup(name))
+			}
 		},
 	}.cobra(src)
 	cmd.Long = fmt.Sprintf("Requests /health from the first of --%s. Accepts the same flags,\n"+
-		"environment variables and configuration file as the server.", flag)
+		"environment variables and configuration file as the server. Over TLS it presents\n"+
+		"--client-cert-file, or else --cert-file, and does not verify the server.", flag)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		src.Args = args
 		outcome, err := set.Parse(src)
@@ -132,7 +137,23 @@ func (prog Program) healthCommand(set *config.Set, src config.Source) *cobra.Com
 			_, err := io.WriteString(cmd.OutOrStdout(), version.Text(prog.Name))
 			return err
 		}
-		return health.Own(cmd.Context(), cmd.OutOrStdout(), flag, urls.HostPorts())
+		return checkHealth(cmd, flag, urls, security)
 	}
 	return cmd
+}
+
+// checkHealth queries the first of urls. The server is not verified: its certificate need not name a
+// local address, --trusted-ca-file need not hold its CA, and the request carries no secret.
+func checkHealth(cmd *cobra.Command, flag string, urls *config.URLs, security *config.TLS) error {
+	return health.OwnTLS(cmd.Context(), cmd.OutOrStdout(), flag, urls.DialAddresses(), func() (*tls.Config, error) {
+		r := security.Client
+		store, err := certs.Load(certs.Config{
+			CertFile: r.CertFile, KeyFile: r.KeyFile, ClientCertFile: r.ClientCertFile, ClientKeyFile: r.ClientKeyFile,
+			CipherSuites: security.CipherSuites, SkipServerVerification: true,
+		}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			return nil, err
+		}
+		return store.ClientConfig(), nil
+	})
 }

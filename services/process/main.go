@@ -1,7 +1,7 @@
 // Package process is the skeleton of every Holdfast server program. It parses flags, dispatches
 // subcommands, and sets up logging, tracing, metrics, the network and the bus. A program supplies its
 // flags, its own subcommands and a function that builds and runs its parts. Every program also gets
-// the commands help, version, health and completion.
+// etcd's TLS flags and the commands help, version, health and completion.
 //
 // Logs, traces and metrics never block the program: output that its reader does not accept in time
 // is dropped and counted.
@@ -68,7 +68,9 @@ type Program struct {
 func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	set := config.NewSet(prog.Name)
 	prog.Declare(set)
-	root := prog.commandTree(set, src) //nolint:contextcheck // commands get ctx from ExecuteContext
+	security := &config.TLS{}
+	security.Declare(set)
+	root := prog.commandTree(set, security, src) //nolint:contextcheck // commands get ctx from ExecuteContext
 	// Cobra never sees the server's arguments: it would take "health" in "-name health" for a command.
 	if len(src.Args) > 0 && !strings.HasPrefix(src.Args[0], "-") {
 		root.SetArgs(src.Args)
@@ -94,5 +96,16 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	for _, warning := range outcome.Warnings {
 		p.Logger.Warn(warning)
 	}
+	if err := p.Network.ConfigureTLS(*security, dataDir(set)); err != nil {
+		return p.close(ctx, err)
+	}
 	return p.close(ctx, prog.Run(ctx, p))
+}
+
+// dataDir returns the value of --data-dir, or "" for a program that stores nothing.
+func dataDir(set *config.Set) string {
+	if flag := set.Flags().Lookup("data-dir"); flag != nil {
+		return flag.Value.String()
+	}
+	return ""
 }

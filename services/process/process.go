@@ -55,6 +55,7 @@ func newProcess(prog Program, flags *config.Set, stdout, stderr io.Writer) *Proc
 	}
 	p.Defer(p.Network.Close)
 	p.Metrics.MustRegister(
+		p.Network.Collector(),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "holdfast_log_lines_dropped_total", Help: "Log lines dropped because stderr was blocked or closed.",
 		}, func() float64 { return float64(logs.dropped.Load()) }),

@@ -87,14 +87,14 @@ func TestFlags(t *testing.T) {
 		want          []string // parts of the line
 	}{
 		{"unknown flag", "holdfast", local("--nope"), nil, []string{"unknown flag: --nope", "--help"}},
-		{"etcd's flag", "holdfast", local("--cert-file", "x"), nil, []string{"does not support yet: --cert-file"}},
-		{"etcd's flag, one dash", "holdfast", local("-auto-tls"), nil, []string{"does not support yet: --auto-tls"}},
-		{"etcd's variable", "holdfast", local(), []string{"ETCD_CERT_FILE=x"}, []string{"ETCD_CERT_FILE", "does not support yet"}},
+		{"etcd's flag", "holdfast", local("--wal-dir", "x"), nil, []string{"does not support yet: --wal-dir"}},
+		{"etcd's flag, one dash", "holdfast", local("-memory-mlock"), nil, []string{"does not support yet: --memory-mlock"}},
+		{"etcd's variable", "holdfast", local(), []string{"ETCD_WAL_DIR=x"}, []string{"ETCD_WAL_DIR", "does not support yet"}},
 		{"number", "holdfast", local("--heartbeat-interval", "soon"), nil, []string{`"soon"`, "--heartbeat-interval"}},
 		{"number in a variable", "holdfast", local(), []string{"ETCD_HEARTBEAT_INTERVAL=soon"}, []string{"ETCD_HEARTBEAT_INTERVAL"}},
 		{"malformed URL", "holdfast", []string{"--listen-client-urls", "127.0.0.1", "--advertise-client-urls", "http://127.0.0.1:1"}, nil, []string{"--listen-client-urls", "127.0.0.1"}},
 		{"URL without port", "holdfast", []string{"--listen-peer-urls", "http://127.0.0.1"}, nil, []string{"--listen-peer-urls"}},
-		{"https", "holdfast", []string{"--listen-peer-urls", "https://127.0.0.1:1"}, nil, []string{"--listen-peer-urls"}},
+		{"https without a certificate", "holdfast", local("--listen-peer-urls", "https://127.0.0.1:0"), nil, []string{"https://127.0.0.1:0", "--peer-cert-file"}},
 		{"listen without advertise", "holdfast", []string{"--listen-client-urls", "http://127.0.0.1:0"}, nil, []string{"--advertise-client-urls"}},
 		{"health of a proxy without a metrics URL", "proxy", []string{"health"}, nil, []string{"--listen-metrics-urls is empty"}},
 		{

@@ -109,7 +109,7 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"MemberAdd with URLs that only etcd takes"}, instead: noOddURLs,
-			Reason: "ports that there are not, users, https: no member of Holdfast can be there",
+			Reason: "ports that there are not, users: no member of Holdfast can be there",
 		},
 		{
 			What: []string{"MemberUpdate to URLs that are bad, or taken"}, instead: noURLsOfOthers,
@@ -323,7 +323,7 @@ func noVoter(_ *Generator, op Op) Op {
 }
 
 func noOddURLs(_ *Generator, op Op) Op {
-	plain := regexp.MustCompile(`^ ?http://127\.0\.0\.2:\d{1,4} ?$`)
+	plain := regexp.MustCompile(`^ ?https?://127\.0\.0\.2:\d{1,4} ?$`)
 	if r, ok := op.Request.(*pb.MemberAddRequest); ok && slices.ContainsFunc(r.GetPeerURLs(), func(url string) bool {
 		return !plain.MatchString(url) && !slices.Contains(badURLs(), url)
 	}) {

@@ -18,8 +18,8 @@ type Config struct {
 	// ConsensusEndpoints lists consensus nodes by peer URL or host:port. Other members are
 	// discovered through them.
 	ConsensusEndpoints []string
-	// Address is the host:port at which proxies reach the hub. It defaults to the first advertised
-	// peer URL, or else the first listen URL.
+	// Address is the config.DialAddress at which proxies reach the hub. It defaults to the first
+	// advertised peer URL, or else the first listen URL.
 	Address string
 	// WatchBufferBytes limits the size of the recent changes kept in memory.
 	WatchBufferBytes uint
@@ -62,7 +62,7 @@ func NewConfig() *Config {
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Watch-hub", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", "", "Unique name of this watch-hub. Defaults to the host name.")
-		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http://host:port,... The other nodes are discovered from them.")
+		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http[s]://host:port,... The other nodes are discovered from them.")
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for requests from proxies.")
 		f.Var(c.AdvertisePeerURLs, "advertise-peer-urls", "URL at which proxies reach this instance. Defaults to the first of --listen-peer-urls.")
 		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer,
@@ -105,7 +105,7 @@ func (c *Config) Finish() error {
 
 // finishAddress sets the address at which proxies reach the hub.
 func (c *Config) finishAddress() (err error) {
-	if advertised := c.AdvertisePeerURLs.HostPorts(); len(advertised) > 0 {
+	if advertised := c.AdvertisePeerURLs.DialAddresses(); len(advertised) > 0 {
 		c.Address = advertised[0]
 		return nil
 	}

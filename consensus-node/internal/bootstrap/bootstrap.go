@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"strings"
 	"time"
 
@@ -120,6 +121,7 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 	if err := flags.Dir.Check(flags.Name); err != nil {
 		return Result{}, err
 	}
+	warnIfShared(flags.Dir.Path, log)
 	d, fresh := discovery{flags, client, log}, !flags.Dir.HasLog()
 	if !fresh && (!flags.Existing || !d.databaseEmpty()) {
 		return d.restart(ctx)
@@ -132,6 +134,14 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 		return d.join(ctx, cluster, fresh)
 	}
 	return Result{}, d.checkFirstStart(ctx, cluster)
+}
+
+// warnIfShared warns, as etcd does, about an existing data directory that other users can access.
+func warnIfShared(dir string, log *slog.Logger) {
+	const groupAndOthers = 0o077
+	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&groupAndOthers != 0 {
+		log.Warn("other users can access the data directory: run chmod 700 on it", "path", dir, "mode", info.Mode().Perm().String())
+	}
 }
 
 // databaseEmpty reports whether nothing was applied yet. Read errors are left to datadir.Open.

@@ -117,7 +117,7 @@ func backOff(backoff time.Duration) (pause, next time.Duration) {
 func (p *peer) session(ctx context.Context) error {
 	to := p.nextTarget()
 	var refused atomic.Bool
-	conn, err := p.cfg.dial(to, dialer(&refused))
+	conn, err := p.cfg.dial(to, dialer(to, &refused))
 	if err != nil {
 		return err
 	}

@@ -14,33 +14,33 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 )
 
 // target is one address of a member.
 type target struct {
 	url      string
-	endpoint string // scheme://host:port
+	endpoint string // a config.DialAddress
+	socket   config.Socket
 }
 
-// parseTargets parses peer URLs of the form http://host:port or https://host:port.
+// parseTargets parses peer URLs.
 func parseTargets(urls []string) ([]target, error) {
 	if len(urls) == 0 {
 		return nil, errors.New("the member has no peer URL")
 	}
 	targets := make([]target, 0, len(urls))
 	for _, raw := range urls {
-		u, err := url.Parse(raw)
+		if u, err := url.Parse(raw); err != nil || u.Host+u.Path == "" || u.Scheme == "" {
+			return nil, fmt.Errorf("peer URL %q is malformed: use scheme://host:port", raw)
+		}
+		endpoint := config.DialAddress(raw)
+		socket, err := config.ParseSocket(endpoint)
 		if err != nil {
 			return nil, fmt.Errorf("peer URL %q: %w", raw, err)
 		}
-		if u.Scheme != "http" && u.Scheme != "https" {
-			return nil, fmt.Errorf("peer URL %q: the scheme must be http or https", raw)
-		}
-		if _, _, err := net.SplitHostPort(u.Host); err != nil {
-			return nil, fmt.Errorf("peer URL %q: %w", raw, err)
-		}
-		targets = append(targets, target{url: raw, endpoint: u.Scheme + "://" + u.Host})
+		targets = append(targets, target{url: raw, endpoint: endpoint, socket: socket})
 	}
 	return targets, nil
 }
@@ -57,11 +57,11 @@ const replyBytesMax = 4 << 20
 // long after the network recovers.
 const keepaliveTime, keepaliveTimeout = 10 * time.Second, 5 * time.Second
 
-// dialer returns a TCP dial option that records in refused whether the connection was refused,
+// dialer returns a dial option for to that records in refused whether the connection was refused,
 // meaning that nothing listens at the address.
-func dialer(refused *atomic.Bool) grpc.DialOption {
-	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+func dialer(to target, refused *atomic.Bool) grpc.DialOption {
+	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		conn, err := (&net.Dialer{}).DialContext(ctx, to.socket.Network, to.socket.Address)
 		refused.Store(errors.Is(err, syscall.ECONNREFUSED))
 		return conn, err
 	})

@@ -19,8 +19,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
-	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -43,7 +41,7 @@ const (
 func Command() process.Command {
 	return process.Command{
 		Use: "status", Summary: "List the members and service instances of a cluster with their health.",
-		Flags: func(f *pflag.FlagSet) { declare(f) },
+		Flags: func(f *pflag.FlagSet) { declare(f); declareTLS(f) },
 		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 			return Run(ctx, src.Args, stdout)
 		},
@@ -62,6 +60,7 @@ func Run(ctx context.Context, args []string, stdout io.Writer) error {
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	endpoints, format, timeout := declare(flags)
+	security := declareTLS(flags)
 	err := flags.Parse(args)
 	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": writeTable, "json": writeJSON}[*format]
 	switch {
@@ -79,9 +78,13 @@ func Run(ctx context.Context, args []string, stdout io.Writer) error {
 	case *timeout <= 0:
 		return badInput("--command-timeout is %v: must be positive", *timeout)
 	}
+	via, err := newDialer(security)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()
-	overview, err := fetchBest(ctx, *endpoints)
+	overview, err := fetchBest(ctx, via, *endpoints)
 	if err != nil {
 		return err
 	}
@@ -97,7 +100,7 @@ func badInput(format string, args ...any) error {
 
 // fetchBest asks all endpoints concurrently and returns the first overview that shows a leader. An
 // endpoint may be cut off from the majority, so one without a leader is used only if none has one.
-func fetchBest(ctx context.Context, endpoints []string) (*statusv1.OverviewResponse, error) {
+func fetchBest(ctx context.Context, via dialer, endpoints []string) (*statusv1.OverviewResponse, error) {
 	type result struct {
 		overview *statusv1.OverviewResponse
 		problem  string
@@ -105,10 +108,9 @@ func fetchBest(ctx context.Context, endpoints []string) (*statusv1.OverviewRespo
 	results := make(chan result, len(endpoints))
 	for _, text := range endpoints {
 		go func() {
-			endpoint := cluster.ParseEndpoint(text)
-			overview, err := fetch(ctx, endpoint)
+			overview, err := fetch(ctx, via, text)
 			if err != nil {
-				results <- result{problem: fmt.Sprintf("%s: %v", endpoint.Address, err)}
+				results <- result{problem: fmt.Sprintf("%s: %v", config.DialAddress(text), err)}
 				return
 			}
 			results <- result{overview: overview}
@@ -133,9 +135,8 @@ func fetchBest(ctx context.Context, endpoints []string) (*statusv1.OverviewRespo
 	return best, nil
 }
 
-func fetch(ctx context.Context, endpoint cluster.Endpoint) (*statusv1.OverviewResponse, error) {
-	var defaults *network.Network
-	conn, err := defaults.Dial(grpcclient.Config{}, endpoint.Scheme+"://"+endpoint.Address)
+func fetch(ctx context.Context, via dialer, endpoint string) (*statusv1.OverviewResponse, error) {
+	conn, err := via.dial(endpoint)
 	if err != nil {
 		return nil, err
 	}

@@ -9,19 +9,10 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// connection is the proxy's state for one client connection.
+// connection is the proxy's state for one client connection. It stands in for the local address.
 type connection struct {
-	credentials.CommonAuthInfo
-	inner   credentials.AuthInfo
+	net.Addr
 	highest atomic.Int64
-}
-
-// AuthType returns the auth type of the wrapped credentials.
-func (c *connection) AuthType() string {
-	if c.inner == nil {
-		return "insecure"
-	}
-	return c.inner.AuthType()
 }
 
 // seen returns the highest revision sent on this connection.
@@ -57,12 +48,13 @@ func connectionOf(ctx context.Context) *connection {
 	if !ok {
 		return nil
 	}
-	c, _ := p.AuthInfo.(*connection)
+	c, _ := p.LocalAddr.(*connection)
 	return c
 }
 
-// Connections wraps server credentials to attach state to each connection. The handshake result is
-// the only value that gRPC passes from a connection to its calls, and it has no per-call cost.
+// Connections wraps server credentials to attach state to each connection. gRPC passes only the
+// addresses and the AuthInfo from a connection to its calls without a per-call cost. The state travels
+// as the local address, so that the AuthInfo stays a credentials.TLSInfo.
 func Connections(inner credentials.TransportCredentials) credentials.TransportCredentials {
 	return connections{inner}
 }
@@ -71,20 +63,23 @@ type connections struct {
 	credentials.TransportCredentials
 }
 
-// ServerHandshake adds the connection state to the handshake result.
+// ServerHandshake adds the connection state to the connection.
 func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	remembered := &connection{inner: info}
-	if common, ok := info.(interface {
-		GetCommonAuthInfo() credentials.CommonAuthInfo
-	}); ok {
-		remembered.CommonAuthInfo = common.GetCommonAuthInfo()
-	}
-	return conn, remembered, nil
+	return stateful{conn, &connection{Addr: conn.LocalAddr()}}, info, nil
 }
+
+// stateful is a network connection whose local address is its state.
+type stateful struct {
+	net.Conn
+	state *connection
+}
+
+// LocalAddr returns the connection's state.
+func (s stateful) LocalAddr() net.Addr { return s.state }
 
 // Clone copies the credentials.
 func (c connections) Clone() credentials.TransportCredentials {

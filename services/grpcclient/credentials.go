@@ -1,0 +1,65 @@
+package grpcclient
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+
+	"google.golang.org/grpc/attributes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/resolver"
+
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// socketKey is the attribute of a resolver.Address that holds its config.Socket.
+type socketKey struct{}
+
+// resolve returns the gRPC address of an endpoint.
+func (c Config) resolve(endpoint string) (resolver.Address, error) {
+	socket, err := config.ParseSocket(endpoint)
+	switch {
+	case err != nil:
+		return resolver.Address{}, fmt.Errorf("cannot connect: %w", err)
+	case socket.TLS && c.TLS == nil:
+		return resolver.Address{}, fmt.Errorf("cannot connect to %q: TLS is not configured", endpoint)
+	}
+	address := resolver.Address{Addr: socket.Address, ServerName: socket.Address, Attributes: attributes.New(socketKey{}, socket)}
+	if socket.Network == "unix" {
+		address.Addr, address.ServerName = "unix:"+socket.Address, "localhost"
+	}
+	return address, nil
+}
+
+// perAddress is a credentials.TransportCredentials that follows the scheme of each address, and
+// verifies each server against the name of the address that was dialed.
+type perAddress struct {
+	credentials.TransportCredentials // for addresses without TLS
+	client                           func(conn net.Conn, serverName string) *tls.Conn
+}
+
+func newCredentials(c Config) perAddress { return perAddress{insecure.NewCredentials(), c.TLS} }
+
+// ClientHandshake runs the TLS handshake if the address asks for it.
+func (p perAddress) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	socket, ok := credentials.ClientHandshakeInfoFromContext(ctx).Attributes.Value(socketKey{}).(config.Socket)
+	switch {
+	case !ok:
+		return nil, nil, errors.New("grpcclient: the address has no scheme")
+	case !socket.TLS:
+		return p.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	}
+	conn := p.client(raw, socket.ServerName())
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = conn.NetConn().Close()
+		return nil, nil, fmt.Errorf("TLS with %s: %w", socket.Address, err)
+	}
+	level := credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}
+	return conn, credentials.TLSInfo{State: conn.ConnectionState(), CommonAuthInfo: level}, nil
+}
+
+// Clone returns p, which is immutable.
+func (p perAddress) Clone() credentials.TransportCredentials { return p }
