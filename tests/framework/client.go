@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
@@ -36,7 +38,13 @@ func (c *Cluster) ClientAt(tb testing.TB, endpoints ...string) *clientv3.Client 
 // ClientWith is like ClientAt, with additional dial options.
 func (c *Cluster) ClientWith(tb testing.TB, options []grpc.DialOption, endpoints ...string) *clientv3.Client {
 	tb.Helper()
-	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: dialTimeout, DialOptions: options, Logger: zap.NewNop()})
+	return newClient(tb, clientv3.Config{Endpoints: endpoints, DialOptions: options, TLS: c.TLSConfig(tb, "")})
+}
+
+func newClient(tb testing.TB, config clientv3.Config) *clientv3.Client {
+	tb.Helper()
+	config.DialTimeout, config.Logger = dialTimeout, zap.NewNop()
+	client, err := clientv3.New(config)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -48,14 +56,19 @@ func (c *Cluster) ClientWith(tb testing.TB, options []grpc.DialOption, endpoints
 // when the test ends.
 func (c *Cluster) Conn(tb testing.TB, endpoint string) *grpc.ClientConn {
 	tb.Helper()
-	return Dial(tb, HostPort(tb, endpoint))
+	return c.ConnAs(tb, "", endpoint)
 }
 
 // Dial returns a plain gRPC connection to host:port. It is closed when the test ends.
 func Dial(tb testing.TB, hostPort string) *grpc.ClientConn {
 	tb.Helper()
+	return dial(tb, hostPort, insecure.NewCredentials())
+}
+
+func dial(tb testing.TB, hostPort string, transport credentials.TransportCredentials) *grpc.ClientConn {
+	tb.Helper()
 	const responseBytesMax = 64 << 20
-	conn, err := grpc.NewClient(hostPort, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient(hostPort, grpc.WithTransportCredentials(transport),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))
 	if err != nil {
 		tb.Fatal(err)
@@ -70,7 +83,8 @@ func (c *Cluster) Etcdctl(tb testing.TB, args ...string) (stdout, stderr string,
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, Program(tb, "etcdctl"), append([]string{"--endpoints", strings.Join(c.Endpoints(), ",")}, args...)...)
+	args = slices.Concat([]string{"--endpoints", strings.Join(c.Endpoints(), ",")}, c.TLSFlags(tb, ""), args)
+	cmd := exec.CommandContext(ctx, Program(tb, "etcdctl"), args...)
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err = cmd.Run()
@@ -80,13 +94,18 @@ func (c *Cluster) Etcdctl(tb testing.TB, args ...string) (stdout, stderr string,
 // Get sends an HTTP GET request and returns the status code and body.
 func Get(tb testing.TB, url string) (code int, body string) {
 	tb.Helper()
+	return get(tb, http.DefaultClient, url)
+}
+
+func get(tb testing.TB, client *http.Client, url string) (code int, body string) {
+	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), answerTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		tb.Fatal(err)
 	}

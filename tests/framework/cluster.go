@@ -45,6 +45,8 @@ type Options struct {
 	Data string
 	// Released starts the released programs instead of the current ones; see Cluster.UseBuild.
 	Released bool
+	// TLS turns on mutual TLS on every port but those for metrics; see Cluster.TLSConfig.
+	TLS bool
 }
 
 // prepare applies Released, and calls Before for each process.
@@ -104,10 +106,12 @@ type Cluster struct {
 	// Data is the parent of the processes' data directories.
 	Data string
 	// Ports are the ports of its processes, by name.
-	Ports  runner.PortPlan
-	run    *runner.Runner
-	out    *output
-	layout runner.Layout
+	Ports runner.PortPlan
+	// Credentials are the certificates of a cluster with Options.TLS, and nil otherwise.
+	Credentials *runner.Credentials
+	run         *runner.Runner
+	out         *output
+	layout      runner.Layout
 	// saysReady is true if readiness requires the ready line, not just a response from /health.
 	saysReady bool
 	// via is Options.Via, kept for members that are added later.

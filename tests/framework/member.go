@@ -28,21 +28,23 @@ func (c *Cluster) Reserve(tb testing.TB, name string) (peerURL string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.Ports[name], c.reached[name] = ports, via
-	return localURL(via)
+	return c.url(via)
 }
 
 // ClientURL returns the client URL of a standalone member, etcd or proxy.
-func (c *Cluster) ClientURL(name string) string { return localURL(c.ports(name).Client) }
+func (c *Cluster) ClientURL(name string) string { return c.url(c.ports(name).Client) }
 
 // PeerURL returns the URL at which other processes reach the named process.
 func (c *Cluster) PeerURL(name string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return localURL(c.reached[name])
+	return c.url(c.reached[name])
 }
 
 // AdminURL returns the admin URL of a node in the split system.
-func (c *Cluster) AdminURL(name string) string { return localURL(c.ports(name).Admin) }
+func (c *Cluster) AdminURL(name string) string { return c.url(c.ports(name).Admin) }
+
+func (c *Cluster) url(port int) string { return urlOf(c.Credentials, port) }
 
 func (c *Cluster) ports(name string) runner.Ports {
 	c.mu.Lock()
@@ -132,7 +134,7 @@ func (c *Cluster) like(tb testing.TB, name string, args []string) (runner.Proces
 	ready := c.ClientURL(name) + "/health"
 	own := []string{
 		"--name", name, "--data-dir", dir,
-		"--listen-peer-urls", localURL(c.ports(name).Peer), "--initial-advertise-peer-urls", c.PeerURL(name),
+		"--listen-peer-urls", c.url(c.ports(name).Peer), "--initial-advertise-peer-urls", c.PeerURL(name),
 	}
 	if ports := c.ports(name); ports.Metrics != 0 {
 		ready = localURL(ports.Metrics) + "/health"
@@ -141,7 +143,7 @@ func (c *Cluster) like(tb testing.TB, name string, args []string) (runner.Proces
 		own = append(own, "--listen-client-urls", c.ClientURL(name), "--advertise-client-urls", c.ClientURL(name))
 	}
 	return runner.Process{
-		Name: name, Path: first.Path, Env: first.Env, Dir: dir, Ready: ready,
+		Name: name, Path: first.Path, Env: first.Env, Dir: dir, Ready: ready, ReadyTLS: first.ReadyTLS,
 		Args: replaceFlags(first.Args, append(own, args...)),
 	}, tier
 }
@@ -173,6 +175,9 @@ func (c *Cluster) Restart(tb testing.TB, name string, args ...string) {
 	c.run.Replace(name, func(p *runner.Process) { p.Args = replaceFlags(p.Args, args) })
 	c.Start(tb, name)
 }
+
+// Redefine changes the definition of a process from its next start on.
+func (c *Cluster) Redefine(name string, change func(*runner.Process)) { c.run.Replace(name, change) }
 
 // ExitCode waits for a process to exit and returns its exit code. It fails the test if a signal
 // terminated the process.

@@ -30,7 +30,7 @@ func freePorts(tb testing.TB) runner.PortPlan {
 // proxies.
 func Split(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
-	ports, data := freePorts(tb), options.data(tb)
+	ports, data, credentials := freePorts(tb), options.data(tb), options.credentials(tb)
 	extra := map[string][]string{}
 	for name, args := range options.Extra {
 		extra[name] = slices.Clone(args)
@@ -48,7 +48,7 @@ func Split(tb testing.TB, options Options) *Cluster {
 	}
 	layout := runner.Split(runner.Config{
 		Bin: bin, Data: data, Host: host, Ports: ports,
-		OTLPEndpoint: options.OTLPEndpoint, Extra: extra, Via: via,
+		OTLPEndpoint: options.OTLPEndpoint, Extra: extra, Via: via, TLS: credentials,
 	})
 	layout = without(layout, options.Without)
 	for _, tier := range layout.Tiers {
@@ -57,7 +57,7 @@ func Split(tb testing.TB, options Options) *Cluster {
 		}
 	}
 	options.prepare(tb, layout)
-	return start(tb, &Cluster{Name: "split", Data: data, Ports: ports, layout: layout, via: options.via, reached: via})
+	return start(tb, &Cluster{Name: "split", Data: data, Ports: ports, Credentials: credentials, layout: layout, via: options.via, reached: via})
 }
 
 // Standalone starts one bin/holdfast, named s1.
@@ -93,6 +93,13 @@ func members(tb testing.TB, runtime, program string, count int, args []string, o
 	lenders := []string{"n1", "n2", "n3"}[:count]
 	path, plan, data := Program(tb, program), freePorts(tb), options.data(tb)
 	ports, via := runner.PortPlan{}, map[string]int{}
+	c := &Cluster{
+		Name: runtime, Data: data, Ports: ports, Credentials: options.credentials(tb),
+		saysReady: program == standaloneProgram, via: options.via, reached: via,
+	}
+	if c.Credentials != nil {
+		args = append(c.Credentials.Flags(), args...)
+	}
 	var names, initial, clients, reached []string
 	for i, lender := range lenders {
 		name := fmt.Sprintf("s%d", i+1)
@@ -100,13 +107,13 @@ func members(tb testing.TB, runtime, program string, count int, args []string, o
 		ports[name] = runner.Ports{Client: lent.Admin, Peer: lent.Peer}
 		names = append(names, name)
 		via[name] = options.via(tb, name, lent.Peer)
-		reached = append(reached, localURL(via[name]))
+		reached = append(reached, c.url(via[name]))
 		initial = append(initial, name+"="+reached[i])
-		clients = append(clients, localURL(lent.Admin))
+		clients = append(clients, c.url(lent.Admin))
 	}
 	tier := make([]runner.Process, 0, count)
 	for i, name := range names {
-		peer, dir := localURL(ports[name].Peer), filepath.Join(data, name)
+		peer, dir := c.url(ports[name].Peer), filepath.Join(data, name)
 		flags := append([]string{
 			"--name", name, "--data-dir", dir,
 			"--listen-client-urls", clients[i], "--advertise-client-urls", clients[i],
@@ -115,12 +122,11 @@ func members(tb testing.TB, runtime, program string, count int, args []string, o
 			"--initial-cluster-token", "holdfast-tests",
 		}, args...)
 		tier = append(tier, runner.Process{
-			Name: name, Path: path, Args: append(flags, options.Extra[name]...), Dir: dir, Ready: clients[i] + "/health?exclude=CORRUPT&exclude=NOSPACE", // an alarm does not mean that the member is down
+			Name: name, Path: path, Args: append(flags, options.Extra[name]...), Dir: dir, ReadyTLS: c.TLSConfig(tb, ""),
+			Ready: clients[i] + "/health?exclude=CORRUPT&exclude=NOSPACE", // an alarm does not mean that the member is down
 		})
 	}
-	layout := runner.Layout{Tiers: [][]runner.Process{tier}, Clients: clients}
-	options.prepare(tb, layout)
-	return start(tb, &Cluster{
-		Name: runtime, Data: data, Ports: ports, saysReady: program == standaloneProgram, layout: layout, via: options.via, reached: via,
-	})
+	c.layout = runner.Layout{Tiers: [][]runner.Process{tier}, Clients: clients}
+	options.prepare(tb, c.layout)
+	return start(tb, c)
 }

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"crypto/tls"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -31,6 +32,8 @@ type Process struct {
 	// Ready is a URL that is polled with GET until it returns 200. If empty, the process is ready
 	// as soon as it has started.
 	Ready string
+	// ReadyTLS is the client configuration for an https Ready URL.
+	ReadyTLS *tls.Config
 }
 
 // Config specifies a cluster's programs, data directory and ports.
@@ -45,6 +48,8 @@ type Config struct {
 	// Via maps process names to relay ports. Other processes connect to the relay instead of the
 	// process's peer port, or its client port in the case of NATS.
 	Via map[string]int
+	// TLS, if set, turns on mutual TLS. Only the metrics URLs stay plaintext.
+	TLS *Credentials
 }
 
 // The names of the processes are fixed: scripts and `make cluster-start` use them.
@@ -83,11 +88,18 @@ func adminPort(p Ports) int  { return p.Admin }
 
 func (c Config) addr(port int) string { return net.JoinHostPort(c.Host, strconv.Itoa(port)) }
 
-// urls returns the HTTP URL of the selected port of each named process.
+func (c Config) url(port int) string {
+	if c.TLS != nil {
+		return "https://" + c.addr(port)
+	}
+	return "http://" + c.addr(port)
+}
+
+// urls returns the URL of the selected port of each named process.
 func (c Config) urls(of func(Ports) int, names ...string) []string {
 	out := make([]string, len(names))
 	for i, name := range names {
-		out[i] = "http://" + c.addr(of(c.Ports[name]))
+		out[i] = c.url(of(c.Ports[name]))
 	}
 	return out
 }
@@ -112,7 +124,7 @@ func (c Config) reached(name string, port int) int {
 func (c Config) reachedList(names ...string) string {
 	out := make([]string, len(names))
 	for i, name := range names {
-		out[i] = "http://" + c.addr(c.reached(name, c.Ports[name].Peer))
+		out[i] = c.url(c.reached(name, c.Ports[name].Peer))
 	}
 	return strings.Join(out, ",")
 }
@@ -171,6 +183,9 @@ func (c Config) service(name, program, dir string, args ...string) Process {
 	metrics := "http://" + c.addr(c.Ports[name].Metrics)
 	args = append([]string{"--name", name}, args...)
 	args = append(args, "--listen-metrics-urls", metrics)
+	if c.TLS != nil {
+		args = append(args, c.TLS.Flags()...)
+	}
 	if c.OTLPEndpoint != "" {
 		args = append(args, "--otlp-endpoint", c.OTLPEndpoint)
 	}

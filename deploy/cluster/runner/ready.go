@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,7 +24,7 @@ func (r *Runner) waitReady(ctx context.Context, p *proc) error {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
-		err := r.askReady(ctx, p.Ready)
+		err := askReady(ctx, p.Ready, p.ReadyTLS)
 		if err == nil {
 			err = errors.New("another process responded on its port") // applies only if the process has exited
 			if life.running() {
@@ -41,12 +42,13 @@ func (r *Runner) waitReady(ctx context.Context, p *proc) error {
 }
 
 // askReady performs one readiness check.
-func (r *Runner) askReady(ctx context.Context, url string) error {
+func askReady(ctx context.Context, url string, config *tls.Config) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
 		return err
 	}
-	resp, err := r.http.Do(req)
+	client := &http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	resp, err := client.Do(req)
 	if err != nil {
 		return err
 	}

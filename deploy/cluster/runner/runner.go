@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"runtime"
 	"slices"
@@ -37,7 +36,6 @@ type Runner struct {
 	layout  Layout
 	options Options
 	out     *output
-	http    *http.Client
 
 	life   context.Context // canceling it kills the processes
 	cancel context.CancelFunc
@@ -77,7 +75,6 @@ func New(layout Layout, options Options) *Runner {
 	life, cancel := context.WithCancel(context.Background())
 	r := &Runner{
 		layout: layout, options: options, out: &output{w: options.Output},
-		http: &http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}},
 		life: life, cancel: cancel, spawn: make(chan func()),
 		procs: make(map[string]*proc), stopped: make(chan struct{}),
 	}

@@ -1,0 +1,111 @@
+package tls
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func TestMain(m *testing.M) {
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl")...))
+}
+
+const (
+	timeout = 30 * time.Second
+	tick    = 50 * time.Millisecond
+)
+
+func bounded(t *testing.T) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// exercise uses every inner hop: a write, a watch, and keepalives of leases with several owners.
+func exercise(t *testing.T, client *clientv3.Client) {
+	t.Helper()
+	ctx := bounded(t)
+	var put *clientv3.PutResponse
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		var err error
+		put, err = client.Put(ctx, "key", "value")
+		require.NoError(c, err)
+	}, timeout, tick)
+	events := <-client.Watch(ctx, "key", clientv3.WithRev(put.Header.Revision))
+	require.NoError(t, events.Err())
+	require.NotEmpty(t, events.Events)
+	for range 8 {
+		lease, err := client.Grant(ctx, 60)
+		require.NoError(t, err)
+		renewed, err := client.KeepAliveOnce(ctx, lease.ID)
+		require.NoError(t, err)
+		require.EqualValues(t, 60, renewed.TTL)
+	}
+}
+
+// run runs a program and returns its combined output.
+func run(t *testing.T, program string, args ...string) (string, error) {
+	t.Helper()
+	output, err := exec.CommandContext(bounded(t), framework.Program(t, program), args...).CombinedOutput()
+	return string(output), err
+}
+
+// awaitHealthy waits until `holdfast status` finds nothing down, and returns its output.
+func awaitHealthy(t *testing.T, endpoint string, flags ...string) (output string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		var err error
+		output, err = run(t, "holdfast", append([]string{"status", "--endpoints", endpoint}, flags...)...)
+		require.NoError(c, err, output)
+	}, timeout, tick)
+	return output
+}
+
+func awaitOutput(t *testing.T, c *framework.Cluster, texts ...string) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(strings.Split(c.Output(t), "\n"), func(line string) bool {
+			return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) })
+		})
+	}, timeout, tick, "no line has all of %q", texts)
+}
+
+func stop(t *testing.T, c *framework.Cluster, name string) {
+	t.Helper()
+	c.Kill(t, name, syscall.SIGTERM)
+	c.Wait(t, name)
+}
+
+func TestMutualTLSOnEveryHop(t *testing.T) {
+	t.Parallel()
+	for _, runtime := range framework.Runtimes() {
+		t.Run(runtime.Name, func(t *testing.T) {
+			t.Parallel()
+			c := runtime.Start(t, framework.Options{TLS: true})
+			for _, endpoint := range c.Endpoints() {
+				exercise(t, c.ClientAt(t, endpoint))
+				code, body := c.Get(t, endpoint+"/health")
+				require.Equal(t, http.StatusOK, code, body)
+			}
+			_, stderr, err := c.Etcdctl(t, "endpoint", "health")
+			require.NoError(t, err, stderr)
+			if !runtime.Oracle {
+				table := awaitHealthy(t, framework.HostPort(t, c.Endpoints()[0]), c.TLSFlags(t, "operator")...)
+				require.Contains(t, table, "https://127.0.0.1:")
+			}
+		})
+	}
+}
