@@ -2,6 +2,9 @@ package tls
 
 import (
 	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -13,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
@@ -106,6 +110,45 @@ func TestMutualTLSOnEveryHop(t *testing.T) {
 				table := awaitHealthy(t, framework.HostPort(t, c.Endpoints()[0]), c.TLSFlags(t, "operator")...)
 				require.Contains(t, table, "https://127.0.0.1:")
 			}
+			if runtime.Name == "split" {
+				checkInnerPorts(t, c)
+			}
 		})
 	}
+}
+
+// checkInnerPorts checks that the admin ports and NATS of a split system work, and that no peer port
+// accepts a client's certificate.
+func checkInnerPorts(t *testing.T, c *framework.Cluster) {
+	t.Helper()
+	_, err := pb.NewMaintenanceClient(c.Conn(t, c.AdminURL("n1"))).Status(bounded(t), &pb.StatusRequest{})
+	require.NoError(t, err)
+	client := c.TLSConfig(t, "client")
+	client.RootCAs.AppendCertsFromPEM(c.Credentials.PeerCA.Pair().Cert)
+	for _, name := range []string{"n1", "hub1", "lease1"} {
+		require.ErrorContains(t, probe(t, c.PeerURL(name), client), "tls: unknown certificate authority", name)
+		require.Eventually(t, func() bool {
+			_, metrics := framework.Get(t, fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports[name].Metrics))
+			return strings.Contains(metrics, "holdfast_bus_connected 1")
+		}, timeout, tick, name)
+	}
+}
+
+// probe sends an HTTP request on a new connection, and returns nil if there is any response. It reads
+// before it reports a failed write, because TLS 1.3 refuses a client only after its handshake.
+func probe(t *testing.T, url string, config *tls.Config) error {
+	t.Helper()
+	config = config.Clone()
+	if len(config.Certificates) > 0 { // present it even if the server does not list its CA
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &config.Certificates[0], nil }
+	}
+	conn, err := (&tls.Dialer{Config: config}).DialContext(bounded(t), "tcp", framework.HostPort(t, url))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	require.NoError(t, conn.SetDeadline(time.Now().Add(timeout)))
+	_, _ = io.WriteString(conn, "GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	_, err = conn.Read(make([]byte, 1))
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -135,13 +136,16 @@ func (c Config) nats() Process {
 	dir := filepath.Join(c.Data, "nats")
 	conf := filepath.Join(dir, "nats.conf")
 	metrics := "http://" + c.addr(c.Ports["nats"].Metrics)
+	text := fmt.Sprintf("server_name: nats\nlisten: %q\nhttp: %q\nno_fast_producer_stall: true\nwrite_deadline: \"10s\"\n",
+		c.addr(c.Ports["nats"].Client), c.addr(c.Ports["nats"].Metrics))
+	if c.TLS != nil {
+		text += fmt.Sprintf("tls {cert_file: %q, key_file: %q, ca_file: %q, verify: true}\n", c.TLS.PeerCertFile, c.TLS.PeerKeyFile, c.TLS.PeerCAFile)
+	}
 	return Process{
 		Name: "nats", Path: filepath.Join(c.Bin, "nats-server"),
 		Args: append([]string{"--config", conf}, c.Extra["nats"]...),
 		Dir:  dir, Metrics: metrics + "/varz", Ready: metrics + "/healthz",
-		Files: map[string]string{conf: fmt.Sprintf(
-			"server_name: nats\nlisten: %q\nhttp: %q\nno_fast_producer_stall: true\nwrite_deadline: \"10s\"\n",
-			c.addr(c.Ports["nats"].Client), c.addr(c.Ports["nats"].Metrics))},
+		Files: map[string]string{conf: text},
 	}
 }
 
@@ -185,6 +189,9 @@ func (c Config) service(name, program, dir string, args ...string) Process {
 	args = append(args, "--listen-metrics-urls", metrics)
 	if c.TLS != nil {
 		args = append(args, c.TLS.Flags()...)
+		if slices.Contains(args, "--nats-url") {
+			args = append(args, "--nats-ca-file", c.TLS.PeerCAFile, "--nats-cert-file", c.TLS.PeerCertFile, "--nats-key-file", c.TLS.PeerKeyFile)
+		}
 	}
 	if c.OTLPEndpoint != "" {
 		args = append(args, "--otlp-endpoint", c.OTLPEndpoint)
