@@ -21,6 +21,8 @@ type TLS struct {
 	MinVersion, MaxVersion uint16
 	// SelfSignedYears is the validity of the certificates that auto-TLS generates. 0 means 1.
 	SelfSignedYears uint
+	// PeerServerName, if set, is verified in the certificate of a dialed peer instead of its host.
+	PeerServerName string
 }
 
 // TLSRole holds the settings that etcd has once for clients and once for peers.
@@ -78,6 +80,8 @@ func (t *TLS) declarePeer(f *pflag.FlagSet) {
 	f.Var((*list)(&r.AllowedHostnames), "peer-cert-allowed-hostname", "Accept only peer certificates that are valid for one of these host names.")
 	f.BoolVar(&r.SkipSANVerification, "peer-skip-client-san-verification", false,
 		"On https peer URLs, accept a certificate that does not name the caller's address.")
+	f.StringVar(&t.PeerServerName, "peer-server-name", "",
+		"Name that the certificate of every dialed member or service must have. Defaults to the host of its URL.")
 }
 
 // Check performs etcd's checks across the TLS flags. It reads no file. The error is of kind

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 
@@ -49,13 +50,14 @@ func (l *tlsListener) Unwrap() net.Listener { return l.Listener }
 type dialer struct {
 	store      *certs.Store
 	revocation *revocation // may be nil
+	serverName string      // if set, it replaces the dialed host
 }
 
 // client implements grpcclient.Config.TLS.
 func (d *dialer) client(raw net.Conn, serverName string) *tls.Conn {
 	conn, verified := d.revocation.watch(raw)
 	config := d.store.ClientConfig()
-	config.ServerName, config.NextProtos = serverName, []string{"h2"}
+	config.ServerName, config.NextProtos = cmp.Or(d.serverName, serverName), []string{"h2"}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		if err := d.store.Verify(state); err != nil {
 			return err

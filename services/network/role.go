@@ -93,7 +93,7 @@ func (r *role) newDialer() (*dialer, error) {
 	if !r.settings.AutoTLS {
 		r.store = store
 	}
-	return &dialer{store: store, revocation: r.revocation(store)}, nil
+	return &dialer{store: store, revocation: r.revocation(store), serverName: r.common.PeerServerName}, nil
 }
 
 // secure adds TLS to the listener of url, which is one of urls.
