@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/network"
 )
 
 // processBus is the bus of a standalone process. It is in memory, or an embedded NATS server if
@@ -27,12 +28,12 @@ type processBus struct {
 }
 
 // newProcessBus starts the bus. Without --bus-listen, the bus is in memory and opens no port.
-func newProcessBus(s busSettings, logger *slog.Logger) (*processBus, error) {
+func newProcessBus(s busSettings, n *network.Network, logger *slog.Logger) (*processBus, error) {
 	if s.listen == "" {
 		return &processBus{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
 	}
 	password := rand.Text()
-	options, err := serverOptions(s, password, logger)
+	options, err := serverOptions(s, n, password, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +52,7 @@ func newProcessBus(s busSettings, logger *slog.Logger) (*processBus, error) {
 }
 
 // serverOptions returns the options of a server on which only the holder of password can publish.
-func serverOptions(s busSettings, password string, logger *slog.Logger) (*server.Options, error) {
+func serverOptions(s busSettings, n *network.Network, password string, logger *slog.Logger) (*server.Options, error) {
 	host, portText, err := net.SplitHostPort(s.listen)
 	port, portErr := strconv.Atoi(portText)
 	if err = errors.Join(err, portErr); err != nil {
@@ -73,7 +74,7 @@ func serverOptions(s busSettings, password string, logger *slog.Logger) (*server
 		NoFastProducerStall: true,
 	}
 	if s.certFile != "" {
-		store, err := certs.Load(certs.Config{CertFile: s.certFile, KeyFile: s.keyFile, CAFile: s.caFile, RequireClientCert: s.caFile != ""}, logger)
+		store, err := n.LoadTLS("bus", certs.Config{CertFile: s.certFile, KeyFile: s.keyFile, CAFile: s.caFile, RequireClientCert: s.caFile != ""})
 		if err != nil {
 			return nil, err
 		}

@@ -72,6 +72,13 @@ func (s *stores) close() {
 	}
 }
 
+// LoadTLS loads credentials for connections that are made outside the Network, such as those of NATS.
+// It polls their files and reports their expiry under the given role. The error is of kind
+// failure.Config.
+func (n *Network) LoadTLS(role string, config certs.Config) (*certs.Store, error) {
+	return n.stores.load(role, config)
+}
+
 // Collector returns the metric with the expiry time of each certificate file in use.
 func (n *Network) Collector() prometheus.Collector {
 	return expiryCollector{n.stores, prometheus.NewDesc("holdfast_tls_certificate_expiry_timestamp_seconds",

@@ -32,7 +32,7 @@ func (p *Process) Bus() (bus.Bus, error) {
 		config.CredsFile, config.NKeyFile = files.Creds, files.NKey
 		if files.CA != "" || files.Cert != "" || files.Key != "" {
 			var err error
-			config.TLS, err = certs.Load(certs.Config{CAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key}, p.Logger)
+			config.TLS, err = p.Network.LoadTLS("nats", certs.Config{CAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key})
 			if err != nil {
 				return nil, err
 			}

@@ -155,4 +155,6 @@ func TestServicesWithShippedPermissions(t *testing.T) {
 		require.Contains(t, connections, fmt.Sprintf(`"name": %q`, name))
 	}
 	require.NotContains(t, c.Output(t), "Violation")
+	_, metrics := framework.Get(t, fmt.Sprintf("http://%s:%d/metrics", host, c.Ports["hub1"].Metrics))
+	require.Contains(t, metrics, fmt.Sprintf(`certificate_expiry_timestamp_seconds{file=%q,role="nats"}`, dir.files("watch-hub").CertFile))
 }
