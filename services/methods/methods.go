@@ -29,7 +29,23 @@ type Method struct {
 	// LongRunning is set if the work can grow with the database, so a server's request timeout does not
 	// apply to it.
 	LongRunning bool
+	// Access says who may call the method while auth is enabled.
+	Access Access
 }
+
+// Access is a class of callers.
+type Access uint8
+
+const (
+	// RootOnly admits users with the root role. It is the default, so a new method starts closed.
+	RootOnly Access = iota
+	// ByRequest admits users whose permissions cover the request, such as the keys in it.
+	ByRequest
+	// AnyUser admits every caller with a valid token or certificate.
+	AnyUser
+	// Public admits anonymous callers too.
+	Public
+)
 
 // FullName returns the name that gRPC uses, such as "/etcdserverpb.KV/Put", or "" for an internal call.
 func (m Method) FullName() string {

@@ -60,7 +60,29 @@ const (
 	Method_METHOD_RANGE_STREAM Method = 24
 	// Validates a request without executing it, on any node, when there is no leader. The
 	// response is an Answer with the validation error, if any.
-	Method_METHOD_CHECK Method = 25
+	Method_METHOD_CHECK                  Method = 25
+	Method_METHOD_AUTH_ENABLE            Method = 26
+	Method_METHOD_AUTH_DISABLE           Method = 27
+	Method_METHOD_AUTH_STATUS            Method = 28
+	Method_METHOD_AUTHENTICATE           Method = 29
+	Method_METHOD_USER_ADD               Method = 30
+	Method_METHOD_USER_GET               Method = 31
+	Method_METHOD_USER_LIST              Method = 32
+	Method_METHOD_USER_DELETE            Method = 33
+	Method_METHOD_USER_CHANGE_PASSWORD   Method = 34
+	Method_METHOD_USER_GRANT_ROLE        Method = 35
+	Method_METHOD_USER_REVOKE_ROLE       Method = 36
+	Method_METHOD_ROLE_ADD               Method = 37
+	Method_METHOD_ROLE_GET               Method = 38
+	Method_METHOD_ROLE_LIST              Method = 39
+	Method_METHOD_ROLE_DELETE            Method = 40
+	Method_METHOD_ROLE_GRANT_PERMISSION  Method = 41
+	Method_METHOD_ROLE_REVOKE_PERMISSION Method = 42
+	// Checks the caller's right to make a request, without executing it. The response is an
+	// Authorization. Without a checked method it returns what the caller may read.
+	Method_METHOD_AUTHORIZE Method = 43
+	// From a member to the leader. The request is holdfast.journal.v1.ExtendTokens.
+	Method_METHOD_EXTEND_TOKENS Method = 44
 )
 
 // Enum value maps for Method.
@@ -92,34 +114,72 @@ var (
 		23: "METHOD_SNAPSHOT",
 		24: "METHOD_RANGE_STREAM",
 		25: "METHOD_CHECK",
+		26: "METHOD_AUTH_ENABLE",
+		27: "METHOD_AUTH_DISABLE",
+		28: "METHOD_AUTH_STATUS",
+		29: "METHOD_AUTHENTICATE",
+		30: "METHOD_USER_ADD",
+		31: "METHOD_USER_GET",
+		32: "METHOD_USER_LIST",
+		33: "METHOD_USER_DELETE",
+		34: "METHOD_USER_CHANGE_PASSWORD",
+		35: "METHOD_USER_GRANT_ROLE",
+		36: "METHOD_USER_REVOKE_ROLE",
+		37: "METHOD_ROLE_ADD",
+		38: "METHOD_ROLE_GET",
+		39: "METHOD_ROLE_LIST",
+		40: "METHOD_ROLE_DELETE",
+		41: "METHOD_ROLE_GRANT_PERMISSION",
+		42: "METHOD_ROLE_REVOKE_PERMISSION",
+		43: "METHOD_AUTHORIZE",
+		44: "METHOD_EXTEND_TOKENS",
 	}
 	Method_value = map[string]int32{
-		"METHOD_UNSPECIFIED":        0,
-		"METHOD_RANGE":              1,
-		"METHOD_PUT":                2,
-		"METHOD_DELETE_RANGE":       3,
-		"METHOD_TXN":                4,
-		"METHOD_COMPACT":            5,
-		"METHOD_LEASE_GRANT":        6,
-		"METHOD_LEASE_REVOKE":       7,
-		"METHOD_LEASE_TIME_TO_LIVE": 8,
-		"METHOD_LEASE_LEASES":       9,
-		"METHOD_MEMBER_LIST":        10,
-		"METHOD_MEMBER_ADD":         11,
-		"METHOD_MEMBER_REMOVE":      12,
-		"METHOD_MEMBER_UPDATE":      13,
-		"METHOD_MEMBER_PROMOTE":     14,
-		"METHOD_STATUS":             15,
-		"METHOD_ALARM":              16,
-		"METHOD_HASH_KV":            17,
-		"METHOD_HASH":               18,
-		"METHOD_DEFRAGMENT":         19,
-		"METHOD_MOVE_LEADER":        20,
-		"METHOD_DOWNGRADE":          21,
-		"METHOD_FENCE":              22,
-		"METHOD_SNAPSHOT":           23,
-		"METHOD_RANGE_STREAM":       24,
-		"METHOD_CHECK":              25,
+		"METHOD_UNSPECIFIED":            0,
+		"METHOD_RANGE":                  1,
+		"METHOD_PUT":                    2,
+		"METHOD_DELETE_RANGE":           3,
+		"METHOD_TXN":                    4,
+		"METHOD_COMPACT":                5,
+		"METHOD_LEASE_GRANT":            6,
+		"METHOD_LEASE_REVOKE":           7,
+		"METHOD_LEASE_TIME_TO_LIVE":     8,
+		"METHOD_LEASE_LEASES":           9,
+		"METHOD_MEMBER_LIST":            10,
+		"METHOD_MEMBER_ADD":             11,
+		"METHOD_MEMBER_REMOVE":          12,
+		"METHOD_MEMBER_UPDATE":          13,
+		"METHOD_MEMBER_PROMOTE":         14,
+		"METHOD_STATUS":                 15,
+		"METHOD_ALARM":                  16,
+		"METHOD_HASH_KV":                17,
+		"METHOD_HASH":                   18,
+		"METHOD_DEFRAGMENT":             19,
+		"METHOD_MOVE_LEADER":            20,
+		"METHOD_DOWNGRADE":              21,
+		"METHOD_FENCE":                  22,
+		"METHOD_SNAPSHOT":               23,
+		"METHOD_RANGE_STREAM":           24,
+		"METHOD_CHECK":                  25,
+		"METHOD_AUTH_ENABLE":            26,
+		"METHOD_AUTH_DISABLE":           27,
+		"METHOD_AUTH_STATUS":            28,
+		"METHOD_AUTHENTICATE":           29,
+		"METHOD_USER_ADD":               30,
+		"METHOD_USER_GET":               31,
+		"METHOD_USER_LIST":              32,
+		"METHOD_USER_DELETE":            33,
+		"METHOD_USER_CHANGE_PASSWORD":   34,
+		"METHOD_USER_GRANT_ROLE":        35,
+		"METHOD_USER_REVOKE_ROLE":       36,
+		"METHOD_ROLE_ADD":               37,
+		"METHOD_ROLE_GET":               38,
+		"METHOD_ROLE_LIST":              39,
+		"METHOD_ROLE_DELETE":            40,
+		"METHOD_ROLE_GRANT_PERMISSION":  41,
+		"METHOD_ROLE_REVOKE_PERMISSION": 42,
+		"METHOD_AUTHORIZE":              43,
+		"METHOD_EXTEND_TOKENS":          44,
 	}
 )
 
@@ -416,12 +476,16 @@ type Call struct {
 	MinRevision int64 `protobuf:"varint,6,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// Fail at once with "no leader" if the node knows no leader.
 	RequireLeader bool `protobuf:"varint,7,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
-	// With METHOD_CHECK: the method of the request to validate.
+	// With METHOD_CHECK and METHOD_AUTHORIZE: the method of the request.
 	Checked Method `protobuf:"varint,8,opt,name=checked,proto3,enum=holdfast.consensus.v1.Method" json:"checked,omitempty"`
-	// With METHOD_FENCE and METHOD_LEASE_LEASES: answer from this member's state, without a read index. Older nodes ignore it.
-	Local         bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// With METHOD_FENCE, METHOD_LEASE_LEASES and METHOD_AUTHORIZE: answer from this member's state, without a read index. Older nodes ignore it.
+	Local bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
+	// Who makes the call; unset for an anonymous client.
+	Credentials *Credentials `protobuf:"bytes,10,opt,name=credentials,proto3" json:"credentials,omitempty"`
+	// Highest auth version that the caller has seen. A member below it catches up before it answers.
+	MinAuthVersion uint64 `protobuf:"varint,11,opt,name=min_auth_version,json=minAuthVersion,proto3" json:"min_auth_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -517,6 +581,202 @@ func (x *Call) GetLocal() bool {
 	return false
 }
 
+func (x *Call) GetCredentials() *Credentials {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
+func (x *Call) GetMinAuthVersion() uint64 {
+	if x != nil {
+		return x.MinAuthVersion
+	}
+	return 0
+}
+
+// Credentials identify the caller. The first field that is set decides.
+type Credentials struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The call is Holdfast's own, such as a health check, and needs no permission.
+	Internal bool `protobuf:"varint,1,opt,name=internal,proto3" json:"internal,omitempty"`
+	// From an earlier Authorization.
+	Session *Session `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	// The client's token, not yet verified.
+	Token []byte `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	// Common name of the client's certificate, which the sender has verified.
+	CommonName    []byte `protobuf:"bytes,4,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Credentials) Reset() {
+	*x = Credentials{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Credentials) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Credentials) ProtoMessage() {}
+
+func (x *Credentials) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Credentials.ProtoReflect.Descriptor instead.
+func (*Credentials) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Credentials) GetInternal() bool {
+	if x != nil {
+		return x.Internal
+	}
+	return false
+}
+
+func (x *Credentials) GetSession() *Session {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *Credentials) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *Credentials) GetCommonName() []byte {
+	if x != nil {
+		return x.CommonName
+	}
+	return nil
+}
+
+// Session stands for a token that was valid, for as long as the user and the password stay the same.
+type Session struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	User  string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// An auth revision at which the user had that password.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Session) Reset() {
+	*x = Session{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Session) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Session) ProtoMessage() {}
+
+func (x *Session) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Session.ProtoReflect.Descriptor instead.
+func (*Session) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Session) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Session) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// Authorization is the response to METHOD_AUTHORIZE.
+type Authorization struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Replaces the call's credentials in later calls of the same stream; unset if auth is off.
+	Credentials *Credentials `protobuf:"bytes,1,opt,name=credentials,proto3" json:"credentials,omitempty"`
+	// If no method was checked: the keys that the caller may read.
+	Readable      []*KeyRange `protobuf:"bytes,2,rep,name=readable,proto3" json:"readable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Authorization) Reset() {
+	*x = Authorization{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Authorization) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Authorization) ProtoMessage() {}
+
+func (x *Authorization) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Authorization.ProtoReflect.Descriptor instead.
+func (*Authorization) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Authorization) GetCredentials() *Credentials {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
+func (x *Authorization) GetReadable() []*KeyRange {
+	if x != nil {
+		return x.Readable
+	}
+	return nil
+}
+
 // LeaseRevoke is etcdserverpb.LeaseRevokeRequest with one more field.
 type LeaseRevoke struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -530,7 +790,7 @@ type LeaseRevoke struct {
 
 func (x *LeaseRevoke) Reset() {
 	*x = LeaseRevoke{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[3]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +802,7 @@ func (x *LeaseRevoke) String() string {
 func (*LeaseRevoke) ProtoMessage() {}
 
 func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[3]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +815,7 @@ func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRevoke.ProtoReflect.Descriptor instead.
 func (*LeaseRevoke) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LeaseRevoke) GetId() int64 {
@@ -584,7 +844,7 @@ type AnswerBatch struct {
 
 func (x *AnswerBatch) Reset() {
 	*x = AnswerBatch{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[4]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +856,7 @@ func (x *AnswerBatch) String() string {
 func (*AnswerBatch) ProtoMessage() {}
 
 func (x *AnswerBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[4]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +869,7 @@ func (x *AnswerBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerBatch.ProtoReflect.Descriptor instead.
 func (*AnswerBatch) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AnswerBatch) GetHello() *Hello {
@@ -649,14 +909,17 @@ type Answer struct {
 	// Revision in the response's header; 0 on error.
 	Revision int64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	// For a successful revoke: a lease view epoch at or after the one in which it was applied.
-	LeaseEpoch    uint64 `protobuf:"varint,8,opt,name=lease_epoch,json=leaseEpoch,proto3" json:"lease_epoch,omitempty"`
+	LeaseEpoch uint64 `protobuf:"varint,8,opt,name=lease_epoch,json=leaseEpoch,proto3" json:"lease_epoch,omitempty"`
+	// The member's auth version, in answers to reads and to changes of the auth state: twice the auth
+	// revision, plus 1 while auth is enabled. It never decreases.
+	AuthVersion   uint64 `protobuf:"varint,9,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[5]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +931,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[5]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +944,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Answer) GetId() uint64 {
@@ -740,6 +1003,13 @@ func (x *Answer) GetLeaseEpoch() uint64 {
 	return 0
 }
 
+func (x *Answer) GetAuthVersion() uint64 {
+	if x != nil {
+		return x.AuthVersion
+	}
+	return 0
+}
+
 type StreamCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Expected cluster ID; 0 accepts any. On a mismatch the stream ends with
@@ -753,7 +1023,7 @@ type StreamCall struct {
 
 func (x *StreamCall) Reset() {
 	*x = StreamCall{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[6]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +1035,7 @@ func (x *StreamCall) String() string {
 func (*StreamCall) ProtoMessage() {}
 
 func (x *StreamCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[6]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +1048,7 @@ func (x *StreamCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamCall.ProtoReflect.Descriptor instead.
 func (*StreamCall) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StreamCall) GetClusterId() uint64 {
@@ -807,7 +1077,7 @@ type StreamPart struct {
 
 func (x *StreamPart) Reset() {
 	*x = StreamPart{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[7]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +1089,7 @@ func (x *StreamPart) String() string {
 func (*StreamPart) ProtoMessage() {}
 
 func (x *StreamPart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[7]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +1102,7 @@ func (x *StreamPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamPart.ProtoReflect.Descriptor instead.
 func (*StreamPart) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StreamPart) GetResponse() []byte {
@@ -857,7 +1127,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[8]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +1139,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[8]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +1152,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{11}
 }
 
 type FenceResponse struct {
@@ -898,7 +1168,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +1180,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +1193,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FenceResponse) GetClusterId() uint64 {
@@ -977,14 +1247,17 @@ type Announcement struct {
 	// The member in whose process a proxy runs; 0 in the split system.
 	MemberId uint64 `protobuf:"varint,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Unset until the service has checked itself. Nodes omit it from Topology, where it would cause a broadcast for each change.
-	Health        *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
+	Health *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
+	// Set by a proxy that checks permissions for watches and keepalives. While auth is enabled, nodes
+	// refuse other proxies.
+	EnforcesAuth  bool `protobuf:"varint,15,opt,name=enforces_auth,json=enforcesAuth,proto3" json:"enforces_auth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1269,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1282,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Announcement) GetKind() ServiceKind {
@@ -1068,6 +1341,13 @@ func (x *Announcement) GetHealth() *ServiceHealth {
 	return nil
 }
 
+func (x *Announcement) GetEnforcesAuth() bool {
+	if x != nil {
+		return x.EnforcesAuth
+	}
+	return false
+}
+
 // ServiceHealth is the result of a service's check of itself.
 type ServiceHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1081,7 +1361,7 @@ type ServiceHealth struct {
 
 func (x *ServiceHealth) Reset() {
 	*x = ServiceHealth{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1373,7 @@ func (x *ServiceHealth) String() string {
 func (*ServiceHealth) ProtoMessage() {}
 
 func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1386,7 @@ func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceHealth.ProtoReflect.Descriptor instead.
 func (*ServiceHealth) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ServiceHealth) GetProblem() string {
@@ -1140,14 +1420,16 @@ type Topology struct {
 	// The node's CPUs are saturated. Prefer another node for work that any node can do.
 	Busy bool `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"`
 	// The node's database is damaged or its disk is low on space. It refuses reads while another member leads.
-	Unhealthy     bool `protobuf:"varint,10,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	Unhealthy bool `protobuf:"varint,10,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	// As in Answer.
+	AuthVersion   uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1441,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1454,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Topology) GetClusterId() uint64 {
@@ -1245,6 +1527,13 @@ func (x *Topology) GetUnhealthy() bool {
 	return false
 }
 
+func (x *Topology) GetAuthVersion() uint64 {
+	if x != nil {
+		return x.AuthVersion
+	}
+	return 0
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1258,7 +1547,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1270,7 +1559,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1283,7 +1572,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetId() uint64 {
@@ -1329,7 +1618,7 @@ type SetMemberResponse struct {
 
 func (x *SetMemberResponse) Reset() {
 	*x = SetMemberResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1630,7 @@ func (x *SetMemberResponse) String() string {
 func (*SetMemberResponse) ProtoMessage() {}
 
 func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1643,7 @@ func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberResponse.ProtoReflect.Descriptor instead.
 func (*SetMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
 }
 
 type FeedRequest struct {
@@ -1371,7 +1660,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1672,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1685,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FeedRequest) GetName() string {
@@ -1429,7 +1718,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1730,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1743,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HistoryRequest) GetAfterRevision() int64 {
@@ -1496,7 +1785,7 @@ type KeyRange struct {
 
 func (x *KeyRange) Reset() {
 	*x = KeyRange{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1797,7 @@ func (x *KeyRange) String() string {
 func (*KeyRange) ProtoMessage() {}
 
 func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1810,7 @@ func (x *KeyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
 func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KeyRange) GetKey() []byte {
@@ -1547,7 +1836,7 @@ type PreviousValuesRequest struct {
 
 func (x *PreviousValuesRequest) Reset() {
 	*x = PreviousValuesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1848,7 @@ func (x *PreviousValuesRequest) String() string {
 func (*PreviousValuesRequest) ProtoMessage() {}
 
 func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1861,7 @@ func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesRequest.ProtoReflect.Descriptor instead.
 func (*PreviousValuesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PreviousValuesRequest) GetKeys() []*KeyAt {
@@ -1592,7 +1881,7 @@ type KeyAt struct {
 
 func (x *KeyAt) Reset() {
 	*x = KeyAt{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1893,7 @@ func (x *KeyAt) String() string {
 func (*KeyAt) ProtoMessage() {}
 
 func (x *KeyAt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1906,7 @@ func (x *KeyAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyAt.ProtoReflect.Descriptor instead.
 func (*KeyAt) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KeyAt) GetKey() []byte {
@@ -1645,7 +1934,7 @@ type PreviousValuesResponse struct {
 
 func (x *PreviousValuesResponse) Reset() {
 	*x = PreviousValuesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1946,7 @@ func (x *PreviousValuesResponse) String() string {
 func (*PreviousValuesResponse) ProtoMessage() {}
 
 func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1959,7 @@ func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesResponse.ProtoReflect.Descriptor instead.
 func (*PreviousValuesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PreviousValuesResponse) GetKvs() [][]byte {
@@ -1696,7 +1985,7 @@ type LeaseTableRequest struct {
 
 func (x *LeaseTableRequest) Reset() {
 	*x = LeaseTableRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1997,7 @@ func (x *LeaseTableRequest) String() string {
 func (*LeaseTableRequest) ProtoMessage() {}
 
 func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +2010,7 @@ func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableRequest.ProtoReflect.Descriptor instead.
 func (*LeaseTableRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeaseTableRequest) GetAfterId() int64 {
@@ -1766,7 +2055,7 @@ type LeaseTableResponse struct {
 
 func (x *LeaseTableResponse) Reset() {
 	*x = LeaseTableResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +2067,7 @@ func (x *LeaseTableResponse) String() string {
 func (*LeaseTableResponse) ProtoMessage() {}
 
 func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +2080,7 @@ func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableResponse.ProtoReflect.Descriptor instead.
 func (*LeaseTableResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LeaseTableResponse) GetSequence() uint64 {
@@ -1847,7 +2136,7 @@ type LeaseEntry struct {
 
 func (x *LeaseEntry) Reset() {
 	*x = LeaseEntry{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2148,7 @@ func (x *LeaseEntry) String() string {
 func (*LeaseEntry) ProtoMessage() {}
 
 func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2161,7 @@ func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseEntry.ProtoReflect.Descriptor instead.
 func (*LeaseEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LeaseEntry) GetId() int64 {
@@ -1921,7 +2210,7 @@ type LeaseHeartbeatRequest struct {
 
 func (x *LeaseHeartbeatRequest) Reset() {
 	*x = LeaseHeartbeatRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2222,7 @@ func (x *LeaseHeartbeatRequest) String() string {
 func (*LeaseHeartbeatRequest) ProtoMessage() {}
 
 func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2235,7 @@ func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LeaseHeartbeatRequest) GetInstance() *v1.Instance {
@@ -1975,7 +2264,7 @@ type LeaseHeartbeatResponse struct {
 
 func (x *LeaseHeartbeatResponse) Reset() {
 	*x = LeaseHeartbeatResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2276,7 @@ func (x *LeaseHeartbeatResponse) String() string {
 func (*LeaseHeartbeatResponse) ProtoMessage() {}
 
 func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2289,7 @@ func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LeaseHeartbeatResponse) GetSequence() uint64 {
@@ -2040,7 +2329,7 @@ type ExpireLeasesRequest struct {
 
 func (x *ExpireLeasesRequest) Reset() {
 	*x = ExpireLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2341,7 @@ func (x *ExpireLeasesRequest) String() string {
 func (*ExpireLeasesRequest) ProtoMessage() {}
 
 func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2354,7 @@ func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExpireLeasesRequest) GetIds() []int64 {
@@ -2114,7 +2403,7 @@ type ExpireLeasesResponse struct {
 
 func (x *ExpireLeasesResponse) Reset() {
 	*x = ExpireLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2415,7 @@ func (x *ExpireLeasesResponse) String() string {
 func (*ExpireLeasesResponse) ProtoMessage() {}
 
 func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2428,7 @@ func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ExpireLeasesResponse) GetSequence() uint64 {
@@ -2172,7 +2461,7 @@ type CheckpointLeasesRequest struct {
 
 func (x *CheckpointLeasesRequest) Reset() {
 	*x = CheckpointLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2473,7 @@ func (x *CheckpointLeasesRequest) String() string {
 func (*CheckpointLeasesRequest) ProtoMessage() {}
 
 func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2486,7 @@ func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesRequest.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointLeasesRequest) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -2244,7 +2533,7 @@ type CheckpointLeasesResponse struct {
 
 func (x *CheckpointLeasesResponse) Reset() {
 	*x = CheckpointLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2545,7 @@ func (x *CheckpointLeasesResponse) String() string {
 func (*CheckpointLeasesResponse) ProtoMessage() {}
 
 func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2558,7 @@ func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesResponse.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckpointLeasesResponse) GetSequence() uint64 {
@@ -2288,7 +2577,7 @@ type ReadLeasesRequest struct {
 
 func (x *ReadLeasesRequest) Reset() {
 	*x = ReadLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2589,7 @@ func (x *ReadLeasesRequest) String() string {
 func (*ReadLeasesRequest) ProtoMessage() {}
 
 func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2602,7 @@ func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ReadLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReadLeasesRequest) GetIds() []int64 {
@@ -2334,7 +2623,7 @@ type ReadLeasesResponse struct {
 
 func (x *ReadLeasesResponse) Reset() {
 	*x = ReadLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2346,7 +2635,7 @@ func (x *ReadLeasesResponse) String() string {
 func (*ReadLeasesResponse) ProtoMessage() {}
 
 func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2359,7 +2648,7 @@ func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ReadLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReadLeasesResponse) GetSequence() uint64 {
@@ -2391,7 +2680,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
-	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xc2\x02\n" +
+	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xb2\x03\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -2402,14 +2691,29 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\fmin_revision\x18\x06 \x01(\x03R\vminRevision\x12%\n" +
 	"\x0erequire_leader\x18\a \x01(\bR\rrequireLeader\x127\n" +
 	"\achecked\x18\b \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\achecked\x12\x14\n" +
-	"\x05local\x18\t \x01(\bR\x05local\"H\n" +
+	"\x05local\x18\t \x01(\bR\x05local\x12D\n" +
+	"\vcredentials\x18\n" +
+	" \x01(\v2\".holdfast.consensus.v1.CredentialsR\vcredentials\x12(\n" +
+	"\x10min_auth_version\x18\v \x01(\x04R\x0eminAuthVersion\"\x9a\x01\n" +
+	"\vCredentials\x12\x1a\n" +
+	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
+	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\fR\x05token\x12\x1f\n" +
+	"\vcommon_name\x18\x04 \x01(\fR\n" +
+	"commonName\"9\n" +
+	"\aSession\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x92\x01\n" +
+	"\rAuthorization\x12D\n" +
+	"\vcredentials\x18\x01 \x01(\v2\".holdfast.consensus.v1.CredentialsR\vcredentials\x12;\n" +
+	"\breadable\x18\x02 \x03(\v2\x1f.holdfast.consensus.v1.KeyRangeR\breadable\"H\n" +
 	"\vLeaseRevoke\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12)\n" +
 	"\x10granted_sequence\x18d \x01(\x04R\x0fgrantedSequence\"\x90\x01\n" +
 	"\vAnswerBatch\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x127\n" +
-	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xda\x01\n" +
+	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xfd\x01\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
@@ -2419,7 +2723,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x06leader\x18\x06 \x01(\x04R\x06leader\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x03R\brevision\x12\x1f\n" +
 	"\vlease_epoch\x18\b \x01(\x04R\n" +
-	"leaseEpoch\"\\\n" +
+	"leaseEpoch\x12!\n" +
+	"\fauth_version\x18\t \x01(\x04R\vauthVersion\"\\\n" +
 	"\n" +
 	"StreamCall\x12\x1d\n" +
 	"\n" +
@@ -2436,7 +2741,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x97\x02\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xbc\x02\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -2445,10 +2750,11 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bdraining\x18\x05 \x01(\bR\bdraining\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1b\n" +
 	"\tmember_id\x18\a \x01(\x04R\bmemberId\x12<\n" +
-	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\";\n" +
+	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\x12#\n" +
+	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\";\n" +
 	"\rServiceHealth\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
-	"\x03lag\x18\x02 \x01(\x04R\x03lag\"\xf3\x02\n" +
+	"\x03lag\x18\x02 \x01(\x04R\x03lag\"\x96\x03\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -2461,7 +2767,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0fmembers_version\x18\b \x01(\x04R\x0emembersVersion\x12\x12\n" +
 	"\x04busy\x18\t \x01(\bR\x04busy\x12\x1c\n" +
 	"\tunhealthy\x18\n" +
-	" \x01(\bR\tunhealthy\"\x84\x01\n" +
+	" \x01(\bR\tunhealthy\x12!\n" +
+	"\fauth_version\x18\v \x01(\x04R\vauthVersion\"\x84\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -2539,7 +2846,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\"E\n" +
 	"\x12ReadLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
-	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xc7\x04\n" +
+	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xa8\b\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMETHOD_RANGE\x10\x01\x12\x0e\n" +
@@ -2569,7 +2876,26 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\fMETHOD_FENCE\x10\x16\x12\x13\n" +
 	"\x0fMETHOD_SNAPSHOT\x10\x17\x12\x17\n" +
 	"\x13METHOD_RANGE_STREAM\x10\x18\x12\x10\n" +
-	"\fMETHOD_CHECK\x10\x19*\x7f\n" +
+	"\fMETHOD_CHECK\x10\x19\x12\x16\n" +
+	"\x12METHOD_AUTH_ENABLE\x10\x1a\x12\x17\n" +
+	"\x13METHOD_AUTH_DISABLE\x10\x1b\x12\x16\n" +
+	"\x12METHOD_AUTH_STATUS\x10\x1c\x12\x17\n" +
+	"\x13METHOD_AUTHENTICATE\x10\x1d\x12\x13\n" +
+	"\x0fMETHOD_USER_ADD\x10\x1e\x12\x13\n" +
+	"\x0fMETHOD_USER_GET\x10\x1f\x12\x14\n" +
+	"\x10METHOD_USER_LIST\x10 \x12\x16\n" +
+	"\x12METHOD_USER_DELETE\x10!\x12\x1f\n" +
+	"\x1bMETHOD_USER_CHANGE_PASSWORD\x10\"\x12\x1a\n" +
+	"\x16METHOD_USER_GRANT_ROLE\x10#\x12\x1b\n" +
+	"\x17METHOD_USER_REVOKE_ROLE\x10$\x12\x13\n" +
+	"\x0fMETHOD_ROLE_ADD\x10%\x12\x13\n" +
+	"\x0fMETHOD_ROLE_GET\x10&\x12\x14\n" +
+	"\x10METHOD_ROLE_LIST\x10'\x12\x16\n" +
+	"\x12METHOD_ROLE_DELETE\x10(\x12 \n" +
+	"\x1cMETHOD_ROLE_GRANT_PERMISSION\x10)\x12!\n" +
+	"\x1dMETHOD_ROLE_REVOKE_PERMISSION\x10*\x12\x14\n" +
+	"\x10METHOD_AUTHORIZE\x10+\x12\x18\n" +
+	"\x14METHOD_EXTEND_TOKENS\x10,*\x7f\n" +
 	"\vServiceKind\x12\x1c\n" +
 	"\x18SERVICE_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SERVICE_KIND_PROXY\x10\x01\x12\x1a\n" +
@@ -2610,7 +2936,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -2618,92 +2944,99 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*Hello)(nil),                    // 3: holdfast.consensus.v1.Hello
 	(*CallBatch)(nil),                // 4: holdfast.consensus.v1.CallBatch
 	(*Call)(nil),                     // 5: holdfast.consensus.v1.Call
-	(*LeaseRevoke)(nil),              // 6: holdfast.consensus.v1.LeaseRevoke
-	(*AnswerBatch)(nil),              // 7: holdfast.consensus.v1.AnswerBatch
-	(*Answer)(nil),                   // 8: holdfast.consensus.v1.Answer
-	(*StreamCall)(nil),               // 9: holdfast.consensus.v1.StreamCall
-	(*StreamPart)(nil),               // 10: holdfast.consensus.v1.StreamPart
-	(*FenceRequest)(nil),             // 11: holdfast.consensus.v1.FenceRequest
-	(*FenceResponse)(nil),            // 12: holdfast.consensus.v1.FenceResponse
-	(*Announcement)(nil),             // 13: holdfast.consensus.v1.Announcement
-	(*ServiceHealth)(nil),            // 14: holdfast.consensus.v1.ServiceHealth
-	(*Topology)(nil),                 // 15: holdfast.consensus.v1.Topology
-	(*Member)(nil),                   // 16: holdfast.consensus.v1.Member
-	(*SetMemberResponse)(nil),        // 17: holdfast.consensus.v1.SetMemberResponse
-	(*FeedRequest)(nil),              // 18: holdfast.consensus.v1.FeedRequest
-	(*HistoryRequest)(nil),           // 19: holdfast.consensus.v1.HistoryRequest
-	(*KeyRange)(nil),                 // 20: holdfast.consensus.v1.KeyRange
-	(*PreviousValuesRequest)(nil),    // 21: holdfast.consensus.v1.PreviousValuesRequest
-	(*KeyAt)(nil),                    // 22: holdfast.consensus.v1.KeyAt
-	(*PreviousValuesResponse)(nil),   // 23: holdfast.consensus.v1.PreviousValuesResponse
-	(*LeaseTableRequest)(nil),        // 24: holdfast.consensus.v1.LeaseTableRequest
-	(*LeaseTableResponse)(nil),       // 25: holdfast.consensus.v1.LeaseTableResponse
-	(*LeaseEntry)(nil),               // 26: holdfast.consensus.v1.LeaseEntry
-	(*LeaseHeartbeatRequest)(nil),    // 27: holdfast.consensus.v1.LeaseHeartbeatRequest
-	(*LeaseHeartbeatResponse)(nil),   // 28: holdfast.consensus.v1.LeaseHeartbeatResponse
-	(*ExpireLeasesRequest)(nil),      // 29: holdfast.consensus.v1.ExpireLeasesRequest
-	(*ExpireLeasesResponse)(nil),     // 30: holdfast.consensus.v1.ExpireLeasesResponse
-	(*CheckpointLeasesRequest)(nil),  // 31: holdfast.consensus.v1.CheckpointLeasesRequest
-	(*CheckpointLeasesResponse)(nil), // 32: holdfast.consensus.v1.CheckpointLeasesResponse
-	(*ReadLeasesRequest)(nil),        // 33: holdfast.consensus.v1.ReadLeasesRequest
-	(*ReadLeasesResponse)(nil),       // 34: holdfast.consensus.v1.ReadLeasesResponse
-	(*v1.View)(nil),                  // 35: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 36: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 37: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 38: holdfast.feed.v1.Message
+	(*Credentials)(nil),              // 6: holdfast.consensus.v1.Credentials
+	(*Session)(nil),                  // 7: holdfast.consensus.v1.Session
+	(*Authorization)(nil),            // 8: holdfast.consensus.v1.Authorization
+	(*LeaseRevoke)(nil),              // 9: holdfast.consensus.v1.LeaseRevoke
+	(*AnswerBatch)(nil),              // 10: holdfast.consensus.v1.AnswerBatch
+	(*Answer)(nil),                   // 11: holdfast.consensus.v1.Answer
+	(*StreamCall)(nil),               // 12: holdfast.consensus.v1.StreamCall
+	(*StreamPart)(nil),               // 13: holdfast.consensus.v1.StreamPart
+	(*FenceRequest)(nil),             // 14: holdfast.consensus.v1.FenceRequest
+	(*FenceResponse)(nil),            // 15: holdfast.consensus.v1.FenceResponse
+	(*Announcement)(nil),             // 16: holdfast.consensus.v1.Announcement
+	(*ServiceHealth)(nil),            // 17: holdfast.consensus.v1.ServiceHealth
+	(*Topology)(nil),                 // 18: holdfast.consensus.v1.Topology
+	(*Member)(nil),                   // 19: holdfast.consensus.v1.Member
+	(*SetMemberResponse)(nil),        // 20: holdfast.consensus.v1.SetMemberResponse
+	(*FeedRequest)(nil),              // 21: holdfast.consensus.v1.FeedRequest
+	(*HistoryRequest)(nil),           // 22: holdfast.consensus.v1.HistoryRequest
+	(*KeyRange)(nil),                 // 23: holdfast.consensus.v1.KeyRange
+	(*PreviousValuesRequest)(nil),    // 24: holdfast.consensus.v1.PreviousValuesRequest
+	(*KeyAt)(nil),                    // 25: holdfast.consensus.v1.KeyAt
+	(*PreviousValuesResponse)(nil),   // 26: holdfast.consensus.v1.PreviousValuesResponse
+	(*LeaseTableRequest)(nil),        // 27: holdfast.consensus.v1.LeaseTableRequest
+	(*LeaseTableResponse)(nil),       // 28: holdfast.consensus.v1.LeaseTableResponse
+	(*LeaseEntry)(nil),               // 29: holdfast.consensus.v1.LeaseEntry
+	(*LeaseHeartbeatRequest)(nil),    // 30: holdfast.consensus.v1.LeaseHeartbeatRequest
+	(*LeaseHeartbeatResponse)(nil),   // 31: holdfast.consensus.v1.LeaseHeartbeatResponse
+	(*ExpireLeasesRequest)(nil),      // 32: holdfast.consensus.v1.ExpireLeasesRequest
+	(*ExpireLeasesResponse)(nil),     // 33: holdfast.consensus.v1.ExpireLeasesResponse
+	(*CheckpointLeasesRequest)(nil),  // 34: holdfast.consensus.v1.CheckpointLeasesRequest
+	(*CheckpointLeasesResponse)(nil), // 35: holdfast.consensus.v1.CheckpointLeasesResponse
+	(*ReadLeasesRequest)(nil),        // 36: holdfast.consensus.v1.ReadLeasesRequest
+	(*ReadLeasesResponse)(nil),       // 37: holdfast.consensus.v1.ReadLeasesResponse
+	(*v1.View)(nil),                  // 38: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 39: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 40: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 41: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
 	5,  // 1: holdfast.consensus.v1.CallBatch.calls:type_name -> holdfast.consensus.v1.Call
 	0,  // 2: holdfast.consensus.v1.Call.method:type_name -> holdfast.consensus.v1.Method
 	0,  // 3: holdfast.consensus.v1.Call.checked:type_name -> holdfast.consensus.v1.Method
-	3,  // 4: holdfast.consensus.v1.AnswerBatch.hello:type_name -> holdfast.consensus.v1.Hello
-	8,  // 5: holdfast.consensus.v1.AnswerBatch.answers:type_name -> holdfast.consensus.v1.Answer
-	5,  // 6: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
-	1,  // 7: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
-	14, // 8: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
-	16, // 9: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	13, // 10: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	35, // 11: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	20, // 12: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	22, // 13: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	35, // 14: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	26, // 15: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	36, // 16: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	35, // 17: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
-	2,  // 18: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	37, // 19: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 20: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	9,  // 21: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	13, // 22: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	18, // 23: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	19, // 24: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	21, // 25: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	24, // 26: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	27, // 27: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	29, // 28: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	31, // 29: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	16, // 30: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	33, // 31: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 32: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	7,  // 33: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	10, // 34: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	15, // 35: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	38, // 36: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	38, // 37: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	23, // 38: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	25, // 39: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	28, // 40: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	30, // 41: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	32, // 42: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	17, // 43: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	34, // 44: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	8,  // 45: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	33, // [33:46] is the sub-list for method output_type
-	20, // [20:33] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	6,  // 4: holdfast.consensus.v1.Call.credentials:type_name -> holdfast.consensus.v1.Credentials
+	7,  // 5: holdfast.consensus.v1.Credentials.session:type_name -> holdfast.consensus.v1.Session
+	6,  // 6: holdfast.consensus.v1.Authorization.credentials:type_name -> holdfast.consensus.v1.Credentials
+	23, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
+	3,  // 8: holdfast.consensus.v1.AnswerBatch.hello:type_name -> holdfast.consensus.v1.Hello
+	11, // 9: holdfast.consensus.v1.AnswerBatch.answers:type_name -> holdfast.consensus.v1.Answer
+	5,  // 10: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
+	1,  // 11: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
+	17, // 12: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
+	19, // 13: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	16, // 14: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	38, // 15: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	23, // 16: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	25, // 17: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	38, // 18: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	29, // 19: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	39, // 20: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	38, // 21: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	2,  // 22: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	40, // 23: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 24: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	12, // 25: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	16, // 26: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	21, // 27: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	22, // 28: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	24, // 29: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	27, // 30: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	30, // 31: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	32, // 32: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	34, // 33: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	19, // 34: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	36, // 35: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 36: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 37: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	13, // 38: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	18, // 39: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	41, // 40: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	41, // 41: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	26, // 42: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	28, // 43: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	31, // 44: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	33, // 45: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	35, // 46: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	20, // 47: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	37, // 48: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 49: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	37, // [37:50] is the sub-list for method output_type
+	24, // [24:37] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -2711,16 +3044,16 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 	if File_holdfast_consensus_v1_consensus_proto != nil {
 		return
 	}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[15].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[22].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[23].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[18].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[25].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

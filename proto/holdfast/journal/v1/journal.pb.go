@@ -83,7 +83,10 @@ type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Proposal id: unique over all nodes and runs. Only the node that proposed it waits for the outcome.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Auth revision that was checked at the proposal; apply refuses an older one. 0 while auth is off.
+	// The caller, and the auth revision at which its credentials were checked. Apply checks the user's
+	// rights, and refuses the command if the password has changed since. Both are unset while auth is
+	// off, and for Holdfast's own commands.
+	User         string `protobuf:"bytes,16,opt,name=user,proto3" json:"user,omitempty"`
 	AuthRevision uint64 `protobuf:"varint,2,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
 	// Span context of a sampled proposal, so that any publishing node can link the change to
 	// the write; otherwise empty. It does not affect apply and is not stored in the database.
@@ -102,6 +105,9 @@ type Command struct {
 	//	*Command_Alarm
 	//	*Command_MemberAttributes
 	//	*Command_ClusterVersion
+	//	*Command_Auth
+	//	*Command_Login
+	//	*Command_ExtendTokens
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -142,6 +148,13 @@ func (x *Command) GetId() uint64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *Command) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 func (x *Command) GetAuthRevision() uint64 {
@@ -273,6 +286,33 @@ func (x *Command) GetClusterVersion() string {
 	return ""
 }
 
+func (x *Command) GetAuth() []byte {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Auth); ok {
+			return x.Auth
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetLogin() *Login {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Login); ok {
+			return x.Login
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExtendTokens() *ExtendTokens {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ExtendTokens); ok {
+			return x.ExtendTokens
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -330,6 +370,20 @@ type Command_ClusterVersion struct {
 	ClusterVersion string `protobuf:"bytes,14,opt,name=cluster_version,json=clusterVersion,proto3,oneof"`
 }
 
+type Command_Auth struct {
+	// Encoded etcdserverpb.InternalRaftRequest with one request of the Auth service. A password in
+	// it is hashed.
+	Auth []byte `protobuf:"bytes,17,opt,name=auth,proto3,oneof"`
+}
+
+type Command_Login struct {
+	Login *Login `protobuf:"bytes,18,opt,name=login,proto3,oneof"`
+}
+
+type Command_ExtendTokens struct {
+	ExtendTokens *ExtendTokens `protobuf:"bytes,19,opt,name=extend_tokens,json=extendTokens,proto3,oneof"`
+}
+
 func (*Command_Put) isCommand_Command() {}
 
 func (*Command_DeleteRange) isCommand_Command() {}
@@ -354,6 +408,129 @@ func (*Command_MemberAttributes) isCommand_Command() {}
 
 func (*Command_ClusterVersion) isCommand_Command() {}
 
+func (*Command_Auth) isCommand_Command() {}
+
+func (*Command_Login) isCommand_Command() {}
+
+func (*Command_ExtendTokens) isCommand_Command() {}
+
+// Login records a simple token for the command's user, and drops that user's expired tokens.
+type Login struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// SHA-256 of the token.
+	TokenHash []byte `protobuf:"bytes,1,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"`
+	// Unix times in milliseconds, by the proposer's clock.
+	NowMs         int64 `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	ExpiresMs     int64 `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Login) Reset() {
+	*x = Login{}
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Login) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Login) ProtoMessage() {}
+
+func (x *Login) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Login.ProtoReflect.Descriptor instead.
+func (*Login) Descriptor() ([]byte, []int) {
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Login) GetTokenHash() []byte {
+	if x != nil {
+		return x.TokenHash
+	}
+	return nil
+}
+
+func (x *Login) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+func (x *Login) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+// ExtendTokens postpones the expiry of simple tokens that are in use. Unknown tokens are skipped.
+type ExtendTokens struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	TokenHashes [][]byte               `protobuf:"bytes,1,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"`
+	// Unix time in milliseconds.
+	ExpiresMs     int64 `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendTokens) Reset() {
+	*x = ExtendTokens{}
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendTokens) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendTokens) ProtoMessage() {}
+
+func (x *ExtendTokens) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendTokens.ProtoReflect.Descriptor instead.
+func (*ExtendTokens) Descriptor() ([]byte, []int) {
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ExtendTokens) GetTokenHashes() [][]byte {
+	if x != nil {
+		return x.TokenHashes
+	}
+	return nil
+}
+
+func (x *ExtendTokens) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
 type LeaseExpire struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Ids         []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
@@ -369,7 +546,7 @@ type LeaseExpire struct {
 
 func (x *LeaseExpire) Reset() {
 	*x = LeaseExpire{}
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[2]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +558,7 @@ func (x *LeaseExpire) String() string {
 func (*LeaseExpire) ProtoMessage() {}
 
 func (x *LeaseExpire) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[2]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +571,7 @@ func (x *LeaseExpire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpire.ProtoReflect.Descriptor instead.
 func (*LeaseExpire) Descriptor() ([]byte, []int) {
-	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LeaseExpire) GetIds() []int64 {
@@ -448,7 +625,7 @@ type LeaseCheckpoints struct {
 
 func (x *LeaseCheckpoints) Reset() {
 	*x = LeaseCheckpoints{}
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[3]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +637,7 @@ func (x *LeaseCheckpoints) String() string {
 func (*LeaseCheckpoints) ProtoMessage() {}
 
 func (x *LeaseCheckpoints) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[3]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +650,7 @@ func (x *LeaseCheckpoints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoints.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoints) Descriptor() ([]byte, []int) {
-	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LeaseCheckpoints) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -525,7 +702,7 @@ type ViewChange struct {
 
 func (x *ViewChange) Reset() {
 	*x = ViewChange{}
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[4]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +714,7 @@ func (x *ViewChange) String() string {
 func (*ViewChange) ProtoMessage() {}
 
 func (x *ViewChange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[4]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +727,7 @@ func (x *ViewChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewChange.ProtoReflect.Descriptor instead.
 func (*ViewChange) Descriptor() ([]byte, []int) {
-	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ViewChange) GetFromEpoch() uint64 {
@@ -592,7 +769,7 @@ type MemberAttributes struct {
 
 func (x *MemberAttributes) Reset() {
 	*x = MemberAttributes{}
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[5]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +781,7 @@ func (x *MemberAttributes) String() string {
 func (*MemberAttributes) ProtoMessage() {}
 
 func (x *MemberAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[5]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +794,7 @@ func (x *MemberAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAttributes.ProtoReflect.Descriptor instead.
 func (*MemberAttributes) Descriptor() ([]byte, []int) {
-	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MemberAttributes) GetId() uint64 {
@@ -659,7 +836,7 @@ type MemberContext struct {
 
 func (x *MemberContext) Reset() {
 	*x = MemberContext{}
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[6]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +848,7 @@ func (x *MemberContext) String() string {
 func (*MemberContext) ProtoMessage() {}
 
 func (x *MemberContext) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[6]
+	mi := &file_holdfast_journal_v1_journal_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +861,7 @@ func (x *MemberContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberContext.ProtoReflect.Descriptor instead.
 func (*MemberContext) Descriptor() ([]byte, []int) {
-	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_journal_v1_journal_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MemberContext) GetVersion() uint32 {
@@ -750,9 +927,10 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"!holdfast/journal/v1/journal.proto\x12\x13holdfast.journal.v1\x1a\x1bholdfast/feed/v1/feed.proto\"[\n" +
 	"\x05Entry\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x128\n" +
-	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\x95\x05\n" +
+	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\xbd\x06\n" +
 	"\aCommand\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\x12#\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04user\x18\x10 \x01(\tR\x04user\x12#\n" +
 	"\rauth_revision\x18\x02 \x01(\x04R\fauthRevision\x12!\n" +
 	"\fspan_context\x18\x0f \x01(\fR\vspanContext\x12\x12\n" +
 	"\x03put\x18\x03 \x01(\fH\x00R\x03put\x12#\n" +
@@ -769,8 +947,21 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"viewChange\x12\x16\n" +
 	"\x05alarm\x18\f \x01(\fH\x00R\x05alarm\x12T\n" +
 	"\x11member_attributes\x18\r \x01(\v2%.holdfast.journal.v1.MemberAttributesH\x00R\x10memberAttributes\x12)\n" +
-	"\x0fcluster_version\x18\x0e \x01(\tH\x00R\x0eclusterVersionB\t\n" +
-	"\acommand\"\x96\x01\n" +
+	"\x0fcluster_version\x18\x0e \x01(\tH\x00R\x0eclusterVersion\x12\x14\n" +
+	"\x04auth\x18\x11 \x01(\fH\x00R\x04auth\x122\n" +
+	"\x05login\x18\x12 \x01(\v2\x1a.holdfast.journal.v1.LoginH\x00R\x05login\x12H\n" +
+	"\rextend_tokens\x18\x13 \x01(\v2!.holdfast.journal.v1.ExtendTokensH\x00R\fextendTokensB\t\n" +
+	"\acommand\"\\\n" +
+	"\x05Login\x12\x1d\n" +
+	"\n" +
+	"token_hash\x18\x01 \x01(\fR\ttokenHash\x12\x15\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x03 \x01(\x03R\texpiresMs\"P\n" +
+	"\fExtendTokens\x12!\n" +
+	"\ftoken_hashes\x18\x01 \x03(\fR\vtokenHashes\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\"\x96\x01\n" +
 	"\vLeaseExpire\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -818,33 +1009,37 @@ func file_holdfast_journal_v1_journal_proto_rawDescGZIP() []byte {
 	return file_holdfast_journal_v1_journal_proto_rawDescData
 }
 
-var file_holdfast_journal_v1_journal_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_holdfast_journal_v1_journal_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_holdfast_journal_v1_journal_proto_goTypes = []any{
 	(*Entry)(nil),              // 0: holdfast.journal.v1.Entry
 	(*Command)(nil),            // 1: holdfast.journal.v1.Command
-	(*LeaseExpire)(nil),        // 2: holdfast.journal.v1.LeaseExpire
-	(*LeaseCheckpoints)(nil),   // 3: holdfast.journal.v1.LeaseCheckpoints
-	(*ViewChange)(nil),         // 4: holdfast.journal.v1.ViewChange
-	(*MemberAttributes)(nil),   // 5: holdfast.journal.v1.MemberAttributes
-	(*MemberContext)(nil),      // 6: holdfast.journal.v1.MemberContext
-	(*v1.LeaseCheckpoint)(nil), // 7: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Instance)(nil),        // 8: holdfast.feed.v1.Instance
-	(*v1.Departed)(nil),        // 9: holdfast.feed.v1.Departed
+	(*Login)(nil),              // 2: holdfast.journal.v1.Login
+	(*ExtendTokens)(nil),       // 3: holdfast.journal.v1.ExtendTokens
+	(*LeaseExpire)(nil),        // 4: holdfast.journal.v1.LeaseExpire
+	(*LeaseCheckpoints)(nil),   // 5: holdfast.journal.v1.LeaseCheckpoints
+	(*ViewChange)(nil),         // 6: holdfast.journal.v1.ViewChange
+	(*MemberAttributes)(nil),   // 7: holdfast.journal.v1.MemberAttributes
+	(*MemberContext)(nil),      // 8: holdfast.journal.v1.MemberContext
+	(*v1.LeaseCheckpoint)(nil), // 9: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Instance)(nil),        // 10: holdfast.feed.v1.Instance
+	(*v1.Departed)(nil),        // 11: holdfast.feed.v1.Departed
 }
 var file_holdfast_journal_v1_journal_proto_depIdxs = []int32{
-	1, // 0: holdfast.journal.v1.Entry.commands:type_name -> holdfast.journal.v1.Command
-	2, // 1: holdfast.journal.v1.Command.lease_expire:type_name -> holdfast.journal.v1.LeaseExpire
-	3, // 2: holdfast.journal.v1.Command.lease_checkpoint:type_name -> holdfast.journal.v1.LeaseCheckpoints
-	4, // 3: holdfast.journal.v1.Command.view_change:type_name -> holdfast.journal.v1.ViewChange
-	5, // 4: holdfast.journal.v1.Command.member_attributes:type_name -> holdfast.journal.v1.MemberAttributes
-	7, // 5: holdfast.journal.v1.LeaseCheckpoints.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	8, // 6: holdfast.journal.v1.ViewChange.instances:type_name -> holdfast.feed.v1.Instance
-	9, // 7: holdfast.journal.v1.ViewChange.departed:type_name -> holdfast.feed.v1.Departed
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	1,  // 0: holdfast.journal.v1.Entry.commands:type_name -> holdfast.journal.v1.Command
+	4,  // 1: holdfast.journal.v1.Command.lease_expire:type_name -> holdfast.journal.v1.LeaseExpire
+	5,  // 2: holdfast.journal.v1.Command.lease_checkpoint:type_name -> holdfast.journal.v1.LeaseCheckpoints
+	6,  // 3: holdfast.journal.v1.Command.view_change:type_name -> holdfast.journal.v1.ViewChange
+	7,  // 4: holdfast.journal.v1.Command.member_attributes:type_name -> holdfast.journal.v1.MemberAttributes
+	2,  // 5: holdfast.journal.v1.Command.login:type_name -> holdfast.journal.v1.Login
+	3,  // 6: holdfast.journal.v1.Command.extend_tokens:type_name -> holdfast.journal.v1.ExtendTokens
+	9,  // 7: holdfast.journal.v1.LeaseCheckpoints.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	10, // 8: holdfast.journal.v1.ViewChange.instances:type_name -> holdfast.feed.v1.Instance
+	11, // 9: holdfast.journal.v1.ViewChange.departed:type_name -> holdfast.feed.v1.Departed
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_journal_v1_journal_proto_init() }
@@ -865,6 +1060,9 @@ func file_holdfast_journal_v1_journal_proto_init() {
 		(*Command_Alarm)(nil),
 		(*Command_MemberAttributes)(nil),
 		(*Command_ClusterVersion)(nil),
+		(*Command_Auth)(nil),
+		(*Command_Login)(nil),
+		(*Command_ExtendTokens)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -872,7 +1070,7 @@ func file_holdfast_journal_v1_journal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_journal_v1_journal_proto_rawDesc), len(file_holdfast_journal_v1_journal_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
