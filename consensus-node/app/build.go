@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/quota"
@@ -42,6 +43,10 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	n := &Node{
 		cfg: cfg, deps: deps, failed: make(chan error, 1), durable: make(chan struct{}, 1), damaged: make(chan struct{}, 1),
 		registry: discovery.NewRegistry(), metrics: metrics.New(), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
+	}
+	var err error
+	if n.tokens, err = cfg.Auth.load(deps.Logger); err != nil {
+		return nil, err
 	}
 	if err := n.openDisk(); err != nil {
 		return nil, err
@@ -225,6 +230,7 @@ func (n *Node) buildAPI() {
 		},
 		Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
 		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward,
+		Tokens: n.tokens, Passwords: password.New(n.cfg.Auth.BcryptCost),
 	})
 }
 

@@ -42,6 +42,7 @@ type Config struct {
 	StrictReconfig         bool
 	ForceNewCluster        bool
 	Space                  SpaceConfig
+	Auth                   AuthConfig
 	// FeedBufferBytes limits the recent changes kept in memory for watch-hubs that fill a gap.
 	FeedBufferBytes uint
 	// Consistency schedules the comparison of the members' key spaces.
@@ -95,6 +96,7 @@ func NewConfig() *Config {
 		AdvertiseClientURLs: config.NewURLs(config.Advertise, defaultClientURL),
 		InitialState:        config.NewChoice("new", "existing"),
 		Consistency:         newConsistency(),
+		Auth:                newAuthConfig(),
 		FeedBufferBytes:     defaultFeedBuffer,
 		ListenAdminURLs:     config.NewURLs(config.Listen),
 		ListenMetricsURLs:   config.NewURLs(config.Listen),
@@ -128,6 +130,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "Client URLs to advertise to clients.")
 	})
 	c.Space.declare(set)
+	c.Auth.declare(set)
 	set.Group("Feed", func(f *pflag.FlagSet) {
 		f.UintVar(&c.FeedBufferBytes, "feed-buffer-bytes", c.FeedBufferBytes, "Bytes of recent changes kept in memory for watch-hubs.")
 	})
@@ -137,7 +140,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 // DeclareProcess declares the flags of a node that runs as its own process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Services", func(f *pflag.FlagSet) {
-		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster and Maintenance for this one member.")
+		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster, Maintenance and Auth for this one member.")
 	})
 	c.processFlags().Declare(set)
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
@@ -90,6 +91,7 @@ type Node struct {
 	server   *api.Server
 	space    *writeguard.Guard
 	registry *discovery.Registry
+	tokens   authorize.Tokens
 }
 
 // Identity returns the cluster and member IDs.
@@ -109,7 +111,7 @@ func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 
 // RegisterAdmin registers etcd's services for this one member.
 func (n *Node) RegisterAdmin(registrar grpc.ServiceRegistrar) {
-	n.server.RegisterAdmin(registrar)
+	n.server.RegisterAdmin(registrar, false)
 }
 
 // Take starts a call from a proxy in this process, like the Calls stream but without batching. It

@@ -40,6 +40,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "raft", Run: n.runRaft, Stop: n.handOver},
 		{Name: "proposals", Run: n.packer.Run},
 		{Name: "leases", Run: n.server.RunLeases},
+		{Name: "tokens", Run: n.extendTokens},
 		{Name: "members", Run: n.tracker.Run},
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},
@@ -70,6 +71,14 @@ func (n *Node) watchStore(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (n *Node) extendTokens(ctx context.Context) error {
+	if n.tokens.Simple == nil {
+		<-ctx.Done()
+		return nil
+	}
+	return n.tokens.Simple.Extend(ctx, n.views.Auth, n.server.ServeAdmin)
 }
 
 // freeStartMemory returns the memory used to load the log and the database to the operating system.

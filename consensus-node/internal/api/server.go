@@ -2,6 +2,7 @@
 // control. Each subpackage owns one part:
 //
 //   - request: admission, validation, reads and writes of every client call
+//   - authorize: identities, permissions, logins and changes of users and roles
 //   - maintenance: status, leader transfer, defragmentation, hashes and snapshots
 //   - membership: changes of the member list
 //   - changefeed: live and past changes, for watch-hubs and lease-services
@@ -29,6 +30,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/admin"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/changefeed"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
@@ -37,6 +39,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -44,11 +47,13 @@ import (
 
 // Config holds the dependencies of a Server. The constructors of the parts describe the functions.
 type Config struct {
-	Backend  *backend.Backend
-	Guard    *writeguard.Guard
-	Registry *discovery.Registry
-	Ring     *outbox.Ring
-	Origin   outbox.Origin
+	Backend   *backend.Backend
+	Guard     *writeguard.Guard
+	Registry  *discovery.Registry
+	Ring      *outbox.Ring
+	Origin    outbox.Origin
+	Tokens    authorize.Tokens
+	Passwords *password.Hasher
 
 	ClaimCopy   func(bytes int64) (release func(), err error)
 	ActiveSince func(id uint64) time.Time
@@ -79,6 +84,7 @@ func New(cfg Config) *Server {
 		Dispatcher: request.New(request.Config{
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward,
 			Maintenance: maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
+			Auth:        &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, UnsafeProxies: cfg.Registry.UnsafeProxies},
 		}),
 		Manager:     members,
 		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),
@@ -94,7 +100,8 @@ func (s *Server) Register(registrar grpc.ServiceRegistrar) {
 	statusv1.RegisterNodeServer(registrar, s.Service)
 }
 
-// RegisterAdmin adds etcd's services for this member to a server.
-func (s *Server) RegisterAdmin(registrar grpc.ServiceRegistrar) {
-	admin.Register(registrar, s.Dispatcher)
+// RegisterAdmin adds etcd's services for this member to a server. With certAuth, a client's verified
+// certificate names its user.
+func (s *Server) RegisterAdmin(registrar grpc.ServiceRegistrar, certAuth bool) {
+	admin.Register(registrar, s.Dispatcher, certAuth)
 }

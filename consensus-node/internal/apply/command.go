@@ -1,6 +1,8 @@
 package apply
 
 import (
+	"cmp"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -70,11 +72,10 @@ func (s *step) command(c *journalv1.Command) (Outcome, error) {
 }
 
 func (s *step) dispatch(c *journalv1.Command) (answer, error) {
-	if c.GetAuthRevision() != 0 {
-		// Authentication is not implemented, so any non-zero auth revision is stale.
-		return refused(rpctypes.ErrGRPCAuthOldRevision), nil
+	if c.GetLogin() != nil {
+		return s.login(c), nil
 	}
-	if err := s.barred(c); err != nil {
+	if err := cmp.Or(s.barred(c), s.identify(c)); err != nil {
 		return refused(err), nil
 	}
 	switch cmd := c.GetCommand().(type) {
@@ -105,6 +106,11 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 		return s.memberAttributes(cmd.MemberAttributes)
 	case *journalv1.Command_ClusterVersion:
 		return s.clusterVersion(cmd.ClusterVersion)
+	case *journalv1.Command_Auth:
+		return decode(cmd.Auth, &pb.InternalRaftRequest{}, s.changeAuth)
+	case *journalv1.Command_ExtendTokens:
+		s.m.auth.Extend(cmd.ExtendTokens, &s.res.Batch)
+		return s.done(nil), nil
 	}
 	return answer{}, ErrEntry
 }

@@ -13,6 +13,9 @@ func (s *step) put(data []byte, env mvcc.Env) (answer, error) {
 	if err := unmarshal.Put(data, req); err != nil {
 		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
 	}
+	if err := s.caller.Put(req, s.m.leases); err != nil {
+		return refused(err), nil
+	}
 	resp, eff, err := s.m.kv.Put(req, env)
 	if err != nil {
 		return decided(err)
@@ -26,6 +29,9 @@ func (s *step) put(data []byte, env mvcc.Env) (answer, error) {
 
 func (s *step) deleteRange(data []byte, env mvcc.Env) (answer, error) {
 	return decode(data, &pb.DeleteRangeRequest{}, func(req *pb.DeleteRangeRequest) (answer, error) {
+		if err := s.caller.Delete(req); err != nil {
+			return refused(err), nil
+		}
 		resp, eff, err := s.m.kv.DeleteRange(req, env)
 		if err != nil {
 			return decided(err)
@@ -42,6 +48,9 @@ func (s *step) txn(data []byte, env mvcc.Env) (answer, error) {
 	}
 	if len(s.m.alarms) > 0 && s.m.alarms.Has(pb.AlarmType_NOSPACE) && puts(req) {
 		return refused(rpctypes.ErrGRPCNoSpace), nil
+	}
+	if err := s.caller.Txn(req, s.m.leases); err != nil {
+		return refused(err), nil
 	}
 	resp, eff, err := s.m.kv.Txn(req, env)
 	if err != nil {

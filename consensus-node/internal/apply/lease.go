@@ -27,6 +27,9 @@ func (s *step) putLease(id int64) {
 }
 
 func (s *step) grant(req *pb.LeaseGrantRequest) (answer, error) {
+	if err := s.caller.Identified(); err != nil {
+		return refused(err), nil
+	}
 	change, err := s.m.leases.Grant(req.ID, req.TTL)
 	if err != nil {
 		return refused(err), nil
@@ -40,6 +43,9 @@ func (s *step) grant(req *pb.LeaseGrantRequest) (answer, error) {
 // revoke applies a client's revoke. If the request identifies a specific grant, a later grant of
 // the same ID is not revoked, because the owner has not blocked its keepalives.
 func (s *step) revoke(req *consensusv1.LeaseRevoke) (answer, error) {
+	if err := s.caller.WriteLease(req.GetId(), s.m.leases); err != nil {
+		return refused(err), nil
+	}
 	l, ok := s.m.leases.Get(req.GetId())
 	if meant := req.GetGrantedSequence(); ok && meant != 0 && meant != l.GrantedSequence {
 		return refused(lease.ErrGranted), nil

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
@@ -42,6 +43,7 @@ type Machine struct {
 	leases  *lease.Table
 	members *member.List
 	alarms  Alarms
+	auth    *auth.Table
 
 	// level is the highest feature level applied; supported is the highest allowed.
 	level, supported feature.Level
@@ -59,7 +61,7 @@ type Machine struct {
 func New() *Machine {
 	return &Machine{
 		kv: mvcc.New(), leases: lease.New(), members: member.NewList(nil, nil, member.Version{}), finished: -1,
-		level: feature.Base, supported: feature.Supported,
+		auth: auth.New(), level: feature.Base, supported: feature.Supported,
 	}
 }
 
@@ -69,6 +71,7 @@ type View struct {
 	Leases  *lease.View
 	Members *member.List
 	Alarms  Alarms
+	Auth    *auth.View
 	// Level is the highest feature level of any entry.
 	Level feature.Level
 	// Index and Term identify the last applied entry.
@@ -80,7 +83,7 @@ func (m *Machine) View() *View {
 	if m.view == nil {
 		m.view = &View{
 			KV: m.kv.View(), Leases: m.leases.View(), Members: m.members, Alarms: m.alarms,
-			Level: m.level, Index: m.index, Term: m.term,
+			Auth: m.auth.View(), Level: m.level, Index: m.index, Term: m.term,
 		}
 	}
 	return m.view
@@ -197,6 +200,7 @@ type step struct {
 	res      Result
 	sequence uint64 // lease sequence before the entry
 	feed     packed.Writer
+	caller   auth.Caller // of the current command
 	// span is the current command's span context. ahead estimates what the remaining commands will
 	// add to the feed.
 	span  []byte

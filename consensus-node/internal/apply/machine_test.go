@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
@@ -37,7 +38,7 @@ func TestStorageTroubleEndsTheMachine(t *testing.T) {
 
 func TestUnknownEntryVersion(t *testing.T) {
 	m := apply.New()
-	_, err := m.Apply(1, 1, &journalv1.Entry{Version: apply.EntryVersion + 1}, newDatabase())
+	_, err := m.Apply(1, 1, &journalv1.Entry{Version: uint32(feature.Supported) + 1}, newDatabase())
 	require.ErrorIs(t, err, apply.ErrEntry)
 	require.Zero(t, m.Index())
 }

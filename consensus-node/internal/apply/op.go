@@ -19,6 +19,9 @@ const (
 	OpAlarm
 	OpMemberAttributes
 	OpClusterVersion
+	OpAuthChange
+	OpAuthenticate
+	OpExtendTokens
 	// Ops is the number of kinds.
 	Ops
 )
@@ -29,6 +32,7 @@ func (o Op) String() string {
 		OpPut: "Put", OpDeleteRange: "DeleteRange", OpTxn: "Txn", OpCompaction: "Compaction", OpLeaseGrant: "LeaseGrant",
 		OpLeaseRevoke: "LeaseRevoke", OpLeaseExpire: "LeaseExpire", OpLeaseCheckpoint: "LeaseCheckpoint", OpLeaseView: "LeaseView",
 		OpAlarm: "Alarm", OpMemberAttributes: "ClusterMemberAttrSet", OpClusterVersion: "ClusterVersionSet",
+		OpAuthChange: "AuthChange", OpAuthenticate: "Authenticate", OpExtendTokens: "ExtendTokens",
 	}[o]
 }
 
@@ -57,6 +61,12 @@ func opOf(c *journalv1.Command) Op {
 		return OpMemberAttributes
 	case *journalv1.Command_ClusterVersion:
 		return OpClusterVersion
+	case *journalv1.Command_Auth:
+		return OpAuthChange
+	case *journalv1.Command_Login:
+		return OpAuthenticate
+	case *journalv1.Command_ExtendTokens:
+		return OpExtendTokens
 	default:
 		return OpPut
 	}

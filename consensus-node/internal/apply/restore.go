@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
@@ -46,7 +47,7 @@ func Restore(l Loader) (*Machine, error) {
 		return nil, fmt.Errorf("apply: restoring the key space: %w", err)
 	}
 	m.kv = keys.State()
-	for _, restore := range []func(Loader) error{m.restoreLeases, m.restoreMembers, m.restoreAlarms, m.restoreLevel} {
+	for _, restore := range []func(Loader) error{m.restoreLeases, m.restoreMembers, m.restoreAlarms, m.restoreAuth, m.restoreLevel} {
 		if err := restore(l); err != nil {
 			return nil, err
 		}
@@ -160,6 +161,11 @@ func (m *Machine) restoreAlarms(l Loader) error {
 	}
 	slices.SortFunc(m.alarms, compareAlarms)
 	return nil
+}
+
+func (m *Machine) restoreAuth(l Loader) (err error) {
+	m.auth, err = auth.Restore(l.Rows)
+	return err
 }
 
 func (m *Machine) restoreLevel(l Loader) error {

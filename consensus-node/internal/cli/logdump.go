@@ -164,15 +164,34 @@ func dumpCommand(command *journalv1.Command) (json.RawMessage, error) {
 		kind, request, data = "leaseRevoke", &pb.LeaseRevokeRequest{}, c.LeaseRevoke
 	case *journalv1.Command_Alarm:
 		kind, request, data = "alarm", &pb.AlarmRequest{}, c.Alarm
+	case *journalv1.Command_Auth:
+		kind, request, data = "auth", &pb.InternalRaftRequest{}, c.Auth
 	default:
 		return protojson.Marshal(command)
 	}
 	if err := proto.Unmarshal(data, request); err != nil {
 		return nil, fmt.Errorf("request of command %x is not readable: %w", command.GetId(), err)
 	}
+	if change, ok := request.(*pb.InternalRaftRequest); ok {
+		omitPasswordHashes(change)
+	}
 	shown, err := protojson.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(map[string]any{"id": fmt.Sprintf("%x", command.GetId()), kind: json.RawMessage(shown)})
+	fields := map[string]any{"id": fmt.Sprintf("%x", command.GetId()), kind: json.RawMessage(shown)}
+	if user := command.GetUser(); user != "" {
+		fields["user"] = user
+	}
+	return json.Marshal(fields)
+}
+
+// omitPasswordHashes removes what a dump in a bug report must not contain.
+func omitPasswordHashes(change *pb.InternalRaftRequest) {
+	if add := change.GetAuthUserAdd(); add != nil {
+		add.HashedPassword = ""
+	}
+	if set := change.GetAuthUserChangePassword(); set != nil {
+		set.HashedPassword = ""
+	}
 }

@@ -28,8 +28,10 @@ type Level uint32
 const (
 	// Base is the level of the first release. It has no authentication.
 	Base Level = 1
+	// Auth adds users, roles and tokens, and commands that name their user.
+	Auth Level = 2
 	// Supported is the highest level that this program understands.
-	Supported = Base
+	Supported = Auth
 	// unknown is above every level, so a command that Of does not list is never proposed.
 	unknown = ^Level(0)
 )
@@ -47,14 +49,19 @@ func Of(c *journalv1.Command) Level {
 		*journalv1.Command_LeaseGrant, *journalv1.Command_LeaseRevoke, *journalv1.Command_LeaseExpire,
 		*journalv1.Command_LeaseCheckpoint, *journalv1.Command_ViewChange, *journalv1.Command_Alarm,
 		*journalv1.Command_MemberAttributes, *journalv1.Command_ClusterVersion:
+		if c.GetUser() != "" {
+			return Auth
+		}
 		return Base
+	case *journalv1.Command_Auth, *journalv1.Command_Login, *journalv1.Command_ExtendTokens:
+		return Auth
 	}
 	return unknown
 }
 
 // Usable returns the highest level whose commands may be proposed. inUse is the level of the applied
-// state. members holds the level that each member supports, learners included, and 0 for a member
-// that is not connected: it may come back with an older release.
+// state. members holds the level that each member last reported, learners included, and 0 for a member
+// that has not reported one.
 func Usable(inUse Level, members []Level) Level {
 	if len(members) == 0 {
 		return inUse

@@ -24,7 +24,7 @@ func TestEveryCommandHasALevel(t *testing.T) {
 
 func TestUsable(t *testing.T) {
 	require.EqualValues(t, 1, Usable(1, []Level{2, 2, 1}), "one member is not upgraded")
-	require.EqualValues(t, 1, Usable(1, []Level{2, 2, 0}), "one member is down")
+	require.EqualValues(t, 1, Usable(1, []Level{2, 2, 0}), "one member has not reported its level")
 	require.EqualValues(t, 2, Usable(1, []Level{3, 2, 3}))
 	require.EqualValues(t, 2, Usable(2, []Level{2, 2, 0}), "a level in use stays usable")
 }

@@ -71,6 +71,15 @@ func (s *state) Keys(id int64) [][]byte {
 	return keys
 }
 
+// NextKey returns the first key of a lease that is at or above from.
+func (s *state) NextKey(id int64, from string) (key string, ok bool) {
+	s.keys.Ascend(attachment{uint64(id), from}, func(a attachment) bool {
+		key, ok = a.key, a.lease == uint64(id)
+		return false
+	})
+	return key, ok
+}
+
 // KeysUpTo returns the number of keys attached to a lease, counting no further than most.
 func (s *state) KeysUpTo(id int64, most int) (n int) {
 	s.keys.Ascend(attachment{lease: uint64(id)}, func(a attachment) bool {

@@ -48,8 +48,8 @@ type Config struct {
 	Waiting Waiting
 	// Views, if set, is where the node publishes its views.
 	Views *Views
-	// Changed is called after the member list or the lease-service membership changes. It must not
-	// block.
+	// Changed is called after the member list, the lease-service membership or the auth version
+	// changes. It must not block.
 	Changed func()
 	// Observer, if set, records metrics.
 	Observer Observer
@@ -194,7 +194,7 @@ type round struct {
 	leases      []*feedv1.LeaseChange
 	ops         mvcc.Ops
 	outcomes    [][]apply.Outcome
-	changed     bool // the member list or the lease-service membership
+	changed     bool // the member list, the lease-service membership or the auth version
 	confChanged bool // the Raft configuration
 }
 
@@ -256,7 +256,7 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 		return apply.Result{}, fmt.Errorf("the entry is not readable: %w", err)
 	}
 	for _, c := range commands.GetCommands() {
-		if c.GetMemberAttributes() != nil {
+		if c.GetMemberAttributes() != nil || c.GetAuth() != nil {
 			r.changed = true
 		}
 	}

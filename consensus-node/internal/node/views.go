@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
@@ -68,6 +69,14 @@ func (v *Views) State() *apply.View {
 func (v *Views) Alarms() apply.Alarms {
 	if state := v.State(); state != nil {
 		return state.Alarms
+	}
+	return nil
+}
+
+// Auth returns the users, roles and tokens, or nil once the node has stopped.
+func (v *Views) Auth() *auth.View {
+	if state := v.State(); state != nil {
+		return state.Auth
 	}
 	return nil
 }

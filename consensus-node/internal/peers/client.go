@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network"
 )
@@ -95,7 +96,7 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 	if err != nil {
 		return fmt.Errorf("encoding a call: %w", err)
 	}
-	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision}
+	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: access.Internal()}
 	answer, err := invoke(c, to.PeerURLs, func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {

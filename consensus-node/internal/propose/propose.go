@@ -111,7 +111,7 @@ var (
 	ErrTerm = errors.New("propose: the term required by the write has ended")
 	// ErrFeatureLevel refuses a command that some member may not understand; it comes with NotProposed.
 	ErrFeatureLevel = status.Error(codes.FailedPrecondition,
-		"holdfast: this request needs every member to be connected and to run a release that supports it")
+		"holdfast: this request needs every member to have connected and to run a release that supports it")
 	// ErrElsewhere marks a Raft error that means "not the leader". The caller may retry at another
 	// node, and the write does not count as failed.
 	ErrElsewhere = errors.New("propose: this node is not the leader")

@@ -72,7 +72,6 @@ func unreadable(path string, err error) error {
 
 // Rows of etcd's schema that determine whether a snapshot can be restored.
 const (
-	authEnabledKey    = "authEnabled"
 	storageVersionKey = "storageVersion"
 	minorMax          = 7 // highest supported minor storage version
 )
@@ -85,14 +84,6 @@ func checkContent(path string, source *store.Foreign) error {
 		return unreadable(path, err)
 	case !known:
 		return refuse("snapshot %s is not an etcd or Holdfast database: it has no bucket %q", path, store.BucketKey)
-	}
-	enabled, err := source.Get(store.BucketAuth, authEnabledKey)
-	switch {
-	case err != nil:
-		return unreadable(path, err)
-	case len(enabled) == 1 && enabled[0] == 1:
-		return refuse("snapshot %s has authentication enabled, which Holdfast does not enforce yet, so its keys would be unprotected: "+
-			"disable it (\"etcdctl auth disable\") and save the snapshot again", path)
 	}
 	level, err := source.Get(feature.Bucket, feature.Key) // etcd's snapshots have none
 	if err != nil {

@@ -3,9 +3,11 @@ package restore
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
@@ -19,6 +21,7 @@ const firstTerm = 1
 type conversion struct {
 	plan   Plan
 	latest mvcc.Revision // latest stored revision
+	auth   auth.Import
 }
 
 // importOf returns the store.Import that converts the snapshot's rows.
@@ -32,7 +35,7 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 		rows = append(rows, store.Row{Bucket: member.Bucket, Key: key, Value: value})
 	}
 	return store.Import{
-		Row: c.row, End: func() []store.Row { return append(rows, c.raised()...) },
+		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows()) },
 		Index: c.index(), Term: firstTerm, ConfState: c.confState(), MapBytes: mapBytes,
 	}, nil
 }
@@ -71,6 +74,8 @@ func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep 
 		// cluster.
 		_, stored = lease.Row(lease.Lease{ID: l.ID, TTLS: l.TTLS})
 		return stored, true, nil
+	case auth.Bucket:
+		return value, true, c.auth.Row(key, value)
 	case member.Bucket, member.RemovedBucket, member.ClusterBucket:
 		return nil, false, nil // the new cluster has its own members and version
 	}

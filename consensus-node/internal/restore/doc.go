@@ -3,11 +3,11 @@
 //
 // # Guarantees
 //
-//   - Nothing is written until the snapshot's hash, schema and authentication setting have been
-//     checked. A non-empty directory is left untouched. The content appears atomically, so a node
+//   - Nothing is written until the snapshot's hash and schema have been checked.
+//     A non-empty directory is left untouched. The content appears atomically, so a node
 //     cannot start from an interrupted restore.
-//   - All key-values, revisions, tombstones, users, roles, alarms and the compact revision are
-//     preserved. A revision bump follows etcd: the new revision is the latest stored revision plus
+//   - All key-values, revisions, tombstones, users, roles, the auth setting, alarms and the compact
+//     revision are preserved; simple tokens are not. A revision bump follows etcd: the new revision is the latest stored revision plus
 //     the bump, and everything up to it is compacted.
 //   - The result is a new cluster. Its members, cluster ID, consistent index and log are identical
 //     on all members restored from the same file and member list. The old cluster's members,

@@ -53,7 +53,7 @@ func sample(version string) rows {
 	r.put("members_removed", []byte("def"), []byte("removed"))
 	r.put("cluster", []byte("clusterVersion"), []byte("3.5.0"))
 	r.put("cluster", []byte("downgrade"), []byte(`{"enabled":true}`))
-	r.put("authUsers", []byte("alice"), []byte("x"))
+	r.put("authUsers", []byte("alice"), []byte(alice))
 	r.put("auth", []byte("authEnabled"), []byte{0})
 	r.put("meta", []byte("consistent_index"), []byte{0, 0, 0, 0, 0, 0, 4, 0})
 	r.put("holdfast_lease", []byte("sequence"), []byte{0, 0, 0, 0, 0, 0, 0, 99})
@@ -133,7 +133,7 @@ func TestWhatIsCarried(t *testing.T) {
 		for _, row := range r["key"] {
 			require.Equal(t, string(row[1]), got["key"][string(row[0])])
 		}
-		require.Equal(t, map[string]string{"alice": "x"}, got["authUsers"])
+		require.Equal(t, map[string]string{"alice": alice}, got["authUsers"])
 		require.Empty(t, got["cluster"])
 		require.Empty(t, got["members_removed"])
 		require.NotContains(t, got, "holdfast_lease")
@@ -210,22 +210,22 @@ func TestRefused(t *testing.T) {
 		change func(p *restore.Plan)
 		want   string
 	}{
-		"wrong hash":     {func(p *restore.Plan) { p.Snapshot = file(flipped) }, "expected sha256"},
-		"no hash":        {func(p *restore.Plan) { p.Snapshot = file(data[:len(data)-32]) }, "--skip-hash-check"},
-		"cut":            {func(p *restore.Plan) { p.Snapshot = file(data[:5000]) }, "no hash"},
-		"cut, unchecked": {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(data[:16384]), true }, "damaged"},
-		"cut by a byte":  {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(data[:size-1]), true }, "bytes of"},
-		"empty":          {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(nil), true }, "empty"},
-		"text":           {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(bytes.Repeat([]byte("no\n"), 9000)), true }, "not a database"},
-		"missing":        {func(p *restore.Plan) { p.Snapshot = "/nowhere/snapshot.db" }, "does not exist"},
-		"a folder":       {func(p *restore.Plan) { p.Snapshot = t.TempDir() }, "is not a regular file"},
-		"another's":      {func(p *restore.Plan) { p.Snapshot = write(t, rows{"other": nil}) }, "not an etcd or Holdfast database"},
-		"later schema":   {func(p *restore.Plan) { p.Snapshot = write(t, sample("3.8.0")) }, "3.8.0"},
-		"next major":     {func(p *restore.Plan) { p.Snapshot = write(t, sample("4.0.0")) }, "4.0.0"},
-		"auth":           {func(p *restore.Plan) { p.Snapshot = write(t, change(sample(""), "auth", "authEnabled", "\x01")) }, "authentication enabled"},
-		"full":           {func(p *restore.Plan) { p.Dir = full }, "not empty"},
-		"half":           {func(p *restore.Plan) { p.Dir = half }, "interrupted"},
-		"impossible key": {func(p *restore.Plan) { p.Snapshot = write(t, change(sample(""), "key", "short", "")) }, "damaged"},
+		"wrong hash":      {func(p *restore.Plan) { p.Snapshot = file(flipped) }, "expected sha256"},
+		"no hash":         {func(p *restore.Plan) { p.Snapshot = file(data[:len(data)-32]) }, "--skip-hash-check"},
+		"cut":             {func(p *restore.Plan) { p.Snapshot = file(data[:5000]) }, "no hash"},
+		"cut, unchecked":  {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(data[:16384]), true }, "damaged"},
+		"cut by a byte":   {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(data[:size-1]), true }, "bytes of"},
+		"empty":           {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(nil), true }, "empty"},
+		"text":            {func(p *restore.Plan) { p.Snapshot, p.SkipHash = file(bytes.Repeat([]byte("no\n"), 9000)), true }, "not a database"},
+		"missing":         {func(p *restore.Plan) { p.Snapshot = "/nowhere/snapshot.db" }, "does not exist"},
+		"a folder":        {func(p *restore.Plan) { p.Snapshot = t.TempDir() }, "is not a regular file"},
+		"another's":       {func(p *restore.Plan) { p.Snapshot = write(t, rows{"other": nil}) }, "not an etcd or Holdfast database"},
+		"later schema":    {func(p *restore.Plan) { p.Snapshot = write(t, sample("3.8.0")) }, "3.8.0"},
+		"next major":      {func(p *restore.Plan) { p.Snapshot = write(t, sample("4.0.0")) }, "4.0.0"},
+		"impossible user": {func(p *restore.Plan) { p.Snapshot = write(t, change(sample(""), "authUsers", "alice", "x")) }, "damaged"},
+		"full":            {func(p *restore.Plan) { p.Dir = full }, "not empty"},
+		"half":            {func(p *restore.Plan) { p.Dir = half }, "interrupted"},
+		"impossible key":  {func(p *restore.Plan) { p.Snapshot = write(t, change(sample(""), "key", "short", "")) }, "damaged"},
 		"impossible value": {func(p *restore.Plan) {
 			p.Snapshot = write(t, change(sample(""), "key", string(mvcc.AppendBucketKey(nil, mvcc.Revision{Main: 500}, false)), "\xff\xff\xff"))
 		}, "damaged"},
@@ -316,3 +316,6 @@ func TestDamage(t *testing.T) {
 	}
 	require.Positive(t, refused)
 }
+
+// alice is an encoded authpb.User.
+const alice = "\x0a\x05alice"

@@ -221,7 +221,8 @@ func checkMarker(path string, tx *bbolt.Tx) error {
 	if marker == nil {
 		return fmt.Errorf("%s: %w", path, ErrForeign)
 	}
-	if _, err := feature.Parse(marker.Get([]byte(markerFormat)), feature.Supported); err != nil {
+	level, err := feature.Parse(marker.Get([]byte(markerFormat)), feature.Supported)
+	if err != nil {
 		return fmt.Errorf("%s: %w: %w", path, ErrFormat, err)
 	}
 	for _, name := range etcdBuckets() {
@@ -229,8 +230,8 @@ func checkMarker(path string, tx *bbolt.Tx) error {
 			return damaged(path, fmt.Errorf("bucket %q is missing", name))
 		}
 	}
-	if isAuthEnabled(tx.Bucket([]byte(BucketAuth)).Get([]byte(keyAuthEnabled))) {
-		return fmt.Errorf("%s: %w: authentication is enabled in it, which this release does not enforce", path, ErrFormat)
+	if level < feature.Auth && isAuthEnabled(tx.Bucket([]byte(BucketAuth)).Get([]byte(keyAuthEnabled))) {
+		return fmt.Errorf("%s: %w: authentication is enabled at feature level %d, which no release writes", path, ErrFormat, level)
 	}
 	return nil
 }

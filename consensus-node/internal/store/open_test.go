@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -50,7 +51,7 @@ func TestOpenRefuses(t *testing.T) {
 		"a later format": {func(t *testing.T, path string) {
 			filled(t, path)
 			writeBolt(t, path, func(tx *bbolt.Tx) error {
-				return tx.Bucket([]byte("holdfast_meta")).Put([]byte("format"), []byte("2"))
+				return tx.Bucket([]byte("holdfast_meta")).Put([]byte("format"), (feature.Supported + 1).Row())
 			})
 		}, ErrFormat},
 		"a bucket is gone": {func(t *testing.T, path string) {

@@ -18,7 +18,8 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 	return p.active
 }
 
-// FeatureLevel returns the highest level that member id supports, or 0 if it is not connected.
+// FeatureLevel returns the highest level that member id reported when it last connected, or 0 if it
+// has not connected since this process started.
 func (t *Transport) FeatureLevel(id uint64) feature.Level {
 	if id == t.cfg.ID {
 		return feature.Supported
@@ -29,9 +30,6 @@ func (t *Transport) FeatureLevel(id uint64) feature.Level {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.active.IsZero() {
-		return 0
-	}
 	return p.level
 }
 

@@ -62,7 +62,8 @@ func TestActiveSince(t *testing.T) {
 	require.Equal(t, feature.Supported, p.out.FeatureLevel(2))
 	p.stop()
 	require.Eventually(t, func() bool { return p.out.ActiveSince(2).IsZero() }, settleMax, settlePoll)
-	require.Zero(t, p.out.FeatureLevel(2), "it may come back with another release")
+	require.Equal(t, feature.Supported, p.out.FeatureLevel(2), "a member that is down must not keep users from being added")
+	require.Zero(t, p.out.FeatureLevel(3), "never connected")
 }
 
 // A receiver learns from the hello where the sender listens: its own list may not say it yet.

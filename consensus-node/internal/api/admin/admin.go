@@ -1,5 +1,5 @@
-// Package admin serves etcd's KV, Cluster and Maintenance services on a node's admin port, so that an
-// operator can address one particular member. Its calls take the same path as those of a proxy.
+// Package admin serves etcd's KV, Cluster, Maintenance and Auth services on a node's admin port, so that
+// an operator can address one particular member. Its calls take the same path as those of a proxy.
 package admin
 
 import (
@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -15,12 +16,13 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Register adds etcd's KV, Cluster and Maintenance services to a server.
-func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher) {
-	for _, name := range []protoreflect.Name{"KV", "Cluster", "Maintenance"} {
+// Register adds the services to a server. With certAuth, a client's verified certificate names its user.
+func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher, certAuth bool) {
+	for _, name := range []protoreflect.Name{"KV", "Cluster", "Maintenance", "Auth"} {
 		service := pb.File_rpc_proto.Services().ByName(name)
 		desc := &grpc.ServiceDesc{ServiceName: string(service.FullName()), HandlerType: (*any)(nil), Metadata: pb.File_rpc_proto.Path()}
 		for m := range methods.All() {
@@ -28,7 +30,7 @@ func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher) {
 				continue
 			}
 			schema := service.Methods().ByName(protoreflect.Name(m.Name))
-			r := rpc{dispatcher: dispatcher, method: m, input: messageType(schema.Input()), output: messageType(schema.Output())}
+			r := rpc{dispatcher: dispatcher, certAuth: certAuth, method: m, input: messageType(schema.Input()), output: messageType(schema.Output())}
 			if m.ServerStreams {
 				desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.Name, Handler: r.handleStream, ServerStreams: true})
 			} else {
@@ -50,6 +52,7 @@ func messageType(message protoreflect.MessageDescriptor) protoreflect.MessageTyp
 // rpc serves one method.
 type rpc struct {
 	dispatcher    *request.Dispatcher
+	certAuth      bool
 	method        methods.Method
 	input, output protoreflect.MessageType
 }
@@ -67,7 +70,7 @@ func (r rpc) handleUnary(server any, ctx context.Context, receive func(any) erro
 }
 
 func (r rpc) unary(ctx context.Context, in any) (any, error) {
-	call, err := r.newCall(in.(proto.Message))
+	call, err := r.newCall(ctx, in.(proto.Message))
 	if err != nil {
 		return nil, err
 	}
@@ -92,17 +95,21 @@ func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
 	if err := stream.RecvMsg(in); err != nil {
 		return err
 	}
-	call, err := r.newCall(in)
+	call, err := r.newCall(stream.Context(), in)
 	if err != nil {
 		return err
 	}
 	return r.dispatcher.ServeStream(stream.Context(), call, func(out proto.Message, _ int64) error { return stream.SendMsg(out) })
 }
 
-func (r rpc) newCall(in proto.Message) (*consensusv1.Call, error) {
+func (r rpc) newCall(ctx context.Context, in proto.Message) (*consensusv1.Call, error) {
 	data, err := proto.Marshal(in)
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "request cannot be encoded: %v", err)
 	}
-	return &consensusv1.Call{Method: r.method.ID, Request: data}, nil
+	var commonName []byte
+	if client, ok := peer.FromContext(ctx); ok && r.certAuth {
+		commonName = access.CommonName(client.AuthInfo)
+	}
+	return &consensusv1.Call{Method: r.method.ID, Request: data, Credentials: access.Credentials(ctx, commonName)}, nil
 }

@@ -9,11 +9,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/version"
 )
@@ -55,10 +58,10 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 			s.registry.set(id, next)
 		}
 	}()
-	return backend.EndOfStream(s.sendTopologies(ctx, stream))
+	return backend.EndOfStream(s.sendTopologies(ctx, stream, unsafeProxy(first)))
 }
 
-func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer) error {
+func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer, unsafe bool) error {
 	var last *consensusv1.Topology
 	ticker := clock.Boottime{}.NewTicker(topologyInterval)
 	defer ticker.Stop()
@@ -68,6 +71,9 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 		topology, err := s.topology()
 		if err != nil {
 			return err
+		}
+		if unsafe && access.Version(topology.GetAuthVersion()).Enabled() {
+			return status.Error(codes.FailedPrecondition, "auth is enabled, and this proxy's release does not enforce it: upgrade the proxy")
 		}
 		if !proto.Equal(topology, last) {
 			if err := stream.Send(proto.CloneOf(topology)); err != nil {
@@ -98,6 +104,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
+		AuthVersion: uint64(view.Auth.Version()),
 	}
 	// A node that is missing from its own list has just joined and has a stale list, or was removed.
 	if _, ok := view.Members.Get(s.backend.MemberID); !ok {

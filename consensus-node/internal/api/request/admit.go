@@ -43,8 +43,8 @@ func (d *Dispatcher) role() role {
 var errRedirect = errors.New("another member must serve the call")
 
 // admit returns nil if this member may run the call. Every unary and streamed client call passes it
-// before its request is decoded, so a check that applies to all methods, such as authentication, belongs
-// here. It is on the hot path and must not allocate.
+// before its request is decoded. Permissions depend on the request, and are checked later (authorize.go).
+// It is on the hot path and must not allocate.
 func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner
 	switch {

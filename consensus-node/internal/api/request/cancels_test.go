@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
@@ -268,7 +269,7 @@ func TestOwnCallsThatWaitAreGivenUp(t *testing.T) {
 	busy := make(chan struct{})
 	defer close(busy)
 	b := &backend.Backend{Raft: &raftnode.Node{}, Node: &node.Node{}, Store: database}
-	d := New(Config{Backend: b, Maintenance: maintenance.New(b, -1, func(int64) (func(), error) {
+	d := New(Config{Auth: &authorize.Service{}, Backend: b, Maintenance: maintenance.New(b, -1, func(int64) (func(), error) {
 		<-busy
 		return nil, errors.New("the disk is full")
 	})})

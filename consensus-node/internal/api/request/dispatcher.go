@@ -3,21 +3,25 @@
 //
 // Dispatcher.admit decides whether the call may run. The method's entry in the handler table then
 // validates the request as etcd's API layer does, and fixes the values that apply must not choose, such as
-// generated lease IDs and the minimum TTL. Reads run on a published view, and writes go to the packer.
+// generated lease IDs and the minimum TTL. The caller's permission is checked next (authorize.go). Reads
+// run on a published view, and writes go to the packer.
 //
 // To add an RPC, add a row to services/methods and an entry to Dispatcher.newHandlers.
 package request
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
@@ -32,6 +36,7 @@ type Config struct {
 	Guard       *writeguard.Guard
 	Maintenance *maintenance.Service
 	Membership  *membership.Manager
+	Auth        *authorize.Service
 	// Forward sends a call to the leader.
 	Forward func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
 }
@@ -41,6 +46,7 @@ type Dispatcher struct {
 	backend    *backend.Backend
 	guard      *writeguard.Guard
 	membership *membership.Manager
+	checker    authorize.Checker
 	forward    func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
 	handlers   []handler // indexed by consensusv1.Method
 
@@ -50,17 +56,20 @@ type Dispatcher struct {
 	long     Cancels       // of the proxy in this process
 	checking chan struct{} // holds a token for each large request that is being parsed
 	waiting  chan struct{} // holds a token for each call that waits for long-running work
+	// adminAuthVersion is the highest auth version in an answer on the admin port.
+	adminAuthVersion atomic.Uint64
 }
 
 // New returns a Dispatcher.
 func New(cfg Config) *Dispatcher {
 	d := &Dispatcher{
 		backend: cfg.Backend, guard: cfg.Guard, membership: cfg.Membership, forward: cfg.Forward,
+		checker:  authorize.Checker{Tokens: cfg.Auth.Tokens},
 		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{} }},
 		lag:      lag{backend: cfg.Backend},
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
 	}
-	d.handlers = d.newHandlers(cfg.Maintenance)
+	d.handlers = d.newHandlers(cfg.Maintenance, cfg.Auth)
 	return d
 }
 
@@ -177,6 +186,10 @@ func (a *arrival) start(call *consensusv1.Call) read {
 	if err == nil {
 		work, err = d.parse(call)
 	}
+	if errors.Is(err, writeguard.ErrFull) { // only a permitted write may raise the alarm
+		_, refusal := d.checker.Check(d.backend.Node.State(), call)
+		err = cmp.Or(refusal, err)
+	}
 	switch {
 	case errors.Is(err, errRedirect):
 		a.answer(call, d.backend.Redirect(a.ctx, call, 0))
@@ -184,13 +197,8 @@ func (a *arrival) start(call *consensusv1.Call) read {
 		d.guard.RaiseNoSpace(func(error) { a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCNoSpace)) })
 	case err != nil:
 		a.answer(call, d.backend.Failed(a.ctx, call, err))
-	case work.write != nil:
-		d.submit(a, call, work)
-	case work.change != nil:
-		change := work.change
-		go func() { a.answer(call, d.membership.ChangeMembers(a.ctx, call, change)) }()
-	case work.task != nil:
-		a.long.isolate(call.GetId(), a, 0).startTask(call, work.task)
+	case work.read == nil && work.keys == (keyRead{}):
+		return a.authorizeWork(call, work)
 	default:
 		linear, mayLag := work.linear, false
 		if linear || work.keys != (keyRead{}) { // requests about this member are served even if it lags
@@ -204,6 +212,23 @@ func (a *arrival) start(call *consensusv1.Call) read {
 		return read{arrival: a, call: call, keys: work.keys, run: work.read, linear: linear || mayLag, mayLag: mayLag, long: long}
 	}
 	return read{}
+}
+
+// execute starts work other than a read, for a caller that has the permission.
+func (a *arrival) execute(call *consensusv1.Call, w work, id authorize.Identity) {
+	d := a.dispatcher
+	switch change, serve := w.change, w.serve; {
+	case w.write != nil:
+		id.Sign(w.write)
+		d.submit(a, call, w)
+	case change != nil:
+		go func() { a.answer(call, d.membership.ChangeMembers(a.ctx, call, change)) }()
+	case serve != nil:
+		own := a.long.isolate(call.GetId(), a, d.backend.Timeout(call))
+		go func(id authorize.Identity) { own.answer(call, serve(own.ctx, id)) }(id)
+	default:
+		a.long.isolate(call.GetId(), a, 0).startTask(call, w.task)
+	}
 }
 
 // startTask runs long-running work on its own goroutine and answers with its result.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -30,7 +31,7 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 // newDispatcher returns a Dispatcher without a quota.
 func newDispatcher(b backend.Backend) *Dispatcher {
 	return New(Config{
-		Backend: &b, Maintenance: maintenance.New(&b, -1, nil),
+		Backend: &b, Maintenance: maintenance.New(&b, -1, nil), Auth: &authorize.Service{Backend: &b},
 		Guard: &writeguard.Guard{Node: b.Node, Raft: b.Raft, Store: b.Store, QuotaBytes: -1},
 	})
 }

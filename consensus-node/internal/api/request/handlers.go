@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
@@ -29,8 +31,8 @@ type handler struct {
 type parseFunc func(*consensusv1.Call) (work, error)
 
 // newHandlers returns the handler table, indexed by method.
-func (d *Dispatcher) newHandlers(m *maintenance.Service) []handler {
-	p := &parser{backend: d.backend, guard: d.guard, maintenance: m, ids: newIDSource(d.backend.MemberID)}
+func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) []handler {
+	p := &parser{backend: d.backend, guard: d.guard, maintenance: m, auth: a, ids: newIDSource(d.backend.MemberID)}
 	return []handler{
 		consensusv1.Method_METHOD_RANGE:        {parse: parseRange, readKind: backend.RequestRange},
 		consensusv1.Method_METHOD_RANGE_STREAM: {stream: d.sendRange},
@@ -59,8 +61,28 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service) []handler {
 		consensusv1.Method_METHOD_DOWNGRADE:   {parse: task(m.Downgrade)},
 		consensusv1.Method_METHOD_SNAPSHOT:    {stream: m.Snapshot},
 
-		consensusv1.Method_METHOD_FENCE: {parse: p.barrier},
-		consensusv1.Method_METHOD_CHECK: {parse: d.parseCheck},
+		consensusv1.Method_METHOD_AUTHENTICATE:           {parse: decoded(p.authenticate)},
+		consensusv1.Method_METHOD_AUTH_DISABLE:           {parse: p.authDisable()},
+		consensusv1.Method_METHOD_AUTH_ENABLE:            {parse: authChange[pb.AuthEnableRequest](p)},
+		consensusv1.Method_METHOD_USER_ADD:               {parse: authChange[pb.AuthUserAddRequest](p)},
+		consensusv1.Method_METHOD_USER_DELETE:            {parse: authChange[pb.AuthUserDeleteRequest](p)},
+		consensusv1.Method_METHOD_USER_CHANGE_PASSWORD:   {parse: authChange[pb.AuthUserChangePasswordRequest](p)},
+		consensusv1.Method_METHOD_USER_GRANT_ROLE:        {parse: authChange[pb.AuthUserGrantRoleRequest](p)},
+		consensusv1.Method_METHOD_USER_REVOKE_ROLE:       {parse: authChange[pb.AuthUserRevokeRoleRequest](p)},
+		consensusv1.Method_METHOD_ROLE_ADD:               {parse: authChange[pb.AuthRoleAddRequest](p)},
+		consensusv1.Method_METHOD_ROLE_DELETE:            {parse: authChange[pb.AuthRoleDeleteRequest](p)},
+		consensusv1.Method_METHOD_ROLE_GRANT_PERMISSION:  {parse: authChange[pb.AuthRoleGrantPermissionRequest](p)},
+		consensusv1.Method_METHOD_ROLE_REVOKE_PERMISSION: {parse: authChange[pb.AuthRoleRevokePermissionRequest](p)},
+		consensusv1.Method_METHOD_AUTH_STATUS:            {parse: authRead(p, authStatus)},
+		consensusv1.Method_METHOD_USER_GET:               {parse: authRead(p, userGet)},
+		consensusv1.Method_METHOD_USER_LIST:              {parse: authRead(p, userList)},
+		consensusv1.Method_METHOD_ROLE_GET:               {parse: authRead(p, roleGet)},
+		consensusv1.Method_METHOD_ROLE_LIST:              {parse: authRead(p, roleList)},
+
+		consensusv1.Method_METHOD_FENCE:         {parse: p.barrier},
+		consensusv1.Method_METHOD_CHECK:         {parse: d.parseCheck},
+		consensusv1.Method_METHOD_AUTHORIZE:     {parse: d.parseAuthorize},
+		consensusv1.Method_METHOD_EXTEND_TOKENS: {parse: decoded(extendTokens)},
 	}
 }
 
@@ -114,7 +136,7 @@ func revisionOf(response proto.Message) int64 {
 	return backend.HeaderOf(response).GetRevision()
 }
 
-// work is a parsed call: a write, a read, a task or a member change.
+// work is a parsed call: a write, a read, a task, a member change or a call of the Auth service.
 type work struct {
 	write     *journalv1.Command
 	exclusive bool
@@ -132,6 +154,8 @@ type work struct {
 
 	// change is a change of the member list.
 	change *membership.Change
+	// serve runs on its own goroutine until the call's timeout, and returns the answer.
+	serve func(context.Context, authorize.Identity) *consensusv1.Answer
 }
 
 // decoded adapts a function that takes the decoded request.

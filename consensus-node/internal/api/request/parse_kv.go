@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
@@ -21,6 +22,7 @@ type parser struct {
 	backend     *backend.Backend
 	guard       *writeguard.Guard
 	maintenance *maintenance.Service
+	auth        *authorize.Service
 	ids         *idSource
 }
 

@@ -22,6 +22,8 @@ type read struct {
 	linear bool
 	mayLag bool // the read is linear only while this member may lag
 	long   bool
+	// deferred, if set, is work to start instead of reading, once the view has confirmed the permission.
+	deferred *work
 }
 
 // from runs the read and returns the encoded response and its revision.
@@ -173,14 +175,15 @@ func (d *Dispatcher) readSerializable(r read) {
 	d.run(r, view)
 }
 
-// readAhead answers a serializable read at a revision that this member does not have yet. The client may
-// know it from another member, since followers learn of commits later. STM clients read this way.
-func (d *Dispatcher) readAhead(r read, future error) {
+// readAhead repeats a serializable read that failed, after catching up, and fails with the first error if
+// it cannot. Followers learn of commits late, so the client may know of a revision or a permission that
+// this member does not have yet. STM clients read this way.
+func (d *Dispatcher) readAhead(r read, first error) {
 	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
 	defer cancel()
 	view, err := d.backend.Node.Linearize(bounded)
 	if err != nil {
-		d.failReads([]read{r}, future)
+		d.failReads([]read{r}, first)
 		return
 	}
 	defer view.Release()
@@ -189,6 +192,9 @@ func (d *Dispatcher) readAhead(r read, future error) {
 
 // run answers a read from a view.
 func (d *Dispatcher) run(r read, view *node.View) {
+	if !d.authorizeRead(r, view) {
+		return
+	}
 	span := d.backend.StartSpan(r.call, "holdfast.consensus/read")
 	response, revision, err := r.from(view)
 	if span != nil {
@@ -209,5 +215,5 @@ func (d *Dispatcher) run(r read, view *node.View) {
 		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, err))
 		return
 	}
-	r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), Response: response, Revision: revision})
+	r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), Response: response, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
 }

@@ -33,9 +33,14 @@ func (d *Dispatcher) await(ctx context.Context, from origin, call *consensusv1.C
 // ServeAdmin answers a unary call from the admin port. If only the leader can serve it, it is forwarded,
 // as by an etcd follower. It is retried for as long as it is certain that the call was not run.
 func (d *Dispatcher) ServeAdmin(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
-	return d.retry(ctx, call, func(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
+	call.MinAuthVersion = d.adminAuthVersion.Load()
+	answer, err := d.retry(ctx, call, func(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
 		return d.await(ctx, fromAdmin, call)
 	})
+	for seen := call.GetMinAuthVersion(); seen < answer.GetAuthVersion(); seen = d.adminAuthVersion.Load() {
+		d.adminAuthVersion.CompareAndSwap(seen, answer.GetAuthVersion())
+	}
+	return answer, err
 }
 
 func (d *Dispatcher) retry(

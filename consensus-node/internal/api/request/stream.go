@@ -33,6 +33,9 @@ func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, se
 	}
 	err := d.admit(call, fromStream, d.role())
 	if err == nil {
+		err = d.authorizeStream(ctx, call)
+	}
+	if err == nil {
 		if stream := d.handler(call.GetMethod()).stream; stream != nil {
 			err = stream(ctx, call, send)
 		} else {

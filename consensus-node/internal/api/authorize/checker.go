@@ -1,0 +1,109 @@
+// Package authorize identifies the caller of each call and checks its permission, and serves the calls of
+// etcd's Auth service that need more than a read. See ../../auth/DESIGN.md.
+package authorize
+
+import (
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/access"
+)
+
+// Checker checks calls against a state. It is safe for concurrent use.
+type Checker struct {
+	Tokens Tokens
+}
+
+// Identity is a caller whose credentials were verified. It is zero while auth is off.
+type Identity struct {
+	caller auth.Caller
+	state  *auth.View
+	// byToken is set if the credentials were a token, or a session that stands for one.
+	byToken bool
+}
+
+// Sign records the caller in a command, for apply to check again.
+func (id Identity) Sign(command *journalv1.Command) {
+	if id.caller.Name != "" {
+		command.User, command.AuthRevision = id.caller.Name, id.state.Revision()
+	}
+}
+
+// Lasting returns the credentials to use for the rest of a stream, given those of the call that was
+// checked. A token is replaced with a session, which does not expire.
+func (id Identity) Lasting(checked *consensusv1.Credentials) *consensusv1.Credentials {
+	if !id.byToken {
+		return checked
+	}
+	since, _ := id.state.Since(id.caller.Name)
+	return &consensusv1.Credentials{Session: &consensusv1.Session{User: id.caller.Name, Revision: since}}
+}
+
+// CheckLocal is Check for a state that may be out of date. It also fails, with ErrGRPCNoLeader, if the
+// caller knows of a later auth change. After any error the caller should catch up and use Check.
+func (c Checker) CheckLocal(state *apply.View, call *consensusv1.Call) (Identity, error) {
+	known := access.Version(call.GetMinAuthVersion())
+	if state != nil && known.Enabled() && state.Auth.Version() < known && !call.GetCredentials().GetInternal() {
+		return Identity{}, rpctypes.ErrGRPCNoLeader
+	}
+	return c.Check(state, call)
+}
+
+// Check returns the caller's identity if it may make the call, and etcd's error otherwise. state is nil
+// once the node has stopped. While auth is off it does not allocate.
+func (c Checker) Check(state *apply.View, call *consensusv1.Call) (Identity, error) {
+	switch {
+	case state == nil:
+		return Identity{}, rpctypes.ErrGRPCStopped
+	case !state.Auth.Enabled(), call.GetMethod() == consensusv1.Method_METHOD_AUTHENTICATE: // clients send their old token with it
+		return Identity{}, nil
+	}
+	id, err := c.identify(state.Auth, call.GetCredentials())
+	if err != nil {
+		return Identity{}, err
+	}
+	return id, permit(id.caller, state, call)
+}
+
+// identify verifies credentials. As in etcd, an invalid token does not fall back to the certificate.
+func (c Checker) identify(state *auth.View, credentials *consensusv1.Credentials) (id Identity, err error) {
+	id.state = state
+	switch session := credentials.GetSession(); {
+	case credentials.GetInternal():
+		id.caller = auth.Unrestricted()
+	case session != nil:
+		if since, exists := state.Since(session.GetUser()); !exists || since > session.GetRevision() {
+			return id, rpctypes.ErrGRPCInvalidAuthToken
+		}
+		id.caller, id.byToken = state.Caller(session.GetUser()), true
+	case len(credentials.GetToken()) > 0:
+		id.caller, err = c.Tokens.verify(state, credentials.GetToken())
+		id.byToken = true
+	default:
+		id.caller = state.Caller(validName(credentials.GetCommonName()))
+	}
+	return id, err
+}
+
+// Authorization returns the response to an AUTHORIZE call that has passed Check on the same state.
+func (c Checker) Authorization(state *apply.View, call *consensusv1.Call) (*consensusv1.Authorization, error) {
+	response := &consensusv1.Authorization{}
+	readable := access.Everything()
+	if state.Auth.Enabled() {
+		id, err := c.identify(state.Auth, call.GetCredentials())
+		if err != nil {
+			return nil, err
+		}
+		response.Credentials = id.Lasting(call.GetCredentials())
+		readable, _ = id.caller.Readable() // Check has reported the error, if it matters
+	}
+	if call.GetChecked() == consensusv1.Method_METHOD_UNSPECIFIED {
+		for _, r := range readable {
+			response.Readable = append(response.Readable, &consensusv1.KeyRange{Key: []byte(r.Key), RangeEnd: []byte(r.End)})
+		}
+	}
+	return response, nil
+}

@@ -1,0 +1,176 @@
+package authorize
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/password"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// The first auth change of a cluster waits up to levelWait for all members to connect, because scripts
+// add users as soon as there is a quorum.
+const (
+	levelWait = 3 * time.Second
+	levelPoll = 50 * time.Millisecond
+)
+
+// Service serves logins and changes of the auth state. Its methods block.
+type Service struct {
+	Backend   *backend.Backend
+	Tokens    Tokens
+	Passwords *password.Hasher
+	// UnsafeProxies returns the names of the connected proxies that do not enforce auth.
+	UnsafeProxies func() []string
+}
+
+// Login serves Authenticate.
+func (s *Service) Login(ctx context.Context, call *consensusv1.Call, request *pb.AuthenticateRequest) *consensusv1.Answer {
+	b := s.Backend
+	view, err := b.LinearView(ctx)
+	if err != nil {
+		return b.Redirect(ctx, call, 0)
+	}
+	state := view.Auth
+	view.Release()
+	switch {
+	case !state.Enabled():
+		return b.Failed(ctx, call, rpctypes.ErrGRPCAuthNotEnabled)
+	case s.Tokens.Simple != nil && !b.Leads():
+		return b.Redirect(ctx, call, b.Raft.Status().Leader)
+	}
+	if err := s.verify(ctx, state, request); err != nil {
+		return b.Failed(ctx, call, err)
+	}
+	var token string
+	if s.Tokens.Simple != nil {
+		var command *journalv1.Command
+		token, command = s.Tokens.Simple.create()
+		command.User, command.AuthRevision = request.GetName(), state.Revision()
+		if outcome, err := b.Packer.Await(ctx, propose.Write{Command: command}); err != nil {
+			return s.failed(ctx, call, outcome, err)
+		}
+	}
+	now := b.Node.State()
+	if now == nil {
+		return b.Failed(ctx, call, rpctypes.ErrGRPCStopped)
+	}
+	if s.Tokens.Simple == nil {
+		if token, err = s.issueJWT(request.GetName(), state, now.Auth); err != nil {
+			return b.Failed(ctx, call, err)
+		}
+	}
+	revision := now.KV.Revision()
+	return s.versioned(b.Answer(call, &pb.AuthenticateResponse{Header: b.Header(revision), Token: token}, revision))
+}
+
+// verify checks the password, and logs the cause of a refusal, which the client is not told.
+func (s *Service) verify(ctx context.Context, state *auth.View, request *pb.AuthenticateRequest) error {
+	refuse := func(cause string, err error) error {
+		s.Backend.Logger.Warn("login refused", "user", request.GetName(), "cause", cause)
+		return err
+	}
+	user, err := state.User(request.GetName())
+	if err != nil { // the name is not logged: it may be a password in the wrong field
+		s.Backend.Logger.Warn("login refused", "cause", "the user does not exist")
+		return rpctypes.ErrGRPCAuthFailed
+	}
+	hash, ok := user.PasswordHash()
+	switch {
+	case !ok:
+		return refuse("the user has no password and can only use a certificate", auth.ErrNoPassword)
+	case s.Tokens == Tokens{}:
+		return refuse("tokens are turned off by --auth-token", rpctypes.ErrGRPCAuthFailed)
+	}
+	if err = s.Passwords.Verify(ctx, hash, request.GetPassword()); errors.Is(err, rpctypes.ErrGRPCAuthFailed) {
+		return refuse("wrong password", err)
+	}
+	return err
+}
+
+// issueJWT returns a token with the current revision, unless the password has changed since it was verified.
+func (s *Service) issueJWT(user string, verified, now *auth.View) (string, error) {
+	if since, exists := now.Since(user); !exists || since > verified.Revision() {
+		return "", rpctypes.ErrGRPCAuthFailed
+	}
+	return s.Tokens.JWT.Issue(user, now.Revision())
+}
+
+// Change proposes a change of the auth state on behalf of a caller that has passed Check.
+func (s *Service) Change(ctx context.Context, call *consensusv1.Call, id Identity, request *pb.InternalRaftRequest) *consensusv1.Answer {
+	b := s.Backend
+	if !b.Leads() {
+		return b.Redirect(ctx, call, b.Raft.Status().Leader)
+	}
+	if err := s.prepare(ctx, request); err != nil {
+		return b.Failed(ctx, call, err)
+	}
+	data, err := proto.Marshal(request)
+	if err != nil {
+		return b.Failed(ctx, call, err)
+	}
+	command := &journalv1.Command{Command: &journalv1.Command_Auth{Auth: data}}
+	id.Sign(command)
+	for end := time.Now().Add(levelWait); ; {
+		outcome, err := b.Packer.Await(ctx, propose.Write{Command: command})
+		if err == nil {
+			return s.versioned(b.Applied(call, outcome))
+		}
+		if !errors.Is(err, propose.ErrFeatureLevel) || time.Now().After(end) || clock.Pause(ctx, levelPoll) != nil {
+			return s.failed(ctx, call, outcome, err)
+		}
+	}
+}
+
+// prepare replaces a password with its hash, so that none reaches the log.
+func (s *Service) prepare(ctx context.Context, request *pb.InternalRaftRequest) (err error) {
+	if add := request.GetAuthUserAdd(); add != nil {
+		if add.HashedPassword = ""; !add.GetOptions().GetNoPassword() {
+			add.HashedPassword, err = s.hash(ctx, add.GetPassword())
+		}
+		add.Password = ""
+	}
+	if change := request.GetAuthUserChangePassword(); change.GetPassword() != "" {
+		change.HashedPassword, err = s.hash(ctx, change.GetPassword())
+		change.Password = ""
+	}
+	if request.GetAuthEnable() != nil {
+		if names := s.UnsafeProxies(); len(names) > 0 {
+			return status.Errorf(codes.FailedPrecondition, "holdfast: upgrade the proxies %q first: their release does not enforce auth", names)
+		}
+	}
+	return err
+}
+
+func (s *Service) hash(ctx context.Context, text string) (string, error) {
+	hash, err := s.Passwords.Hash(ctx, text)
+	return base64.StdEncoding.EncodeToString(hash), err
+}
+
+func (s *Service) failed(ctx context.Context, call *consensusv1.Call, outcome propose.Outcome, err error) *consensusv1.Answer {
+	if outcome.NotProposed {
+		return s.Backend.Refused(ctx, call, err)
+	}
+	return s.Backend.Failed(ctx, call, err)
+}
+
+// versioned adds the auth version to an answer. A state is published before its outcomes.
+func (s *Service) versioned(answer *consensusv1.Answer) *consensusv1.Answer {
+	if state := s.Backend.Node.State(); state != nil {
+		answer.AuthVersion = uint64(state.Auth.Version())
+	}
+	return answer
+}

@@ -1,0 +1,67 @@
+package request
+
+import (
+	"context"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// Every call passes one of the three functions in this file before it has any effect. A refusal by this
+// member's state is final only if there is no leader. Otherwise the member catches up and checks again,
+// because it may not have applied the caller's login or permission yet.
+
+// authorizeWork starts work other than a read if the caller may do it. If the member must catch up first,
+// it returns a read that carries the work.
+func (a *arrival) authorizeWork(call *consensusv1.Call, w work) read {
+	d := a.dispatcher
+	id, err := d.checker.CheckLocal(d.backend.Node.State(), call)
+	switch {
+	case err == nil:
+		a.execute(call, w, id)
+	case d.backend.Raft.Status().Leader != 0:
+		return read{arrival: a, call: call, linear: true, deferred: new(w)}
+	case w.task == nil: // only the next leader can do it
+		a.answer(call, d.backend.Redirect(a.ctx, call, 0))
+	default:
+		a.answer(call, d.backend.Failed(a.ctx, call, err))
+	}
+	return read{}
+}
+
+// authorizeRead reports whether the caller may read from the view. If not, the call has been answered or
+// handed on.
+func (d *Dispatcher) authorizeRead(r read, view *node.View) bool {
+	check := d.checker.CheckLocal
+	if r.linear {
+		check = d.checker.Check
+	}
+	switch id, err := check(view.View, r.call); {
+	case err == nil && r.deferred == nil:
+		return true
+	case err == nil:
+		r.execute(r.call, *r.deferred, id)
+	case !r.linear && d.backend.Raft.Status().Leader != 0:
+		r.linear = true
+		go d.readAhead(r, err)
+	default:
+		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, err))
+	}
+	return false
+}
+
+// authorizeStream checks a call with a streamed response. It replaces the call's token with a session, so
+// that later checks do not fail merely because the token has expired.
+func (d *Dispatcher) authorizeStream(ctx context.Context, call *consensusv1.Call) error {
+	id, err := d.checker.CheckLocal(d.backend.Node.State(), call)
+	if err != nil && d.backend.Raft.Status().Leader != 0 {
+		if view, failed := d.backend.LinearView(ctx); failed == nil {
+			id, err = d.checker.Check(view.View, call)
+			view.Release()
+		}
+	}
+	if err == nil {
+		call.Credentials = id.Lasting(call.GetCredentials())
+	}
+	return err
+}

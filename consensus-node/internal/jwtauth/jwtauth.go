@@ -1,0 +1,97 @@
+// Package jwtauth issues and verifies JSON Web Tokens with etcd's claims and options. Key files are
+// reloaded when they change; tokens of the previous key are then invalid.
+package jwtauth
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/certs"
+)
+
+// errVerifyOnly has etcd's code and text.
+var errVerifyOnly = status.Error(codes.Unknown, "auth: token signing attempted with verify-only key")
+
+// Claims are the contents of a valid token.
+type Claims struct {
+	User string
+	// Revision is the auth revision at which the token was issued.
+	Revision uint64
+	expires  time.Time // zero if the token has no expiry
+}
+
+// Provider issues and verifies tokens. It is safe for concurrent use.
+type Provider struct {
+	options Options
+	parser  *jwt.Parser
+	keys    *certs.Watched[*keys]
+}
+
+// New reads the key files. Its error names the file and is of kind failure.Config.
+func New(o Options, logger *slog.Logger) (*Provider, error) {
+	paths := slices.DeleteFunc([]string{o.privateFile, o.publicFile}, func(path string) bool { return path == "" })
+	watched, err := certs.Watch(logger, func(contents [][]byte) (*keys, error) {
+		if o.privateFile == "" {
+			return o.parseKeys(nil, contents[0])
+		}
+		return o.parseKeys(contents[0], slices.Concat(contents[1:]...))
+	}, paths...)
+	if err != nil {
+		return nil, err
+	}
+	return &Provider{options: o, parser: jwt.NewParser(jwt.WithValidMethods([]string{o.method.Alg()})), keys: watched}, nil
+}
+
+// Issue returns a token for a user. It fails if only a public key is configured.
+func (p *Provider) Issue(user string, revision uint64) (string, error) {
+	key := p.keys.Get().sign
+	if key == nil {
+		return "", errVerifyOnly
+	}
+	claims := jwt.MapClaims{"username": user, "revision": revision, "exp": time.Now().Add(p.options.ttl).Unix()}
+	token, err := jwt.NewWithClaims(p.options.method, claims).SignedString(key)
+	if err != nil {
+		return "", fmt.Errorf("signing a token: %w", err)
+	}
+	return token, nil
+}
+
+// Verify returns the claims of a token, or ErrGRPCInvalidAuthToken.
+func (p *Provider) Verify(token []byte) (Claims, error) {
+	k := p.keys.Get()
+	claims, ok := k.lookup(token)
+	if !ok {
+		if claims, ok = p.parse(string(token), k.verify); ok {
+			k.remember(string(token), claims)
+		}
+	}
+	if !ok || !claims.expires.IsZero() && !time.Now().Before(claims.expires) {
+		return Claims{}, rpctypes.ErrGRPCInvalidAuthToken
+	}
+	return claims, nil
+}
+
+func (p *Provider) parse(token string, key any) (Claims, bool) {
+	const exactMax = 1 << 53 // JSON numbers are parsed as float64
+	all := jwt.MapClaims{}
+	if _, err := p.parser.ParseWithClaims(token, all, func(*jwt.Token) (any, error) { return key, nil }); err != nil {
+		return Claims{}, false
+	}
+	user, _ := all["username"].(string)
+	revision, ok := all["revision"].(float64)
+	if !ok || user == "" || revision < 0 || revision > exactMax {
+		return Claims{}, false
+	}
+	claims := Claims{User: user, Revision: uint64(revision)}
+	if expires, _ := all.GetExpirationTime(); expires != nil { // the parser has checked its type
+		claims.expires = expires.Time
+	}
+	return claims, true
+}

@@ -1,0 +1,116 @@
+// Package password hashes and verifies passwords with bcrypt. Each takes tens of milliseconds of CPU time,
+// so a Hasher limits how many run at once, and logins cannot starve other requests.
+package password
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// waitingMax limits the calls that wait for their turn. Further ones are refused.
+	waitingMax = 1024
+	// verifiedMax limits the remembered passwords. At the limit all are forgotten.
+	verifiedMax = 1 << 14
+)
+
+// Hasher runs bcrypt on at most half of the CPUs. It is safe for concurrent use.
+type Hasher struct {
+	cost    int
+	running chan struct{} // holds a token for each bcrypt in progress
+	waiting atomic.Int64
+
+	// verified maps a bcrypt hash to an HMAC of the password that matched it. etcd's Go client logs in for
+	// every new stream. The key exists only in this process's memory.
+	mu       sync.Mutex
+	key      []byte
+	verified map[string][]byte
+}
+
+// ValidCost reports whether bcrypt accepts a cost.
+func ValidCost(cost uint) bool { return cost >= uint(bcrypt.MinCost) && cost <= uint(bcrypt.MaxCost) }
+
+// New returns a Hasher. As in etcd, an invalid cost is replaced with the default of 10.
+func New(cost uint) *Hasher {
+	if !ValidCost(cost) {
+		cost = uint(bcrypt.DefaultCost)
+	}
+	return &Hasher{
+		cost: int(cost), running: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		key: []byte(rand.Text()), verified: map[string][]byte{},
+	}
+}
+
+// Hash returns the bcrypt hash of a password. It fails for one of more than 72 bytes, when ctx ends, and
+// with ErrGRPCRequestTooManyRequests.
+func (h *Hasher) Hash(ctx context.Context, password string) ([]byte, error) {
+	if err := h.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer h.release()
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), h.cost)
+	if err != nil {
+		return nil, status.Error(codes.Unknown, err.Error()) // etcd's code
+	}
+	return hash, nil
+}
+
+// Verify returns nil if the password matches the hash, and ErrGRPCAuthFailed if not. It can also fail
+// when ctx ends, and with ErrGRPCRequestTooManyRequests.
+func (h *Hasher) Verify(ctx context.Context, hash []byte, password string) error {
+	mac := hmac.New(sha256.New, h.key)
+	mac.Write(hash)
+	mac.Write([]byte(password))
+	sum := mac.Sum(nil)
+	if h.known(hash, sum) {
+		return nil
+	}
+	if err := h.acquire(ctx); err != nil {
+		return err
+	}
+	defer h.release()
+	if h.known(hash, sum) { // verified by a call that was ahead in the queue
+		return nil
+	}
+	if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil {
+		return rpctypes.ErrGRPCAuthFailed
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.verified) >= verifiedMax {
+		clear(h.verified)
+	}
+	h.verified[string(hash)] = sum
+	return nil
+}
+
+func (h *Hasher) known(hash, sum []byte) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return hmac.Equal(h.verified[string(hash)], sum)
+}
+
+func (h *Hasher) acquire(ctx context.Context) error {
+	defer h.waiting.Add(-1)
+	if h.waiting.Add(1) > waitingMax {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	select {
+	case h.running <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (h *Hasher) release() { <-h.running }
