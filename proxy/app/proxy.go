@@ -30,11 +30,13 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/overview"
+	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -82,6 +84,7 @@ type Proxy struct {
 	topology *topology.Follower
 	monitor  *topology.Monitor
 	calls    *calls.Client
+	rights   *rights.Authorizer
 	hubs     *fanout.Hubs
 	leases   *lease.Instances
 	edge     *edge.Edge
@@ -127,7 +130,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	}, listeners...)
 	chain := p.edge.Chain(p.server, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
-	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls})
+	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
 	return p, nil
 }
 
@@ -148,7 +151,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/proxy")
 	}
-	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run}
+	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, EnforcesAuth: true}
 	if len(listeners) > 0 {
 		self.Address = listeners[0].Addr().String()
 	}
@@ -165,6 +168,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(),
 		Timeout: timeout,
 	})
+	p.rights = rights.New(p.calls, p.topology)
 	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
 	p.observer = edge.NewObserver(p.metrics, tracer)
 	p.http = httpapi.New(httpapi.Config{Calls: p.calls, Topology: p.topology, Prober: p.prober, Metrics: deps.Metrics})
@@ -179,12 +183,12 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.leases = lease.NewInstances(p.pool, p.topology, own, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	p.edge = edge.New(edge.Config{
-		Calls: p.calls,
+		Calls: p.calls, Rights: p.rights,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits,
-			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,
+			NotifyInterval: p.config.WatchNotifyInterval, RightsTimeout: timeout, Observer: p.observer, Log: p.log,
 		}),
-		Leases:   lease.NewService(p.leases, p.topology, p.calls, removal, timeout, p.log),
+		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, timeout, p.log),
 		Topology: p.topology, Monitor: p.monitor, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
 }
@@ -212,7 +216,7 @@ func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
 		return watch.Barrier{}, fmt.Errorf("app: %w", err)
 	}
 	answer, err := p.calls.DoOrLocal(ctx, p.monitor, &calls.Call{
-		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Request: request,
+		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Request: request, Credentials: access.Internal(),
 	})
 	if err != nil {
 		return watch.Barrier{}, err
@@ -266,6 +270,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy leader monitor", Run: endless(p.monitor.Run)},
 		{Name: "proxy prober", Run: endless(p.prober.Run)},
 		{Name: "proxy calls", Stop: closing(p.calls.Close)},
+		{Name: "proxy permissions", Run: endless(p.rights.Run)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
 		{Name: "proxy readiness", Run: endless(p.readiness)},

@@ -96,7 +96,7 @@ func (a *attempts) notAdmitted() bool {
 // send passes the call to a node. A write that finds no capacity queues for it; a read does not, because another node can answer it.
 // Small writes skip the queue, as they skip the limit on bytes in flight.
 func (a *attempts) send(node node, transport transport, endpoint string, w *waiter) (id uint64, err error) {
-	bytes, queue := len(a.call.Request)+callOverhead, node.queue()
+	bytes, queue := a.call.size(), node.queue()
 	if a.admission.heads != queue {
 		a.admission.release()
 	}

@@ -16,7 +16,7 @@ func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Out
 		return nil, routing.NotSent
 	}
 	check := a.client.begin(a.ctx, &Call{
-		Method: consensusv1.Method_METHOD_CHECK, checked: a.call.Method, Class: routing.Linearizable, Request: a.call.Request,
+		Method: consensusv1.Method_METHOD_CHECK, Checked: a.call.Method, Class: routing.Linearizable, Request: a.call.Request,
 	})
 	check.over = a.over
 	answer, outcome := check.ask(endpoint, table)

@@ -41,17 +41,22 @@ type Call struct {
 	SpanContext   []byte
 	MinRevision   int64
 	RequireLeader bool
+	// Credentials identify the caller; nil is an anonymous client. They must not be modified.
+	Credentials *consensusv1.Credentials
 	// Large marks a call that may have a large response. Such calls use a separate stream, so that
 	// they do not delay the others.
 	Large bool
 	// NoServerTimeout exempts the call from Config.Timeout once a node has accepted it. Only its context
 	// then limits it.
 	NoServerTimeout bool
-	// checked is the method that a METHOD_CHECK is about.
-	checked consensusv1.Method
+	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
+	Checked consensusv1.Method
 	// local asks the member to answer from its own state; see DoOrLocal.
 	local bool
 }
+
+// size returns the bytes that the call counts for in queues.
+func (c *Call) size() int { return len(c.Request) + len(c.Credentials.GetToken()) + callOverhead }
 
 // Config configures a Client.
 type Config struct {

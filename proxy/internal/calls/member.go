@@ -22,7 +22,8 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	w := newWaiter()
 	id, err := transport.Go(&consensusv1.Call{
 		Method: call.Method, Request: call.Request, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
-	}, len(call.Request)+callOverhead, w)
+		Credentials: call.Credentials, MinAuthVersion: uint64(c.config.Topology.Table().AuthVersion),
+	}, call.size(), w)
 	switch {
 	case errors.Is(err, batch.ErrFull):
 		return nil, errTooMany

@@ -14,6 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // Do performs the call, retrying where that is safe. The error is a gRPC status with etcd's text,
@@ -148,6 +149,7 @@ func (a *attempts) judge(endpoint string, r result) (*consensusv1.Answer, routin
 		return nil, outcomeOf(r.err)
 	}
 	answer, code := r.answer, codes.Code(r.answer.GetCode())
+	a.client.config.Topology.SawAuth(access.Version(answer.GetAuthVersion()))
 	if answer.GetNotProposed() && code == codes.ResourceExhausted {
 		return nil, routing.Full
 	}
@@ -171,7 +173,8 @@ func (a *attempts) message() *consensusv1.Call {
 	return &consensusv1.Call{
 		Method: a.call.Method, Request: a.call.Request, SpanContext: a.call.SpanContext,
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
-		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.checked, Local: a.call.local,
+		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.Checked, Local: a.call.local,
+		Credentials: a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 	}
 }
 

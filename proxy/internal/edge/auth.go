@@ -11,43 +11,72 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
-// Authentication cannot be enabled yet. These handlers answer as an etcd with authentication off
-// does, so clients that are configured with a name and a password continue without them.
+// credentialsOf returns the credentials of a client's call. conn may be nil.
+func credentialsOf(ctx context.Context, conn *connection) *consensusv1.Credentials {
+	if conn == nil {
+		return access.Credentials(ctx, nil)
+	}
+	return access.Credentials(ctx, conn.commonName)
+}
 
-// authRevision is etcd's value before any user or role was changed. Users in a restored snapshot do
-// not count.
-const authRevision = 1
-
-// validated rejects a malformed request with gRPC's error. serve ignores the request's content.
-func validated(request proto.Message, serve answering) answering {
-	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-		if err := proto.Unmarshal(call.Request, request.ProtoReflect().New().Interface()); err != nil {
-			return nil, status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
+// permitted checks the permission before serve runs. It is for handlers that have an effect, or share
+// work between clients, before a node sees the call.
+func (e *Edge) permitted(serve answering) answering {
+	return func(ctx context.Context, call *calls.Call) (_ *consensusv1.Answer, err error) {
+		if call.Credentials, err = e.config.Rights.Permit(ctx, call); err != nil {
+			return nil, err
 		}
 		return serve(ctx, call)
 	}
 }
 
-func (e *Edge) authenticate(_ context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
-		return nil, rpctypes.ErrGRPCNoLeader
+// PermitStatus returns an error unless the client of ctx may call Status. It needs no quorum.
+func (e *Edge) PermitStatus(ctx context.Context) error {
+	if !e.config.Rights.Enabled() {
+		return nil
 	}
-	return nil, rpctypes.ErrGRPCAuthNotEnabled
+	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
+		Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx)),
+	}))
+	return err
+}
+
+// authenticate needs no leader while auth is off, so that a client with a password can still make
+// serializable reads.
+func (e *Edge) authenticate(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+	if err := proto.Unmarshal(call.Request, &pb.AuthenticateRequest{}); err != nil {
+		return nil, status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
+	}
+	if table := e.config.Topology.Table(); table.ClusterID != 0 && !table.HasLeader() && !table.AuthVersion.Enabled() && !call.RequireLeader {
+		return nil, rpctypes.ErrGRPCAuthNotEnabled
+	}
+	answer, err := e.config.Calls.Do(ctx, call)
+	if status.Code(err) == codes.Unimplemented { // the leader's release has no auth
+		return nil, rpctypes.ErrGRPCAuthNotEnabled
+	}
+	return answer, err
 }
 
 func authDisable(h *pb.ResponseHeader) proto.Message { return &pb.AuthDisableResponse{Header: h} }
 
 func authStatus(h *pb.ResponseHeader) proto.Message {
-	return &pb.AuthStatusResponse{Header: h, AuthRevision: authRevision}
+	return &pb.AuthStatusResponse{Header: h, AuthRevision: 1}
 }
 
-// headed answers with a response that needs only the header of a linearizable read.
-func (e *Edge) headed(response func(*pb.ResponseHeader) proto.Message) answering {
+// orAuthOff serves a call that the proxies of releases without auth answered themselves. If the node runs
+// such a release, auth is off, and response needs only the header of a linearizable read.
+func (e *Edge) orAuthOff(response func(*pb.ResponseHeader) proto.Message) answering {
 	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-		answer, err := e.config.Calls.Do(ctx, &calls.Call{
+		answer, err := e.config.Calls.Do(ctx, call)
+		if status.Code(err) != codes.Unimplemented {
+			return answer, err
+		}
+		answer, err = e.config.Calls.Do(ctx, &calls.Call{
 			Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable,
 			SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
 		})

@@ -13,6 +13,8 @@ import (
 type connection struct {
 	net.Addr
 	highest atomic.Int64
+	// commonName names the user of a client that has a verified certificate.
+	commonName []byte
 }
 
 // seen returns the highest revision sent on this connection.

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
+	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -24,6 +25,7 @@ type Config struct {
 	Calls    *calls.Client
 	Watches  *fanout.Server
 	Leases   *lease.Service
+	Rights   *rights.Authorizer
 	Topology *topology.Follower
 	Monitor  *topology.Monitor
 	Metrics  *Metrics
@@ -116,6 +118,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 // connection has seen.
 func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	call, conn := &x.call, connectionOf(ctx)
+	call.Credentials = credentialsOf(ctx, conn)
 	if call.Class == routing.Serializable && conn != nil {
 		call.MinRevision = conn.seen()
 	}
@@ -161,13 +164,17 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 
 // watch serves a Watch stream. The revisions that it sends count as seen by this connection.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
-	return e.config.Watches.Serve(stream, lost, raiseOf(stream.Context()))
+	ctx := stream.Context()
+	return e.config.Watches.Serve(stream, lost, raiseOf(ctx), func(changed func()) fanout.Guard {
+		return e.config.Rights.Open(credentialsOf(ctx, connectionOf(ctx)), changed)
+	})
 }
 
 // keepAlive serves a LeaseKeepAlive stream. A response header is never older than the revision that
 // this connection had seen at the time of the request.
 func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
-	return e.config.Leases.KeepAlive(stream, lost, raiseOf(stream.Context()), e.keepAliveTrace(stream.Context()))
+	ctx := stream.Context()
+	return e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, raiseOf(ctx), e.keepAliveTrace(ctx))
 }
 
 // requireLeader reports whether the client wants to fail immediately if there is no leader.

@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -41,7 +40,7 @@ func (e *Edge) routes() map[string]route {
 		"Compact":     {class: write, noServerTimeout: wire.CompactPhysical},
 
 		"LeaseGrant":      {class: write},
-		"LeaseRevoke":     {class: write, serve: e.config.Leases.Revoke},
+		"LeaseRevoke":     {class: write, serve: e.permitted(e.config.Leases.Revoke)},
 		"LeaseTimeToLive": {class: linearizable, serve: e.config.Leases.TimeToLive},
 		"LeaseLeases":     {class: linearizable, large: always, serve: e.orLocal},
 
@@ -55,13 +54,27 @@ func (e *Edge) routes() map[string]route {
 		"Alarm":      {classify: classifyAlarm},
 		"HashKV":     {classify: ofMember, noServerTimeout: always, serve: e.orLocal},
 		"Hash":       {classify: ofMember, noServerTimeout: always, serve: e.orLocal},
-		"Defragment": {class: write, serve: defragment(e)},
+		"Defragment": {class: write, serve: e.permitted(defragment(e))},
 		"MoveLeader": {classify: ofMember},
 		"Downgrade":  {class: write},
 
-		"Authenticate": {serve: validated(&pb.AuthenticateRequest{}, e.authenticate)},
-		"AuthDisable":  {serve: validated(&pb.AuthDisableRequest{}, e.headed(authDisable))},
-		"AuthStatus":   {serve: validated(&pb.AuthStatusRequest{}, e.headed(authStatus))},
+		"Authenticate":         {class: write, serve: e.authenticate},
+		"AuthStatus":           {class: linearizable, serve: e.orAuthOff(authStatus)},
+		"AuthDisable":          {class: write, serve: e.orAuthOff(authDisable)},
+		"AuthEnable":           {class: write},
+		"UserAdd":              {class: write},
+		"UserGet":              {class: linearizable},
+		"UserList":             {class: linearizable},
+		"UserDelete":           {class: write},
+		"UserChangePassword":   {class: write},
+		"UserGrantRole":        {class: write},
+		"UserRevokeRole":       {class: write},
+		"RoleAdd":              {class: write},
+		"RoleGet":              {class: linearizable},
+		"RoleList":             {class: linearizable},
+		"RoleDelete":           {class: write},
+		"RoleGrantPermission":  {class: write},
+		"RoleRevokePermission": {class: write},
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 )
 
@@ -66,7 +67,7 @@ func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.
 // member's revision.
 func (e *Edge) barrier(ctx context.Context, requireLeader bool) (int64, error) {
 	answer, err := e.orLocal(ctx, &calls.Call{
-		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, RequireLeader: requireLeader,
+		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, RequireLeader: requireLeader, Credentials: access.Internal(),
 	})
 	if err != nil {
 		return 0, err
@@ -89,6 +90,7 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
 		call.Class = routing.Linearizable // streams are too rare to need load balancing
 	}
 	conn := connectionOf(ctx)
+	call.Credentials = credentialsOf(ctx, conn)
 	if call.Class == routing.Serializable && conn != nil {
 		call.MinRevision = conn.seen()
 	}

@@ -16,6 +16,8 @@
 // watches there, each from its own position. Cancelling only the creation would end that watch for
 // the application.
 //
+// While auth is enabled, a stream sends events only as long as its Guard vouches for the client's rights.
+//
 // The lock order is client stream, Hubs, link. A link's receiving goroutine holds no lock when it
 // calls into a client stream.
 package fanout

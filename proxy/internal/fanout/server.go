@@ -28,7 +28,7 @@ const (
 	backlogMax = 4096
 	// barrierRetry is the backoff after a failed barrier. Jitter adds up to the same amount again.
 	barrierRetry = 50 * time.Millisecond
-	// progressPoll is the interval at which a deferred progress request is checked again.
+	// progressPoll is the interval at which a deferred progress request and withheld events are checked again.
 	progressPoll = 50 * time.Millisecond
 	// NotifyIntervalDefault is etcd's default interval between progress notifications to idle
 	// watches.
@@ -55,8 +55,10 @@ type Config struct {
 	Barriers       *Barriers
 	Limits         watch.Limits
 	NotifyInterval time.Duration
-	Observer       Observer
-	Log            *slog.Logger
+	// RightsTimeout is how long events wait for the client's rights to be confirmed before the stream ends.
+	RightsTimeout time.Duration
+	Observer      Observer
+	Log           *slog.Logger
 }
 
 // Server serves etcdserverpb.Watch.
@@ -84,6 +86,7 @@ type clientStream struct {
 	server        *Server
 	grpc          grpc.ServerStream
 	raiseRevision func(revision int64) int64
+	guard         Guard
 	task          task
 	inbox         chan *wire.Frame // client requests; capacity 1
 	err           error            // set when the task ends the stream
@@ -94,7 +97,9 @@ type clientStream struct {
 	over               error // the error that ends the stream; nil while it is open
 	awaitingBarrier    bool  // the barrier goroutine is running
 	progressing        bool  // the progress goroutine is running
+	fetchingRights     bool  // the refreshRights goroutine is running
 	closed             bool
+	withheldSince      *time.Time // when events began to wait for confirmed rights
 
 	ticker, poll *time.Timer // nil until needed; owned by the task
 	interval     time.Duration
@@ -104,12 +109,17 @@ type clientStream struct {
 // Serve serves one stream until the client ends it, its context is done, or lost is closed, which
 // ends it with etcd's "no leader" error. lost may be nil. The callback receives the header revision
 // of each response before it is sent, and returns the highest revision that the client's connection
-// has seen. It must be cheap.
-func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevision func(revision int64) int64) error {
+// has seen. It must be cheap. guard returns the stream's Guard, given the function to call when the rights may
+// have changed.
+func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevision func(revision int64) int64, guard func(changed func()) Guard) error {
 	cs := &clientStream{
 		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
 	}
 	cs.task.init(s.workerPool, cs.work)
+	cs.mu.Lock() // the task may be woken at once
+	cs.guard = guard(cs.task.wake)
+	cs.mu.Unlock()
+	defer cs.guard.Close()
 	s.config.Observer.StreamOpened()
 	defer s.config.Observer.StreamClosed()
 	defer cs.close()
@@ -212,13 +222,16 @@ func (cs *clientStream) barrier(ctx context.Context) {
 		cs.mu.Unlock()
 		seen := cs.raiseRevision(0)
 		barrier, err := cs.server.config.Barriers.Wait(ctx)
+		if err == nil { // the barrier has brought the proxy's auth version up to date
+			err = cs.updateRights(ctx)
+		}
 		if status.Code(err) == codes.Unavailable {
 			cs.finish(err)
 			return
 		}
 		if err != nil {
 			cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
-			_ = clock.Pause(ctx, barrierRetry+rand.N(barrierRetry)) // the loop checks ctx
+			_ = pauseBeforeRetry(ctx) // the loop checks ctx
 			continue
 		}
 		// Without a quorum the barrier is one member's revision, which may be behind what this connection has seen.
@@ -226,6 +239,10 @@ func (cs *clientStream) barrier(ctx context.Context) {
 		cs.server.config.Hubs.know(barrier.Header.Revision)
 		cs.with(false, func(c *watch.Core) { c.BarrierDone(n, barrier) }) //nolint:contextcheck // streams to hubs are shared
 	}
+}
+
+func pauseBeforeRetry(ctx context.Context) error {
+	return clock.Pause(ctx, barrierRetry+rand.N(barrierRetry))
 }
 
 // with runs f on the Core and applies its effects to the hubs before releasing the lock, so that
@@ -266,7 +283,7 @@ type step struct {
 	found    bool
 	response watch.Response
 	last     bool // no work remains after this response
-	wanted   bool // a progress request is deferred
+	wanted   bool // a progress request is deferred, or events are withheld
 }
 
 // next processes one request and returns the next response. An error ends the stream.
@@ -277,6 +294,9 @@ func (cs *clientStream) next() (s step, err error) {
 		return s, cs.over
 	}
 	if s.asked, err = cs.request(); err != nil {
+		return s, err
+	}
+	if s.wanted, err = cs.withhold(); s.wanted {
 		return s, err
 	}
 	s.response, s.found = cs.core.Next()

@@ -72,7 +72,7 @@ func serve(t *testing.T, unread int, leader *bool) (server *Server, c *client, e
 	})
 	c = &client{ctx: t.Context(), requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, unread)}
 	result := make(chan error, 1)
-	go func() { result <- server.Serve(c, nil, func(revision int64) int64 { return revision }) }()
+	go func() { result <- server.Serve(c, nil, func(revision int64) int64 { return revision }, unguarded) }()
 	return server, c, result
 }
 

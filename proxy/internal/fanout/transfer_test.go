@@ -121,7 +121,7 @@ func TestAHubThatSendsIsNotSilent(t *testing.T) {
 			})
 			server := NewServer(Config{Hubs: h, Log: log, Observer: unobserved{}, Barriers: barriers, Limits: watch.DefaultLimits()})
 			c := &client{ctx: ctx, requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, 8)}
-			go func() { _ = server.Serve(c, nil, func(revision int64) int64 { return revision }) }()
+			go func() { _ = server.Serve(c, nil, func(revision int64) int64 { return revision }, unguarded) }()
 			c.requests <- createRequest(t, "a")
 			c.requests <- createRequest(t, "a")
 			for begun := time.Now(); len(c.sent) < 4 && time.Since(begun) < 3*transfer; time.Sleep(checkInterval) {

@@ -14,6 +14,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // describeTimeout bounds the call for alarms to a member that has just answered.
@@ -57,7 +58,7 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 	}
 	request, err := proto.Marshal(&pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
 	if err == nil {
-		_, err = a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_RANGE, Class: class, Request: request})
+		_, err = a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_RANGE, Class: class, Request: request, Credentials: access.Internal()})
 	}
 	return err
 }
@@ -69,7 +70,7 @@ func (a *API) member(ctx context.Context) (*pb.StatusResponse, error) {
 	if err := a.disconnected(); err != nil {
 		return nil, err
 	}
-	answer, err := a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Class: a.memberClass()})
+	answer, err := a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Class: a.memberClass(), Credentials: access.Internal()})
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,8 @@
 //     again as soon as that works.
 //   - A client's stream ends with Unavailable only when no instance is reachable or a keepalive
 //     times out.
+//   - While auth is enabled, a node confirms the client's permission before each renewal. A refusal ends
+//     the stream.
 //   - A revoke reaches the consensus tier only after the owner has stopped acknowledging keepalives
 //     for the lease, or its ownership lease has expired.
 //

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
@@ -27,6 +30,7 @@ type keepStreamState struct {
 	grpc          grpc.ServerStream
 	raiseRevision func(revision int64) int64
 	trace         Trace
+	credentials   atomic.Pointer[consensusv1.Credentials]
 	slots         chan struct{} // one token for each lease in waiting
 	wake          chan struct{} // capacity 1
 
@@ -58,11 +62,14 @@ type Trace func() (spanContext []byte, end func(ttlS int64, err error))
 // lag behind what the client knew when it sent the request, so the header carries the higher of the
 // two. It must not carry anything newer: the lease may be gone by then, and a client that compares
 // revisions would see a renewal after the lease ended.
-func (s *Service) KeepAlive(stream grpc.ServerStream, lost <-chan struct{}, raiseRevision func(revision int64) int64, trace Trace) error {
+func (s *Service) KeepAlive(
+	stream grpc.ServerStream, credentials *consensusv1.Credentials, lost <-chan struct{}, raiseRevision func(revision int64) int64, trace Trace,
+) error {
 	ks := &keepStreamState{
 		service: s, grpc: stream, raiseRevision: raiseRevision, trace: trace,
 		slots: make(chan struct{}, inFlightMax), wake: make(chan struct{}, 1), waiting: map[int64]requests{},
 	}
+	ks.credentials.Store(credentials)
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	defer ks.end()
@@ -153,12 +160,29 @@ func (ks *keepStreamState) renew(lease int64) {
 			}
 		}
 	}
-	if ks.service.instances.ready(lease) {
+	// Asking a node or opening a stream may block, and must not delay the client's other leases.
+	switch {
+	case ks.service.rights.Enabled():
+		go ks.permit(r)
+	case ks.service.instances.ready(lease):
 		r.attempt()
+	default:
+		go r.attempt()
+	}
+}
+
+// permit makes the renewal if the client may write all keys of the lease, which is the right to revoke it.
+func (ks *keepStreamState) permit(r *renewal) {
+	request, _ := (&consensusv1.LeaseRevoke{Id: r.lease}).MarshalVT() // numbers always encode
+	credentials, err := ks.service.rights.Permit(ks.grpc.Context(), &calls.Call{
+		Method: consensusv1.Method_METHOD_LEASE_REVOKE, Request: request, Credentials: ks.credentials.Load(), SpanContext: r.span,
+	})
+	if err != nil {
+		r.done(outcome{err: err})
 		return
 	}
-	// Opening a stream may block, and must not delay the client's other leases.
-	go r.attempt()
+	ks.credentials.Store(credentials)
+	r.attempt()
 }
 
 func (ks *keepStreamState) live() bool {

@@ -17,6 +17,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 )
 
 // failing answers each call with an error.
@@ -39,7 +40,7 @@ func TestARefusedRevokeEndsItsStop(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				owner := &owning{did: make(chan *leasev1.KeepAlive, 2)}
 				i, _ := only(t, owner)
-				service := NewService(i, i.topology, failing{test.err}, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+				service := NewService(i, i.topology, failing{test.err}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
 				request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 				require.NoError(t, err)
 				_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
@@ -98,7 +99,7 @@ func TestARevokeWaitsForTheNextOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		i, _ := only(t, nextOwner{&owning{}, began.Add(RemovalTimeDefault + 100*time.Millisecond)})
-		service := NewService(i, i.topology, carriedOut{}, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+		service := NewService(i, i.topology, carriedOut{}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
 		request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
 		_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
@@ -155,7 +156,7 @@ func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i, _ := only(t, &lagging{&owning{}, []uint64{3, 5}})
 		nodes := &granted{sequence: 5}
-		service := NewService(i, i.topology, nodes, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+		service := NewService(i, i.topology, nodes, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
 		request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
 		_, err = service.Revoke(t.Context(), &calls.Call{Request: request})

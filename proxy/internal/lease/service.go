@@ -29,11 +29,18 @@ type Caller interface {
 	Do(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error)
 }
 
+// Rights checks the permissions of clients. rights.Authorizer implements it.
+type Rights interface {
+	Enabled() bool
+	Permit(ctx context.Context, call *calls.Call) (*consensusv1.Credentials, error)
+}
+
 // Service serves the Lease calls that take more than one step.
 type Service struct {
 	instances *Instances
 	topology  *topology.Follower
 	caller    Caller
+	rights    Rights
 	removal   time.Duration
 	timeout   time.Duration
 	log       *slog.Logger
@@ -42,9 +49,9 @@ type Service struct {
 // NewService returns a Service. removal is the cluster's removal time, normally RemovalTimeDefault,
 // and timeout is the time limit of the Caller's calls.
 func NewService(
-	instances *Instances, follower *topology.Follower, caller Caller, removal, timeout time.Duration, log *slog.Logger,
+	instances *Instances, follower *topology.Follower, caller Caller, rights Rights, removal, timeout time.Duration, log *slog.Logger,
 ) *Service {
-	return &Service{instances: instances, topology: follower, caller: caller, removal: removal, timeout: timeout, log: log}
+	return &Service{instances: instances, topology: follower, caller: caller, rights: rights, removal: removal, timeout: timeout, log: log}
 }
 
 // checksMax limits the attempts at one TimeToLive request.

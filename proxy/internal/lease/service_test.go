@@ -16,6 +16,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 )
 
 // gone is an owner that has none of the leases that it is asked for.
@@ -47,7 +48,7 @@ func TestALeaseIsGoneWhereItIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i, _ := only(t, gone{&owning{}})
 		ask := func(end int64) (*pb.LeaseTimeToLiveResponse, error) {
-			service := NewService(i, i.topology, &until{7, end}, RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
 			answer, err := service.TimeToLive(t.Context(), &calls.Call{})
 			response := &pb.LeaseTimeToLiveResponse{}
 			require.NoError(t, proto.Unmarshal(answer.GetResponse(), response))

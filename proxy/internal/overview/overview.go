@@ -21,6 +21,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
@@ -32,6 +33,8 @@ type Server struct {
 	statusv1.UnimplementedClusterServer
 	Cluster *cluster.Client
 	Calls   *calls.Client
+	// Permit returns an error unless the caller may see the overview.
+	Permit func(context.Context) error
 }
 
 // member is one member with its answers. Err is set if it did not answer.
@@ -42,12 +45,16 @@ type member struct {
 	description *statusv1.DescribeResponse
 }
 
-// Overview asks all members concurrently. It fails only if the proxy has never seen a member list.
+// Overview asks all members concurrently. It fails only if the proxy has never seen a member list, or
+// Permit fails.
 func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
 	state, _ := s.Cluster.State()
 	if len(state.Members) == 0 {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: no member list is known: %v",
 			cmp.Or(state.Err(), errStarting))
+	}
+	if err := s.Permit(ctx); err != nil {
+		return nil, err
 	}
 	timeout := askTimeout
 	if deadline, ok := ctx.Deadline(); ok { // leave time to answer
@@ -90,7 +97,7 @@ func (s *Server) ask(ctx context.Context, m *member) error {
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return err
 	}
-	answer, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS})
+	answer, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: access.Internal()})
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // Table is an immutable snapshot of the cluster topology.
@@ -25,6 +26,8 @@ type Table struct {
 	SpareLeader bool
 	// View is the lease-service membership with the highest epoch, or nil if none is known yet.
 	View *feedv1.View
+	// AuthVersion is the highest auth version that the proxy has seen.
+	AuthVersion access.Version
 }
 
 // Node is one member of the consensus tier.

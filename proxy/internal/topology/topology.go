@@ -11,6 +11,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
@@ -39,7 +40,7 @@ func New(config Config) *Follower {
 	f := &Follower{log: config.Log, leaderless: time.Now()}
 	f.now.Store(&moment{&routing.Table{Own: config.Own}, make(chan struct{})})
 	config.Keep = func(address string) bool { return f.Table().Lists(address) }
-	config.OnChange = func(*cluster.State) { f.update(nil) }
+	config.OnChange = func(*cluster.State) { f.update(nil, 0) }
 	f.Client = cluster.New(config)
 	return f
 }
@@ -66,12 +67,20 @@ func (f *Follower) LeaderlessFor() time.Duration {
 // Viewed records a lease view that came from a lease-service.
 func (f *Follower) Viewed(view *feedv1.View) {
 	if view.GetEpoch() > f.Table().View.GetEpoch() {
-		f.update(view)
+		f.update(view, 0)
 	}
 }
 
-// update publishes the table for the current state and the newest lease view. view may be nil.
-func (f *Follower) update(view *feedv1.View) {
+// SawAuth records an auth version that came in an answer.
+func (f *Follower) SawAuth(version access.Version) {
+	if version > f.Table().AuthVersion {
+		f.update(nil, version)
+	}
+}
+
+// update publishes the table for the current state, the newest lease view and the highest auth version.
+// view may be nil.
+func (f *Follower) update(view *feedv1.View, auth access.Version) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.now.Load()
@@ -79,8 +88,10 @@ func (f *Follower) update(view *feedv1.View) {
 	view = routing.NewerView(before.table.View, view)
 	for _, report := range state.Reports {
 		view = routing.NewerView(view, report.GetView())
+		auth = max(auth, access.Version(report.GetAuthVersion()))
 	}
 	table := routing.NewTable(state, before.table.Own, view)
+	table.AuthVersion = max(before.table.AuthVersion, auth)
 	f.now.Store(&moment{table, make(chan struct{})})
 	switch {
 	case table.HasLeader():

@@ -36,7 +36,7 @@ func TestVeryManyWatchesAreCancelledQuickly(t *testing.T) {
 			}
 			began := time.Now()
 			for id := range int64(watches) {
-				c.cancel(id)
+				c.cancel(id, "")
 			}
 			require.Less(t, time.Since(began), 20*time.Second)
 			require.Zero(t, c.Watches())

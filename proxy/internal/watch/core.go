@@ -83,7 +83,8 @@ type Core struct {
 	newID func() uint64
 
 	header  wire.Header // from the last read barrier
-	watches roster      // sorted by ID; a map would use several times the memory
+	rights  *Rights
+	watches roster // sorted by ID; a map would use several times the memory
 	nextID  int64
 	// live is the number of watches that have not ended.
 	live    int

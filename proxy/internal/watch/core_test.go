@@ -61,7 +61,7 @@ func TestEventsAreNoBacklog(t *testing.T) {
 	}
 	require.Zero(t, c.Backlog())
 	c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
-	c.cancel(0)
+	c.cancel(0, "")
 	require.Equal(t, 2, c.Backlog())
 	c.Progress(1, 10)
 	require.Equal(t, 2, c.Backlog())

@@ -57,7 +57,7 @@ func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 		c.create(union.CreateRequest, barrier)
 	case *pb.WatchRequest_CancelRequest:
 		if union.CancelRequest != nil {
-			c.cancel(union.CancelRequest.GetWatchId())
+			c.cancel(union.CancelRequest.GetWatchId(), "")
 		}
 	case *pb.WatchRequest_ProgressRequest:
 		if union.ProgressRequest != nil && c.live > 0 { // etcd does not respond on a stream without watches
@@ -91,9 +91,11 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 	if key == "" {
 		key = "\x00" // the smallest key
 	}
-	switch {
+	switch refusal := c.rights.refusal(key, end); {
 	case start < 0:
 		return nil, 0, rpctypes.ErrCompacted.Error()
+	case refusal != "":
+		return nil, 0, refusal
 	case end != "" && end != "\x00" && key >= end:
 		return nil, 0, reasonEmptyRange
 	}
@@ -125,8 +127,9 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 	}, at, ""
 }
 
-// cancel ends a watch at the client's request. It silently ignores an unknown ID, as etcd does.
-func (c *Core) cancel(id int64) {
+// cancel ends a watch, with a reason unless the client asked for it. It silently ignores an unknown ID, as
+// etcd does.
+func (c *Core) cancel(id int64, reason string) {
 	at, ok := c.find(id)
 	if !ok {
 		return
@@ -145,7 +148,7 @@ func (c *Core) cancel(id int64) {
 	}
 	c.served(w)
 	head := c.head(w)
-	head.Canceled = true
+	head.Canceled, head.CancelReason = true, reason
 	if parted := c.forget(w); parted {
 		c.ready[0] = entry{control: &head} // after a non-final fragment, clientv3 drops a response for another watch
 		c.answers++

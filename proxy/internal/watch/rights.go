@@ -1,0 +1,55 @@
+package watch
+
+import (
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/services/access"
+)
+
+// Rights says what the client of a stream may watch. It is immutable; nil permits everything.
+type Rights struct {
+	// Version is the auth version that the rights reflect.
+	Version  access.Version
+	Readable access.Ranges
+	// Refusal is set instead of Readable if the client's credentials are missing or invalid.
+	Refusal error
+}
+
+// refusal returns etcd's cancel reason for a watch on a range, or "" if it is permitted.
+func (r *Rights) refusal(key, end string) string {
+	switch {
+	case r == nil:
+		return ""
+	case r.Refusal != nil:
+		return r.Refusal.Error()
+	case !r.Readable.Covers(key, end):
+		return rpctypes.ErrGRPCPermissionDenied.Error()
+	}
+	return ""
+}
+
+// Rights returns the rights in force.
+func (c *Core) Rights() *Rights { return c.rights }
+
+// SetRights applies rights to new and existing watches, unless newer ones are in force. It cancels the
+// watches that are no longer permitted, and drops their buffered events. It reports whether it cancelled
+// some and left none.
+func (c *Core) SetRights(rights *Rights) (cancelledAll bool) {
+	if c.rights != nil && c.rights.Version > rights.Version {
+		return false
+	}
+	c.rights = rights
+	cancelled := false
+	for _, w := range slices.Clone(c.watches.all) { // cancel may compact the list
+		if reason := rights.refusal(w.Key, w.End); reason != "" && !w.canceled {
+			c.cancel(w.id, reason)
+			cancelled = true
+		}
+	}
+	return cancelled && c.live == 0
+}
+
+// HasEvents reports whether events are buffered for the client.
+func (c *Core) HasEvents() bool { return c.bytes > 0 }
