@@ -1,6 +1,6 @@
 # The consensus nodes, which are the only stateful service. To add a member, which needs its own
 # Kubernetes node:
-#   1. etcdctl member add consensus-3 --learner --peer-urls http://consensus-3.consensus:2380
+#   1. etcdctl member add consensus-3 --learner --peer-urls https://consensus-3.consensus:2380
 #   2. In one apply, append it to ETCD_INITIAL_CLUSTER, set ETCD_INITIAL_CLUSTER_STATE to
 #      existing, and set replicas to 4.
 #   3. etcdctl member promote ID, which fails until the member has caught up.
@@ -13,7 +13,7 @@
 #
 # To replace a member whose data is damaged, for example consensus-1:
 #   1. etcdctl member remove ID
-#   2. etcdctl member add consensus-1 --learner --peer-urls http://consensus-1.consensus:2380
+#   2. etcdctl member add consensus-1 --learner --peer-urls https://consensus-1.consensus:2380
 #   3. Set ETCD_INITIAL_CLUSTER_STATE to existing and apply. Keep the member list and replicas.
 #   4. kubectl delete --wait=false pvc data-consensus-1
 #   5. kubectl delete pod consensus-1
@@ -68,15 +68,28 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: GOMEMLIMIT, value: 3GiB} # collect garbage before reaching the memory limit
             - {name: ETCD_DATA_DIR, value: /data/holdfast}
-            - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
-            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "http://$(ETCD_NAME).consensus:2380"}
-            - {name: ETCD_INITIAL_CLUSTER, value: "consensus-0=http://consensus-0.consensus:2380,consensus-1=http://consensus-1.consensus:2380,consensus-2=http://consensus-2.consensus:2380"}
+            - {name: ETCD_LISTEN_PEER_URLS, value: "https://0.0.0.0:2380"}
+            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "https://$(ETCD_NAME).consensus:2380"}
+            - {name: ETCD_INITIAL_CLUSTER, value: "consensus-0=https://consensus-0.consensus:2380,consensus-1=https://consensus-1.consensus:2380,consensus-2=https://consensus-2.consensus:2380"}
             - {name: ETCD_INITIAL_CLUSTER_STATE, value: new}
             - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: holdfast-kubernetes}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://holdfast.holdfast.svc:2379"}
-            - {name: HOLDFAST_LISTEN_ADMIN_URLS, value: "http://0.0.0.0:2381"}
+            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "https://holdfast.holdfast.svc:2379"}
+            - {name: HOLDFAST_LISTEN_ADMIN_URLS, value: "https://0.0.0.0:2381"}
             - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:9100"}
-            - {name: HOLDFAST_NATS_URL, value: "nats://nats:4222"}
+            - {name: HOLDFAST_NATS_URL, value: "tls://nats:4222"}
+            - {name: ETCD_CERT_FILE, value: /tls/server.crt}
+            - {name: ETCD_KEY_FILE, value: /tls/server.key}
+            - {name: ETCD_TRUSTED_CA_FILE, value: /tls/client-ca.crt}
+            - {name: ETCD_CLIENT_CERT_AUTH, value: "true"}
+            - {name: ETCD_PEER_CERT_FILE, value: /tls/peer.crt}
+            - {name: ETCD_PEER_KEY_FILE, value: /tls/peer.key}
+            - {name: ETCD_PEER_TRUSTED_CA_FILE, value: /tls/peer-ca.crt}
+            - {name: ETCD_PEER_CLIENT_CERT_AUTH, value: "true"}
+            # A certificate cannot list the IP addresses of the pods that call.
+            - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
+            - {name: HOLDFAST_NATS_CA_FILE, value: /tls/nats-ca.crt}
+            - {name: HOLDFAST_NATS_CERT_FILE, value: /tls/nats.crt}
+            - {name: HOLDFAST_NATS_KEY_FILE, value: /tls/nats.key}
           ports:
             - {name: peer, containerPort: 2380}
             - {name: admin, containerPort: 2381}
@@ -105,6 +118,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: consensus-node-tls, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -1,4 +1,10 @@
-# Deploy with: kubectl apply -k deploy/kubernetes
+# Create the Secrets, then deploy:
+#
+#   make certs
+#   deploy/kubernetes/secrets.sh certs | kubectl apply --server-side -f -
+#   kubectl apply -k deploy/kubernetes
+#
+# To upgrade a cluster that runs without TLS, first read the steps in docs/deployment.md.
 #
 # Consensus nodes keep their volumes when the StatefulSet is deleted; everything else is stateless.
 # Build the images with `make images`, push them to your registry, and set newName and newTag below.

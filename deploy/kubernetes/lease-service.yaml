@@ -33,12 +33,23 @@ spec:
             - {name: GOMEMLIMIT, value: 900MiB} # collect garbage before reaching the memory limit
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
+            - {name: ETCD_LISTEN_PEER_URLS, value: "https://0.0.0.0:2380"}
             # Proxies connect to this address. The pod's name does not resolve from other pods.
-            - {name: HOLDFAST_ADVERTISE_PEER_URLS, value: "http://$(POD_IP):2380"}
-            - {name: HOLDFAST_NATS_URL, value: "nats://nats:4222"}
-            - {name: HOLDFAST_CONSENSUS_ENDPOINTS, value: "http://consensus-0.consensus:2380,http://consensus-1.consensus:2380,http://consensus-2.consensus:2380"}
+            - {name: HOLDFAST_ADVERTISE_PEER_URLS, value: "https://$(POD_IP):2380"}
+            - {name: HOLDFAST_NATS_URL, value: "tls://nats:4222"}
+            - {name: HOLDFAST_CONSENSUS_ENDPOINTS, value: "https://consensus-0.consensus:2380,https://consensus-1.consensus:2380,https://consensus-2.consensus:2380"}
             - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:9100"}
+            - {name: ETCD_PEER_CERT_FILE, value: /tls/peer.crt}
+            - {name: ETCD_PEER_KEY_FILE, value: /tls/peer.key}
+            - {name: ETCD_PEER_TRUSTED_CA_FILE, value: /tls/peer-ca.crt}
+            - {name: ETCD_PEER_CLIENT_CERT_AUTH, value: "true"}
+            # A certificate cannot list the IP addresses of the pods that call.
+            - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
+            # Watch-hubs and lease-services are dialed by pod IP, so verify this name instead.
+            - {name: HOLDFAST_PEER_SERVER_NAME, value: peer.holdfast.internal}
+            - {name: HOLDFAST_NATS_CA_FILE, value: /tls/nats-ca.crt}
+            - {name: HOLDFAST_NATS_CERT_FILE, value: /tls/nats.crt}
+            - {name: HOLDFAST_NATS_KEY_FILE, value: /tls/nats.key}
           ports:
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 9100}
@@ -58,6 +69,11 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: lease-service-tls, defaultMode: 0440}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

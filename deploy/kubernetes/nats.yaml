@@ -50,6 +50,10 @@ spec:
             - /etc/nats/nats.conf
             - --routes
             - nats://nats-0.nats-servers:6222,nats://nats-1.nats-servers:6222,nats://nats-2.nats-servers:6222
+          env:
+            - {name: NATS_CERT_FILE, value: /tls/nats.crt}
+            - {name: NATS_KEY_FILE, value: /tls/nats.key}
+            - {name: NATS_CA_FILE, value: /tls/nats-ca.crt}
           ports:
             - {name: client, containerPort: 4222}
             - {name: cluster, containerPort: 6222}
@@ -70,9 +74,12 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/nats, readOnly: true}
+            - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
         - name: config
           configMap: {name: nats}
+        - name: tls
+          secret: {secretName: nats-tls, defaultMode: 0440}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

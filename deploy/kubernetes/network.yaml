@@ -1,9 +1,8 @@
 # Ingress is denied by default, and each port is open only to its intended callers. Probes come from
 # the pod's node, which every network plugin allows.
 #
-# Every pod in the Kubernetes cluster can reach port 2379 of a proxy. Holdfast has no authentication
-# or TLS, so any of them can read, change and delete all keys, take snapshots, and add and remove
-# members. The proxy policy below shows how to allow only one namespace.
+# Every port that carries keys also requires a certificate, so the store stays closed on a network
+# plugin that ignores these policies. The metrics ports do not.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: nobody-else}
@@ -18,9 +17,11 @@ spec:
   podSelector: {matchLabels: {app: proxy}}
   policyTypes: [Ingress]
   ingress:
-    # Clients from anywhere. To allow only the namespace NAME, replace the next rule with:
-    # - {from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: NAME}}}], ports: [{port: 2379}]}
-    - ports: [{port: 2379}]
+    # To admit the clients in a namespace: kubectl label namespace NAME holdfast.dev/client=true
+    - from:
+        - namespaceSelector: {matchLabels: {holdfast.dev/client: "true"}}
+        - podSelector: {matchLabels: {holdfast.dev/admin: "true"}}
+      ports: [{port: 2379}]
     - from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
       ports: [{port: 9100}]
 ---

@@ -6,7 +6,7 @@ metadata: {name: holdfast, labels: {app: proxy}}
 spec:
   selector: {app: proxy}
   ports:
-    - {name: clients, port: 2379, appProtocol: kubernetes.io/h2c}
+    - {name: clients, port: 2379}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -39,13 +39,23 @@ spec:
             - name: ETCD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: GOMEMLIMIT, value: 900MiB} # collect garbage before reaching the memory limit
-            - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://holdfast.holdfast.svc:2379"}
+            - {name: ETCD_LISTEN_CLIENT_URLS, value: "https://0.0.0.0:2379"}
+            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "https://holdfast.holdfast.svc:2379"}
             - {name: ETCD_METRICS, value: extensive}
             - {name: HOLDFAST_DRAIN_TIMEOUT, value: 20s}
             - {name: HOLDFAST_MAX_CONNECTION_AGE, value: 5m}
-            - {name: HOLDFAST_CONSENSUS_ENDPOINTS, value: "http://consensus-0.consensus:2380,http://consensus-1.consensus:2380,http://consensus-2.consensus:2380"}
+            - {name: HOLDFAST_CONSENSUS_ENDPOINTS, value: "https://consensus-0.consensus:2380,https://consensus-1.consensus:2380,https://consensus-2.consensus:2380"}
             - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:9100"}
+            - {name: ETCD_CERT_FILE, value: /tls/server.crt}
+            - {name: ETCD_KEY_FILE, value: /tls/server.key}
+            - {name: ETCD_TRUSTED_CA_FILE, value: /tls/client-ca.crt}
+            - {name: ETCD_CLIENT_CERT_AUTH, value: "true"}
+            - {name: ETCD_PEER_CERT_FILE, value: /tls/peer.crt}
+            - {name: ETCD_PEER_KEY_FILE, value: /tls/peer.key}
+            - {name: ETCD_PEER_TRUSTED_CA_FILE, value: /tls/peer-ca.crt}
+            - {name: ETCD_PEER_CLIENT_CERT_AUTH, value: "true"}
+            # Watch-hubs and lease-services are dialed by pod IP, so verify this name instead.
+            - {name: HOLDFAST_PEER_SERVER_NAME, value: peer.holdfast.internal}
           ports:
             - {name: clients, containerPort: 2379}
             - {name: metrics, containerPort: 9100}
@@ -70,6 +80,11 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: proxy-tls, defaultMode: 0440}
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

@@ -43,8 +43,8 @@ spec:
         - --data-dir=/data/restored
         - --initial-cluster-token=restored
         - --name=MEMBER
-        - --initial-advertise-peer-urls=http://MEMBER.consensus:2380
-        - --initial-cluster=consensus-0=http://consensus-0.consensus:2380,consensus-1=http://consensus-1.consensus:2380,consensus-2=http://consensus-2.consensus:2380
+        - --initial-advertise-peer-urls=https://MEMBER.consensus:2380
+        - --initial-cluster=consensus-0=https://consensus-0.consensus:2380,consensus-1=https://consensus-1.consensus:2380,consensus-2=https://consensus-2.consensus:2380
       securityContext: *least
       volumeMounts:
         - {name: file, mountPath: /file}

@@ -235,7 +235,7 @@ func TestAdvertisedClientURL(t *testing.T) {
 	all := workloads(objects(t))
 	for _, name := range []string{"consensus", "proxy"} {
 		for _, e := range all[name].template.Spec.Containers[0].Env {
-			if e.Name == "ETCD_ADVERTISE_CLIENT_URLS" && e.Value != "http://holdfast.holdfast.svc:2379" {
+			if e.Name == "ETCD_ADVERTISE_CLIENT_URLS" && e.Value != "https://holdfast.holdfast.svc:2379" {
 				t.Errorf("%s advertises %s", name, e.Value)
 			}
 		}
@@ -252,18 +252,18 @@ func TestStreamsOutliveConnections(t *testing.T) {
 	}
 }
 
-// TestSameBus: the servers are configured as those of docker-compose.
+// TestSameBus checks that NATS runs the configuration that tests/bus verifies.
 func TestSameBus(t *testing.T) {
 	here, err := os.ReadFile(folder + "/nats.conf")
 	if err != nil {
 		t.Fatal(err)
 	}
-	there, err := os.ReadFile("../../deploy/nats/nats.conf")
+	there, err := os.ReadFile("../../deploy/nats/secure.conf")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(here, there) {
-		t.Error("deploy/kubernetes/nats.conf differs from deploy/nats/nats.conf")
+		t.Error("deploy/kubernetes/nats.conf differs from deploy/nats/secure.conf")
 	}
 }
 

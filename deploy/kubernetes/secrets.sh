@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Prints the namespace and the five Secrets that the manifests mount, from a directory with the
+# layout of `make certs`:
+#
+#   deploy/kubernetes/secrets.sh certs | kubectl apply --server-side -f -
+#
+# The output contains private keys. It never contains the key of a CA or a client.
+set -euo pipefail
+dir=${1:?usage: secrets.sh DIRECTORY}
+
+# secret SERVICE FILE...: prints the Secret SERVICE-tls with those files of $dir/SERVICE.
+secret() {
+	local service=$1 file content
+	shift
+	printf -- '---\napiVersion: v1\nkind: Secret\nmetadata: {name: %s-tls, namespace: holdfast}\ndata:\n' "$service"
+	for file; do
+		content=$(base64 <"$dir/$service/$file" | tr -d '\n') || exit 1
+		printf '  %s: "%s"\n' "$file" "$content"
+	done
+}
+
+server=(server.crt server.key client-ca.crt)
+peer=(peer.crt peer.key peer-ca.crt)
+nats=(nats.crt nats.key nats-ca.crt)
+
+# Collect everything first, so that a missing file leaves the existing Secrets unchanged.
+all=$(
+	cat "$(dirname "$0")/namespace.yaml"
+	secret consensus-node "${server[@]}" "${peer[@]}" "${nats[@]}"
+	secret proxy "${server[@]}" "${peer[@]}"
+	secret watch-hub "${peer[@]}" "${nats[@]}"
+	secret lease-service "${peer[@]}" "${nats[@]}"
+	secret nats "${nats[@]}"
+)
+printf '%s\n' "$all"
