@@ -39,7 +39,7 @@ help:
 build: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service
 
 # These targets are phony because go build decides what is out of date.
-.PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs
+.PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs bin/enable-auth
 bin/holdfast:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/standalone
 bin/proxy:
@@ -52,6 +52,8 @@ bin/lease-service:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./lease-service/cmd/lease-service
 bin/health:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/health
+bin/enable-auth:
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/enableauth
 bin/cluster:
 	@$(GO_BUILD) -o $@ ./deploy/cluster
 bin/certs:
@@ -129,7 +131,7 @@ OURS := holdfast proxy consensus-node watch-hub lease-service
 
 ## images: Build container images of the five programs
 .PHONY: images
-images: build bin/health
+images: build bin/health bin/enable-auth
 	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS)
 
 ## images-offline: Build images of NATS, Jaeger, HAProxy and Prometheus without a registry
@@ -199,10 +201,11 @@ compat-check: bin/apidiff bin/buf bin/released
 	bin/buf breaking proto --against bin/released/src/proto
 	tools/api-check.sh bin/released/src $(MODULES)
 
-## compose-check: Validate docker-compose.yml, if docker-compose is installed
+## compose-check: Validate docker-compose.yml and its override, if docker-compose is installed
 .PHONY: compose-check
 compose-check:
-	@if command -v docker-compose >/dev/null; then docker-compose -f docker-compose.yml config -q && echo 'docker-compose.yml is valid'; \
+	@if command -v docker-compose >/dev/null; then docker-compose -f docker-compose.yml config -q && \
+	docker-compose -f docker-compose.yml -f docker-compose.secure.yml config -q && echo 'the Compose files are valid'; \
 	else echo 'docker-compose is not installed: docker-compose.yml not checked'; fi
 
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
@@ -212,7 +215,7 @@ bench: build bin/cluster bin/nats-server bin/etcd bin/released
 
 ## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose
-test-compose: images bin/nats-server bin/jaeger
+test-compose: images bin/certs bin/nats-server bin/jaeger
 	@deploy/images/offline.sh --missing nats jaeger haproxy
 	cd tests && go test -count=1 -v -timeout 20m ./compose -compose $(COMPOSE_TEST_FLAGS)
 
@@ -228,7 +231,7 @@ bin/promtool:
 
 ## manifests-check: Check the Kubernetes manifests and docker-compose.yml with kustomize and the Compose loader
 .PHONY: manifests-check
-manifests-check:
+manifests-check: bin/certs
 	cd tools/manifests-check && GOWORK=off go test -count=1 ./...
 
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
@@ -236,7 +239,7 @@ manifests-check:
 .PHONY: compose-ci
 compose-ci:
 	@if ! docker version >/dev/null 2>&1; then echo 'Docker is not available: skipping the container tests'; \
-	else $(MAKE) --no-print-directory images bin/nats-server && deploy/images/offline.sh --missing nats haproxy && \
+	else $(MAKE) --no-print-directory images bin/certs bin/nats-server && deploy/images/offline.sh --missing nats haproxy && \
 	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false; fi
 
 # The tests run last, so that their results end the output.

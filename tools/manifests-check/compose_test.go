@@ -10,11 +10,15 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// compose is docker-compose.yml with all its profiles.
-func compose(t *testing.T) *types.Project {
+// compose loads docker-compose.yml and the given overrides, with all profiles.
+func compose(t *testing.T, overrides ...string) *types.Project {
 	t.Helper()
+	files := []types.ConfigFile{{Filename: "../../docker-compose.yml"}}
+	for _, name := range overrides {
+		files = append(files, types.ConfigFile{Filename: "../../" + name})
+	}
 	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
-		WorkingDir: "../..", ConfigFiles: []types.ConfigFile{{Filename: "../../docker-compose.yml"}},
+		WorkingDir: "../..", ConfigFiles: files,
 	}, func(o *loader.Options) {
 		o.SetProjectName("holdfast", true)
 		o.Profiles = []string{"*"}
