@@ -54,6 +54,7 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	if err := n.build(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
+	n.reportAuth()
 	n.storage.Check() // before Raft writes anything
 	n.disk.State.Entries = nil
 	return n, nil
@@ -208,7 +209,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	}}
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(database), Raft: n.raft, Ring: n.ring, Waiting: n.packer, Views: n.views, Observer: n.metrics,
-		Changed:      func() { n.registry.Changed(); n.events.Changed() },
+		Changed:      func() { n.registry.Changed(); n.events.Changed(); n.reportAuth() },
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep,
 		Busy: func() bool { return database.Pressure() >= busyPressure },
 		// A defragmentation would have to catch up with every compaction step.

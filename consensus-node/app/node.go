@@ -111,7 +111,7 @@ func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 
 // RegisterAdmin registers etcd's services for this one member.
 func (n *Node) RegisterAdmin(registrar grpc.ServiceRegistrar) {
-	n.server.RegisterAdmin(registrar, false)
+	n.server.RegisterAdmin(registrar, n.deps.Network.ClientCertAuth())
 }
 
 // Take starts a call from a proxy in this process, like the Calls stream but without batching. It
@@ -165,6 +165,13 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) leads() bool { return n.raft.Status().Leader == n.memberID }
+
+// reportAuth lets the network warn of inner hops that bypass auth.
+func (n *Node) reportAuth() {
+	if state := n.views.Auth(); state != nil {
+		n.deps.Network.SawAuth(state.Version())
+	}
+}
 
 // forward passes a call to the leader.
 func (n *Node) forward(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error) {

@@ -75,6 +75,7 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 		return nil, err
 	}
 	a.Defer(a.changes.close)
+	a.Network.NoteOpenHop(s.bus.unauthenticated())
 	peers := a.Network.Serve(grpcserver.Config{
 		Logger: a.Logger, RecvBytesMax: consensus.PeerBytesMax, Internal: true, Payloads: a.buffers,
 	}, peerListeners...)

@@ -124,7 +124,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		Options: []grpc.ServerOption{
 			grpc.ForceServerCodecV2(codec),
-			grpc.Creds(edge.Connections(grpcserver.Credentials())),
+			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth())),
 			grpc.MaxSendMsgSize(math.MaxInt32),
 		},
 	}, listeners...)

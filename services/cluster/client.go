@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -134,6 +135,9 @@ func (c *Client) update(change func(*State) *State) {
 		return
 	}
 	c.state.set(after)
+	for _, report := range after.Reports {
+		c.config.Network.SawAuth(access.Version(report.GetAuthVersion()))
+	}
 	if c.config.OnChange != nil {
 		c.config.OnChange(after)
 	}

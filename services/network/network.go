@@ -33,6 +33,7 @@ type Network struct {
 	dialer     *dialer
 	stores     *stores
 	unverified []string
+	open       openHops
 }
 
 // New returns the network of a process. It supports TLS once ConfigureTLS has been called.

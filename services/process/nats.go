@@ -43,10 +43,6 @@ func (p *Process) Bus() (bus.Bus, error) {
 		return nil, err
 	}
 	p.Defer(nats.Close)
-	p.unauthenticatedBus = config.Unauthenticated()
+	p.Network.NoteOpenHop(config.Unauthenticated())
 	return nats, nil
 }
-
-// UnauthenticatedBus describes the connection that Bus opened if it lacks TLS or credentials; see
-// bus.NATSConfig.Unauthenticated. It returns "" if it has both, or if there is no connection.
-func (p *Process) UnauthenticatedBus() string { return p.unauthenticatedBus }

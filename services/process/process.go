@@ -36,8 +36,6 @@ type Process struct {
 	outputs []*output
 	closers []func() error
 
-	unauthenticatedBus string
-
 	mu       sync.Mutex // the metrics handler reads tracings
 	tracings []*telemetry.Telemetry
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
@@ -41,7 +42,7 @@ const (
 func Command() process.Command {
 	return process.Command{
 		Use: "status", Summary: "List the members and service instances of a cluster with their health.",
-		Flags: func(f *pflag.FlagSet) { declare(f); declareTLS(f) },
+		Flags: func(f *pflag.FlagSet) { declare(f); declareTLS(f); declareLogin(f) },
 		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 			return Run(ctx, src.Args, stdout)
 		},
@@ -60,7 +61,7 @@ func Run(ctx context.Context, args []string, stdout io.Writer) error {
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	endpoints, format, timeout := declare(flags)
-	security := declareTLS(flags)
+	security, user := declareTLS(flags), declareLogin(flags)
 	err := flags.Parse(args)
 	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": writeTable, "json": writeJSON}[*format]
 	switch {
@@ -82,6 +83,7 @@ func Run(ctx context.Context, args []string, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+	via.login = user
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()
 	overview, err := fetchBest(ctx, via, *endpoints)
@@ -141,6 +143,9 @@ func fetch(ctx context.Context, via dialer, endpoint string) (*statusv1.Overview
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // the result is already known
+	if ctx, err = via.login.authenticate(ctx, conn); err != nil {
+		return nil, fmt.Errorf("cannot log in: %w", cluster.Cause(err))
+	}
 	for range attemptsMax {
 		overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{})
 		switch code := grpcstatus.Code(err); {
@@ -148,6 +153,8 @@ func fetch(ctx context.Context, via dialer, endpoint string) (*statusv1.Overview
 			return overview, nil
 		case code == codes.DeadlineExceeded:
 			return nil, errors.New("no response within --command-timeout")
+		case errors.Is(err, rpctypes.ErrGRPCUserEmpty):
+			return nil, errors.New("auth is enabled: use --user, or --cert and --key")
 		case code != codes.Unimplemented:
 			return nil, cluster.Cause(err)
 		}

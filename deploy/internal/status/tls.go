@@ -29,6 +29,7 @@ type dialer struct {
 	store *certs.Store
 	// preferTLS is true if a TLS flag is set. As in etcdctl, endpoints without a scheme then use TLS.
 	preferTLS bool
+	login     *login
 }
 
 func newDialer(c *certs.Config) (dialer, error) {

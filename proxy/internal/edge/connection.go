@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
+
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // connection is the proxy's state for one client connection. It stands in for the local address.
@@ -56,13 +58,15 @@ func connectionOf(ctx context.Context) *connection {
 
 // Connections wraps server credentials to attach state to each connection. gRPC passes only the
 // addresses and the AuthInfo from a connection to its calls without a per-call cost. The state travels
-// as the local address, so that the AuthInfo stays a credentials.TLSInfo.
-func Connections(inner credentials.TransportCredentials) credentials.TransportCredentials {
-	return connections{inner}
+// as the local address, so that the AuthInfo stays a credentials.TLSInfo. With certAuth, a client's
+// verified certificate names its user.
+func Connections(inner credentials.TransportCredentials, certAuth bool) credentials.TransportCredentials {
+	return connections{inner, certAuth}
 }
 
 type connections struct {
 	credentials.TransportCredentials
+	certAuth bool
 }
 
 // ServerHandshake adds the connection state to the connection.
@@ -71,7 +75,11 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	if err != nil {
 		return nil, nil, err
 	}
-	return stateful{conn, &connection{Addr: conn.LocalAddr()}}, info, nil
+	state := &connection{Addr: conn.LocalAddr()}
+	if c.certAuth {
+		state.commonName = access.CommonName(info)
+	}
+	return stateful{conn, state}, info, nil
 }
 
 // stateful is a network connection whose local address is its state.
@@ -85,5 +93,5 @@ func (s stateful) LocalAddr() net.Addr { return s.state }
 
 // Clone copies the credentials.
 func (c connections) Clone() credentials.TransportCredentials {
-	return connections{c.TransportCredentials.Clone()}
+	return connections{c.TransportCredentials.Clone(), c.certAuth}
 }

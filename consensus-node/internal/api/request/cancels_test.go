@@ -263,12 +263,10 @@ func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
 
 // The calls of this process's own proxy, which come in no stream, leave their places too.
 func TestOwnCallsThatWaitAreGivenUp(t *testing.T) {
-	database, err := store.Open(filepath.Join(t.TempDir(), "db"), store.Options{NoSync: true})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, database.Close(context.Background())) }()
+	n, database := newNode(t, store.Options{}, func(s node.Store) node.Store { return s })
 	busy := make(chan struct{})
 	defer close(busy)
-	b := &backend.Backend{Raft: &raftnode.Node{}, Node: &node.Node{}, Store: database}
+	b := &backend.Backend{Raft: &raftnode.Node{}, Node: n, Store: database}
 	d := New(Config{Auth: &authorize.Service{}, Backend: b, Maintenance: maintenance.New(b, -1, func(int64) (func(), error) {
 		<-busy
 		return nil, errors.New("the disk is full")
