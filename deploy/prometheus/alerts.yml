@@ -128,6 +128,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no connection to NATS"
           description: Watches continue over direct streams. Lease events are not delivered.
+      - alert: HoldfastCertificateExpiresSoon
+        expr: holdfast_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires within 14 days"
+          description: Replace the file. The process reloads it without a restart.
+      - alert: HoldfastCertificateExpiryImminent
+        expr: holdfast_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires within 2 days or has expired"
+          description: New connections fail after it expires. If the file has been replaced, check the log for a failed reload.
       - alert: HoldfastLeaseServiceLate
         expr: holdfast_lease_heartbeat_age_seconds > 2 or holdfast_lease_heartbeat_age_seconds < 0
         for: 15s

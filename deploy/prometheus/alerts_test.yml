@@ -212,3 +212,30 @@ tests:
             exp_annotations:
               summary: The database of c is damaged
               description: Remove the member, empty its data directory and add it again.
+  # The test's clock starts at 0. The certificates of a and b are 14 and 2 days from expiry after one
+  # minute. That of c has expired, and is renewed then.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_tls_certificate_expiry_timestamp_seconds{instance="a",file="peer.crt"}', values: "1209660x5"}
+      - {series: 'holdfast_tls_certificate_expiry_timestamp_seconds{instance="b",file="ca.crt"}', values: "172860x5"}
+      - {series: 'holdfast_tls_certificate_expiry_timestamp_seconds{instance="c",file="peer.crt"}', values: "0 31536000x4"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HoldfastCertificateExpiryImminent, exp_alerts: []}
+      - eval_time: 2m
+        alertname: HoldfastCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, file: peer.crt}
+            exp_annotations:
+              summary: A certificate in peer.crt on a expires within 14 days
+              description: Replace the file. The process reloads it without a restart.
+          - exp_labels: {severity: warning, instance: b, file: ca.crt}
+            exp_annotations:
+              summary: A certificate in ca.crt on b expires within 14 days
+              description: Replace the file. The process reloads it without a restart.
+      - eval_time: 2m
+        alertname: HoldfastCertificateExpiryImminent
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, file: ca.crt}
+            exp_annotations:
+              summary: A certificate in ca.crt on b expires within 2 days or has expired
+              description: New connections fail after it expires. If the file has been replaced, check the log for a failed reload.
