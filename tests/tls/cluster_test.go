@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -80,8 +81,14 @@ func awaitHealthy(t *testing.T, endpoint string, flags ...string) (output string
 
 func awaitOutput(t *testing.T, c *framework.Cluster, texts ...string) {
 	t.Helper()
+	awaitLine(t, func() string { return c.Output(t) }, texts...)
+}
+
+// awaitLine waits for a line of output that contains all texts.
+func awaitLine(t *testing.T, output func() string, texts ...string) {
+	t.Helper()
 	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(strings.Split(c.Output(t), "\n"), func(line string) bool {
+		return slices.ContainsFunc(strings.Split(output(), "\n"), func(line string) bool {
 			return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) })
 		})
 	}, timeout, tick, "no line has all of %q", texts)
@@ -115,6 +122,23 @@ func TestMutualTLSOnEveryHop(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestJoiningFromASnapshot(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{TLS: true, Args: []string{"--snapshot-count=5", "--snapshot-catchup-entries=1"}})
+	client := c.Client(t)
+	truncated := regexp.MustCompile(`(?m)^holdfast_raft_log_begins_index \d\d`)
+	require.Eventually(t, func() bool { // the log is truncated after the database has committed
+		_, err := client.Put(bounded(t), "key", "value")
+		_, metrics := c.Get(t, c.ClientURL("s1")+"/metrics")
+		return err == nil && truncated.MatchString(metrics)
+	}, timeout, time.Millisecond)
+	added, err := client.MemberAddAsLearner(bounded(t), []string{c.Reserve(t, "s2")})
+	require.NoError(t, err)
+	c.Join(t, "s2", added.Members)
+	_, metrics := c.Get(t, c.ClientURL("s2")+"/metrics")
+	require.Regexp(t, `(?m)^etcd_network_snapshot_receive_success\{.*\} [1-9]`, metrics)
 }
 
 // checkInnerPorts checks that the admin ports and NATS of a split system work, and that no peer port

@@ -1,0 +1,137 @@
+package tls
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// member is a single holdfast or etcd process whose flags a test writes itself.
+type member struct {
+	*runner.Credentials
+	// The addresses are host:port. Only plain is always served without TLS.
+	client, peer, metrics, plain string
+	dir                          string
+	log                          lockedBuffer
+}
+
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+// freeAddresses returns four unused addresses.
+func freeAddresses(t *testing.T) (addresses [4]string) {
+	t.Helper()
+	ports := must(runner.FreePorts(t.Context(), "127.0.0.1"))
+	for i, port := range []int{ports["n1"].Admin, ports["n1"].Peer, ports["n1"].Metrics, ports["n2"].Metrics} {
+		addresses[i] = fmt.Sprintf("127.0.0.1:%d", port)
+	}
+	return addresses
+}
+
+func newMember(t *testing.T) *member {
+	t.Helper()
+	a := freeAddresses(t)
+	return &member{Credentials: framework.NewCredentials(t), client: a[0], peer: a[1], metrics: a[2], plain: a[3], dir: t.TempDir()}
+}
+
+// urlFlags returns the flags for https on all ports but plain, followed by more.
+func (m *member) urlFlags(more ...string) []string {
+	return append([]string{
+		"--data-dir=data", "--initial-cluster=default=https://" + m.peer,
+		"--listen-client-urls=https://" + m.client, "--advertise-client-urls=https://" + m.client,
+		"--listen-peer-urls=https://" + m.peer, "--initial-advertise-peer-urls=https://" + m.peer,
+		"--listen-metrics-urls=https://" + m.metrics + ",http://" + m.plain,
+	}, more...)
+}
+
+// flags is like urlFlags, with mutual TLS.
+func (m *member) flags(more ...string) []string { return m.urlFlags(slices.Concat(m.Flags(), more)...) }
+
+// start runs the program in m.dir until the test ends, and waits until it is healthy.
+func (m *member) start(t *testing.T, program string, args []string) {
+	t.Helper()
+	cmd := exec.Command(framework.Program(t, program), args...)
+	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = m.dir, &m.log, runner.ChildAttributes()
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() {
+		cmd.Process.Signal(syscall.SIGKILL)
+		cmd.Wait()
+		if t.Failed() {
+			t.Log(m.log.String())
+		}
+	})
+	require.Eventually(t, func() bool {
+		response, err := http.Get("http://" + m.plain + "/health")
+		if err != nil {
+			return false
+		}
+		defer response.Body.Close()
+		io.Copy(io.Discard, response.Body)
+		return response.StatusCode == http.StatusOK
+	}, timeout, tick)
+}
+
+func (m *member) awaitLog(t *testing.T, texts ...string) {
+	t.Helper()
+	awaitLine(t, m.log.String, texts...)
+}
+
+func (m *member) write(t *testing.T, name string, data []byte) (path string) {
+	t.Helper()
+	path = filepath.Join(m.dir, name)
+	require.NoError(t, os.WriteFile(path, data, 0o600))
+	return path
+}
+
+// presenting returns the configuration of a caller that has the certificate and accepts any server.
+func presenting(pair issue.Pair) *tls.Config {
+	return &tls.Config{Certificates: []tls.Certificate{must(pair.TLS())}, InsecureSkipVerify: true}
+}
+
+// onBoth runs a test on etcd and on Holdfast.
+func onBoth(t *testing.T, test func(t *testing.T, program string)) {
+	t.Helper()
+	t.Parallel()
+	for _, program := range []string{"etcd", "holdfast"} {
+		t.Run(program, func(t *testing.T) {
+			t.Parallel()
+			test(t, program)
+		})
+	}
+}
