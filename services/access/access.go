@@ -34,14 +34,14 @@ func Credentials(ctx context.Context, commonName []byte) *consensusv1.Credential
 			token = invalidToken
 		}
 		return &consensusv1.Credentials{Token: []byte(token)}
-	case len(commonName) > 0:
+	case commonName != nil:
 		return &consensusv1.Credentials{CommonName: commonName}
 	}
 	return nil
 }
 
-// CommonName returns the common name of a connection's verified client certificate, or nil. Use it
-// only for connections of clients, and only with --client-cert-auth.
+// CommonName returns the common name of a connection's verified client certificate, which may be empty,
+// or nil if there is none. Use it only for connections of clients, with --client-cert-auth.
 func CommonName(info credentials.AuthInfo) []byte {
 	if secured, ok := info.(credentials.TLSInfo); ok && len(secured.State.VerifiedChains) > 0 {
 		return []byte(secured.State.VerifiedChains[0][0].Subject.CommonName)

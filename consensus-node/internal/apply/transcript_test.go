@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -25,7 +26,8 @@ import (
 // directives are
 //
 //	entry [index=N] [term=N]    one command a line: its name and its request
-//	                            in protobuf's text form
+//	                            in protobuf's text form, after "as USER at
+//	                            REVISION: " if it has a caller
 //	conf kind                   a configuration change with this context
 //	bootstrap                   names and peer URLs
 //	compact-step limit=N
@@ -95,6 +97,9 @@ func (h *harness) entry(t *testing.T, d *datadriven.TestData) string {
 		for line := range strings.Lines(d.Input) {
 			h.id++
 			e.Commands = append(e.Commands, parseCommand(t, h.id, strings.TrimSpace(line)))
+			if c := e.Commands[len(e.Commands)-1]; c.GetCommand() != nil {
+				e.Version = max(e.Version, uint32(feature.Of(c)))
+			}
 		}
 	}
 	twin, err := apply.Restore(h.db)
@@ -158,8 +163,13 @@ func (h *harness) bootstrap(t *testing.T, d *datadriven.TestData) string {
 // parseCommand reads a name and a request in protobuf's text form.
 func parseCommand(t *testing.T, id uint64, line string) *journalv1.Command {
 	t.Helper()
-	name, text, _ := strings.Cut(line, " ")
 	c := &journalv1.Command{Id: id}
+	if caller, command, ok := strings.Cut(line, ": "); ok && strings.HasPrefix(line, "as ") {
+		_, err := fmt.Sscanf(caller, "as %s at %d", &c.User, &c.AuthRevision)
+		require.NoError(t, err)
+		line = command
+	}
+	name, text, _ := strings.Cut(line, " ")
 	read := func(m proto.Message) { require.NoError(t, prototext.Unmarshal([]byte(text), m), line) }
 	encoded := func(m proto.Message) []byte {
 		read(m)
@@ -198,6 +208,11 @@ func parseCommand(t *testing.T, id uint64, line string) *journalv1.Command {
 		read(c.GetMemberAttributes())
 	case "version":
 		c.Command = &journalv1.Command_ClusterVersion{ClusterVersion: text}
+	case "login":
+		c.Command = &journalv1.Command_Login{Login: &journalv1.Login{}}
+		read(c.GetLogin())
+	case "auth":
+		c.Command = &journalv1.Command_Auth{Auth: encoded(&pb.InternalRaftRequest{})}
 	case "command": // as it is
 		read(c)
 	default:

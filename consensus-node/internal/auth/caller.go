@@ -13,29 +13,33 @@ import (
 // Caller is the verified identity behind a request, with its rights in one View. The zero Caller is
 // anonymous. Each check returns nil or etcd's error.
 type Caller struct {
-	// Name is the user's name. A certificate can name a user that does not exist.
+	// Name is the user's name. A certificate can name a user that does not exist, or none.
 	Name string
 	// Outdated is set for a JWT from before the last auth change. It gives no access to keys.
-	Outdated bool
-	user     *User
+	Outdated   bool
+	identified bool
+	user       *User
 }
 
 var unrestricted = &User{root: true, read: access.Everything(), write: access.Everything()}
 
 // Unrestricted returns a Caller without a name that passes every check.
-func Unrestricted() Caller { return Caller{user: unrestricted} }
+func Unrestricted() Caller { return Caller{identified: true, user: unrestricted} }
 
-// Caller returns the caller with the given name, which is empty for an anonymous one.
+// Caller returns the caller whose token or certificate has the given name.
 func (v *View) Caller(name string) Caller {
 	u, _ := v.users.Get(name)
-	return Caller{Name: name, user: u}
+	return Caller{Name: name, identified: true, user: u}
 }
 
 // Recheck returns the caller whose credentials were verified at an earlier revision. It returns
-// ErrGRPCAuthOldRevision if the user's password has changed since then.
+// ErrGRPCAuthOldRevision if the user's password has changed since then. Revision 0 means anonymous.
 func (v *View) Recheck(name string, revision uint64) (Caller, error) {
-	if !v.enabled {
+	switch {
+	case !v.enabled:
 		return Unrestricted(), nil
+	case revision == 0:
+		return Caller{}, nil
 	}
 	c := v.Caller(name)
 	if c.user != nil && revision < max(c.user.since, v.since) {
@@ -52,7 +56,7 @@ type Leases interface {
 
 // Identified checks that the caller is not anonymous.
 func (c Caller) Identified() error {
-	if c.Name == "" && c.user == nil {
+	if !c.identified {
 		return rpctypes.ErrGRPCUserEmpty
 	}
 	return nil
@@ -60,9 +64,9 @@ func (c Caller) Identified() error {
 
 // Root checks that the caller has the root role.
 func (c Caller) Root() error {
-	switch err := c.Identified(); {
-	case err != nil:
-		return err
+	switch {
+	case c.user == nil && c.Name == "":
+		return rpctypes.ErrGRPCUserEmpty
 	case c.user == nil:
 		return rpctypes.ErrGRPCUserNotFound
 	case !c.user.root:

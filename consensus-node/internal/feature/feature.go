@@ -49,7 +49,7 @@ func Of(c *journalv1.Command) Level {
 		*journalv1.Command_LeaseGrant, *journalv1.Command_LeaseRevoke, *journalv1.Command_LeaseExpire,
 		*journalv1.Command_LeaseCheckpoint, *journalv1.Command_ViewChange, *journalv1.Command_Alarm,
 		*journalv1.Command_MemberAttributes, *journalv1.Command_ClusterVersion:
-		if c.GetUser() != "" {
+		if c.GetAuthRevision() != 0 {
 			return Auth
 		}
 		return Base

@@ -30,7 +30,7 @@ func TestMemoryOfIdleWatches(t *testing.T) {
 	before := liveBytes()
 	all := make([]*clientStream, streams)
 	for i := range all {
-		cs := &clientStream{server: server, guard: authOff{}, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
+		cs := &clientStream{server: server, guard: &fakeGuard{}, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
 		cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 		all[i] = cs
 		for n := range watches {

@@ -83,8 +83,11 @@ func (s *Stream) Fetch(ctx context.Context) (*watch.Rights, error) {
 	if !version.Enabled() {
 		return &watch.Rights{Version: version, Readable: access.Everything()}, nil
 	}
-	session := credentials.GetSession()
-	key := fmt.Sprintf("%d %q %d %q %q", version, session.GetUser(), session.GetRevision(), credentials.GetToken(), credentials.GetCommonName())
+	encoded, err := credentials.MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	key := fmt.Sprintf("%d %s", version, encoded)
 	select {
 	case result := <-a.fetches.DoChan(key, func() (any, error) { return a.fetch(context.WithoutCancel(ctx), credentials, version) }):
 		f := result.Val.(fetched)

@@ -25,9 +25,9 @@ type Identity struct {
 	byToken bool
 }
 
-// Sign records the caller in a command, for apply to check again.
+// Sign records the caller in a command, for apply to check again. It does nothing while auth is off.
 func (id Identity) Sign(command *journalv1.Command) {
-	if id.caller.Name != "" {
+	if id.state != nil {
 		command.User, command.AuthRevision = id.caller.Name, id.state.Revision()
 	}
 }
@@ -82,7 +82,7 @@ func (c Checker) identify(state *auth.View, credentials *consensusv1.Credentials
 	case len(credentials.GetToken()) > 0:
 		id.caller, err = c.Tokens.verify(state, credentials.GetToken())
 		id.byToken = true
-	default:
+	case credentials.GetCommonName() != nil:
 		id.caller = state.Caller(validName(credentials.GetCommonName()))
 	}
 	return id, err

@@ -604,8 +604,8 @@ type Credentials struct {
 	Session *Session `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	// The client's token, not yet verified.
 	Token []byte `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
-	// Common name of the client's certificate, which the sender has verified.
-	CommonName    []byte `protobuf:"bytes,4,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"`
+	// Common name of the client's certificate, which the sender has verified. It may be empty.
+	CommonName    []byte `protobuf:"bytes,4,opt,name=common_name,json=commonName,proto3,oneof" json:"common_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2694,13 +2694,14 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05local\x18\t \x01(\bR\x05local\x12D\n" +
 	"\vcredentials\x18\n" +
 	" \x01(\v2\".holdfast.consensus.v1.CredentialsR\vcredentials\x12(\n" +
-	"\x10min_auth_version\x18\v \x01(\x04R\x0eminAuthVersion\"\x9a\x01\n" +
+	"\x10min_auth_version\x18\v \x01(\x04R\x0eminAuthVersion\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\fR\x05token\x12\x1f\n" +
-	"\vcommon_name\x18\x04 \x01(\fR\n" +
-	"commonName\"9\n" +
+	"\x05token\x18\x03 \x01(\fR\x05token\x12$\n" +
+	"\vcommon_name\x18\x04 \x01(\fH\x00R\n" +
+	"commonName\x88\x01\x01B\x0e\n" +
+	"\f_common_name\"9\n" +
 	"\aSession\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"\x92\x01\n" +
@@ -3044,6 +3045,7 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 	if File_holdfast_consensus_v1_consensus_proto != nil {
 		return
 	}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[18].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[25].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[26].OneofWrappers = []any{}

@@ -293,7 +293,7 @@ func (m *Credentials) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if len(m.CommonName) > 0 {
+	if m.CommonName != nil {
 		i -= len(m.CommonName)
 		copy(dAtA[i:], m.CommonName)
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.CommonName)))
@@ -2283,8 +2283,8 @@ func (m *Credentials) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
-	l = len(m.CommonName)
-	if l > 0 {
+	if m.CommonName != nil {
+		l = len(m.CommonName)
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)

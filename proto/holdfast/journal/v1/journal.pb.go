@@ -85,7 +85,7 @@ type Command struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The caller, and the auth revision at which its credentials were checked. Apply checks the user's
 	// rights, and refuses the command if the password has changed since. Both are unset while auth is
-	// off, and for Holdfast's own commands.
+	// off, and for Holdfast's own commands. The user is also empty for a certificate without a name.
 	User         string `protobuf:"bytes,16,opt,name=user,proto3" json:"user,omitempty"`
 	AuthRevision uint64 `protobuf:"varint,2,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
 	// Span context of a sampled proposal, so that any publishing node can link the change to

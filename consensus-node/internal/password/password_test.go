@@ -1,0 +1,54 @@
+package password
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
+)
+
+func TestHashAndVerify(t *testing.T) {
+	h := New(4)
+	hash, err := h.Hash(t.Context(), "secret")
+	require.NoError(t, err)
+	other, err := h.Hash(t.Context(), "other")
+	require.NoError(t, err)
+	for range 2 { // the second round finds the password remembered
+		require.NoError(t, h.Verify(t.Context(), hash, "secret"))
+		require.Equal(t, rpctypes.ErrGRPCAuthFailed, h.Verify(t.Context(), hash, "wrong"))
+		require.Equal(t, rpctypes.ErrGRPCAuthFailed, h.Verify(t.Context(), other, "secret"))
+		require.Equal(t, rpctypes.ErrGRPCAuthFailed, h.Verify(t.Context(), nil, ""))
+	}
+	_, err = h.Hash(t.Context(), strings.Repeat("x", 73))
+	require.ErrorContains(t, err, "72 bytes")
+	require.Equal(t, []int{10, 4, 31, 10}, []int{New(3).cost, New(4).cost, New(31).cost, New(32).cost})
+}
+
+func TestOnlyFewRunAndFewWait(t *testing.T) {
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), 4)
+	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		h := New(4)
+		require.NoError(t, h.Verify(t.Context(), hash, "secret"))
+		for range cap(h.running) {
+			require.NoError(t, h.acquire(t.Context()))
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		results := make(chan error, waitingMax)
+		for range waitingMax {
+			go func() { results <- h.Verify(ctx, hash, "wrong") }()
+		}
+		synctest.Wait()
+		require.Empty(t, results)
+		require.Equal(t, rpctypes.ErrGRPCRequestTooManyRequests, h.Verify(ctx, hash, "wrong"))
+		require.NoError(t, h.Verify(ctx, hash, "secret"), "a remembered password does not queue")
+		cancel()
+		for range waitingMax {
+			require.ErrorIs(t, <-results, context.Canceled)
+		}
+	})
+}
