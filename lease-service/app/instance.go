@@ -42,14 +42,14 @@ type Dependencies struct {
 	// Bus carries the feed and the lease events. If it is nil, the instance uses direct streams and
 	// publishes no events. The instance does not close it.
 	Bus bus.Bus
-	// Dial connects to a consensus node or another instance at host:port without blocking; nil
-	// dials over the network. For its own address, standalone returns an in-process connection
+	// Dial connects to a consensus node or another instance at a config.DialAddress without blocking;
+	// nil dials over the network. For its own address, standalone returns an in-process connection
 	// whose Close may do nothing.
 	Dial func(address string) (Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
-	// Address returns the host:port at which proxies currently reach the instance; nil uses the
-	// configured one. Standalone sets it because its node's address can change.
+	// Address returns the config.DialAddress at which proxies currently reach the instance; nil uses
+	// the configured one. Standalone sets it because its node's address can change.
 	Address func() string
 	// Clock is the clock of all deadlines; nil is the time since boot.
 	Clock clock.Clock

@@ -65,8 +65,8 @@ type Dependencies struct {
 	Network *network.Network
 	// Files binds Config.ListenClientURLs if Network and ClientListeners are nil.
 	Files *grpcserver.Files
-	// Dial connects to a consensus node, watch-hub or lease-service at host:port without blocking.
-	// If nil, the proxy dials over the network. For its own addresses, standalone returns direct
+	// Dial connects to a consensus node, watch-hub or lease-service at a config.DialAddress without
+	// blocking. If nil, the proxy dials over the network. For its own addresses, standalone returns direct
 	// bindings, whose Close may be a no-op.
 	Dial func(address string) (Conn, error)
 	// Buffers receives the buffers of large responses once they are sent. It must be the pool that

@@ -128,7 +128,7 @@ func (s *Store) ClientConfig() *tls.Config {
 }
 
 func (s *Store) baseConfig() *tls.Config {
-	return &tls.Config{ //nolint:gosec // the minimum version is at least TLS 1.2
+	return &tls.Config{
 		MinVersion: max(s.config.MinVersion, tls.VersionTLS12), MaxVersion: s.config.MaxVersion,
 		CipherSuites: s.config.CipherSuites, VerifyConnection: s.Verify,
 	}

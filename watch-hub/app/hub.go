@@ -43,9 +43,9 @@ type Dependencies struct {
 	Metrics prometheus.Registerer
 	// Bus carries the change feed. If nil, the hub reads the feed from a node's stream.
 	Bus bus.Bus
-	// Dial connects to a consensus node at host:port without blocking. If nil, the hub dials over
-	// the network. For its own address, standalone returns a direct binding, whose Close may be a
-	// no-op.
+	// Dial connects to a consensus node at a config.DialAddress without blocking. If nil, the hub
+	// dials over the network. For its own address, standalone returns a direct binding, whose Close
+	// may be a no-op.
 	Dial func(address string) (Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network

@@ -1237,7 +1237,8 @@ type Announcement struct {
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Changes at each start of the process.
 	Run uint64 `protobuf:"varint,3,opt,name=run,proto3" json:"run,omitempty"`
-	// The host:port at which others reach the service; empty if it accepts no calls.
+	// Where others reach the service: host:port for http, and otherwise the URL. Empty if it accepts
+	// no calls.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// A draining service takes no new work.
 	Draining bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`

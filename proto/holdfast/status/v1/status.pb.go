@@ -241,7 +241,7 @@ type Instance struct {
 	Role  Role                   `protobuf:"varint,2,opt,name=role,proto3,enum=holdfast.status.v1.Role" json:"role,omitempty"`
 	// Set for members only.
 	MemberId uint64 `protobuf:"varint,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// host:port inside the cluster.
+	// The address inside the cluster: host:port, or a URL if its scheme is not http.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// Holdfast version; empty if unknown.
 	Version string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
