@@ -88,7 +88,7 @@ func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation
 		c.clocks.Each(func(lease expiry.Lease) {
 			c.clocks.SetLimit(lease.ID, c.limit(now, lease.ID, lease.TTLS, lease.RemainingS))
 		})
-		c.retake(now)
+		c.reassign(now, false)
 	}
 	c.outages(now) // the ownership lease may have lapsed
 	c.ownership.Confirm(c.self, confirmation)
@@ -144,12 +144,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 	c.clocks.Sweep()
 	c.blocks.dropStale()
 	clear(c.clears)
-	if contiguous {
-		c.handOver(now)
-	} else {
-		// Any lease may have had another owner between the two views.
-		c.retake(now)
-	}
+	c.reassign(now, contiguous)
 	c.planCheckpoints(now)
 	if gap {
 		events = c.found(missed, leases, events)
@@ -272,25 +267,21 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	}
 	c.cancelStaleDecisions()
 	clear(c.clears)
-	if contiguous {
-		c.handOver(now)
-	} else {
-		c.retake(now)
-	}
+	c.reassign(now, contiguous)
 	c.planCheckpoints(now)
 	return c.recent.inherited(c.history, now, view, events)
 }
 
-// handOver updates ownership for a view that is the known one or its successor. Leases that stay
-// here keep their deadlines, because they had no other owner in between. Newly assigned leases are
-// taken over.
-func (c *Core) handOver(now time.Duration) {
+// reassign updates ownership for the newest view. If that is the known view or its successor
+// (contiguous), leases that stay here keep their deadlines, because they had no other owner in
+// between, and only newly assigned leases are taken over. Otherwise any lease may have had another
+// owner, so all of this instance's leases count as newly taken over.
+func (c *Core) reassign(now time.Duration, contiguous bool) {
 	c.clocks.Each(func(lease expiry.Lease) {
-		mine := c.history.Mine(lease.ID)
-		switch {
-		case mine && lease.State == expiry.Foreign:
+		switch mine, had := c.history.Mine(lease.ID), lease.State != expiry.Foreign; {
+		case mine && (!had || !contiguous):
 			c.takeOver(now, lease)
-		case !mine && lease.State != expiry.Foreign:
+		case !mine && had:
 			c.clocks.Drop(lease.ID)
 		}
 	})
@@ -326,18 +317,6 @@ func (c *Core) restore(now, since time.Duration) {
 		c.clocks.SetLimit(lease.ID, extend(lease.Limit))
 		if lease.State != expiry.Foreign {
 			c.clocks.Start(lease.ID, extend(lease.Deadline))
-		}
-	})
-}
-
-// retake treats all of this instance's leases as newly taken over, because they may have had other
-// owners.
-func (c *Core) retake(now time.Duration) {
-	c.clocks.Each(func(lease expiry.Lease) {
-		if c.history.Mine(lease.ID) {
-			c.takeOver(now, lease)
-		} else {
-			c.clocks.Drop(lease.ID)
 		}
 	})
 }

@@ -78,9 +78,6 @@ func (c *Core) Outcome(now time.Duration, d Decision, outcomes []consensusv1.Exp
 	}
 }
 
-// Next returns the earliest time at which Decide may select a lease; ok is false if no timer runs.
-func (c *Core) Next() (at time.Duration, ok bool) { return c.clocks.Next() }
-
 // Overdue estimates the number of leases that Decide could select at now. It includes some that
 // were renewed.
 func (c *Core) Overdue(now time.Duration) int { return c.clocks.Overdue(now) }

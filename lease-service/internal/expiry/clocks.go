@@ -130,11 +130,6 @@ func (c *Clocks) find(id int64) (i int32, ok bool) {
 // Len returns the number of leases.
 func (c *Clocks) Len() int { return len(c.index) }
 
-// LeaseBytes is an upper bound on the memory per lease in a large table: a slot, heap and free list
-// entries, and an entry in a map that may be less than half full. Small tables use more per lease,
-// because these structures grow in steps.
-const LeaseBytes = slotBytes + 8 + entryBytes*16/7 + 1
-
 const (
 	slotBytes  = int(unsafe.Sizeof(slot{}))
 	entryBytes = 17 // eight 16-byte map slots share an 8-byte control word

@@ -148,11 +148,3 @@ func (c *Clocks) Overdue(now time.Duration) int {
 	}
 	return c.heap.len
 }
-
-// Next returns the earliest time at which Due may return a lease; ok is false if no timer runs.
-func (c *Clocks) Next() (at time.Duration, ok bool) {
-	if c.heap.len == 0 {
-		return 0, false
-	}
-	return c.in(0).key, true
-}

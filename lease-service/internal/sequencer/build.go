@@ -1,7 +1,9 @@
 package sequencer
 
 import (
+	"maps"
 	"slices"
+	"sort"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -126,10 +128,7 @@ func (f *Follower) compose(b *Build) (*Table, bool) {
 		}
 		b.replay(change, leases)
 	}
-	table.Leases = make([]*consensusv1.LeaseEntry, 0, len(leases))
-	for _, entry := range leases {
-		table.Leases = append(table.Leases, entry)
-	}
+	table.Leases = slices.AppendSeq(make([]*consensusv1.LeaseEntry, 0, len(leases)), maps.Values(leases))
 	return table, true
 }
 
@@ -156,11 +155,6 @@ func (b *Build) replay(change *feedv1.LeaseChange, leases map[int64]*consensusv1
 
 // before reports whether the page that covers id was read before sequence.
 func (b *Build) before(id int64, sequence uint64) bool {
-	i, _ := slices.BinarySearchFunc(b.pages, uint64(id), func(p page, id uint64) int {
-		if p.last < id {
-			return -1
-		}
-		return 1
-	})
+	i := sort.Search(len(b.pages), func(i int) bool { return b.pages[i].last >= uint64(id) })
 	return b.pages[i].sequence < sequence
 }

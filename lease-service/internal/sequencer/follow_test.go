@@ -257,28 +257,6 @@ func finish(f *sequencer.Follower, mine map[int64]grant, take func([]*feedv1.Lea
 	take(changes)
 }
 
-func TestDecodeLeavesOutKeys(t *testing.T) {
-	message := &feedv1.Message{
-		Version: 1, ClusterId: 7, HeadRevision: 9, LeaseSequence: 3, PreviousLeaseSequence: 1,
-		Revisions:    []*feedv1.Revision{{Revision: 8}, {Revision: 9, Events: []*feedv1.Event{{Key: []byte("k")}}}},
-		LeaseChanges: []*feedv1.LeaseChange{granted(2, 1, 5), revoked(3, 1)},
-	}
-	data, err := message.MarshalVT()
-	require.NoError(t, err)
-	before := slices.Clone(data)
-	decoded, err := sequencer.Decode(data)
-	require.NoError(t, err)
-	require.Equal(t, before, data, "the payload is shared")
-	require.Empty(t, decoded.GetRevisions())
-	require.EqualValues(t, 9, decoded.GetHeadRevision())
-	require.Equal(t, []uint64{2, 3}, sequences(decoded.GetLeaseChanges()))
-	require.EqualValues(t, 1, decoded.GetPreviousLeaseSequence())
-	for _, broken := range [][]byte{{0xff}, {0x8a, 0x01, 0x7f}, {0x0a, 0x05, 1}} {
-		_, err := sequencer.Decode(broken)
-		require.Error(t, err)
-	}
-}
-
 // seedOf is HOLDFAST_SEED, or one of the time.
 func seedOf(t *testing.T) uint64 {
 	t.Helper()

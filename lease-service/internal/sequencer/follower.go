@@ -1,6 +1,8 @@
 package sequencer
 
 import (
+	"maps"
+
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -85,9 +87,5 @@ func (f *Follower) drain(out []*feedv1.LeaseChange) []*feedv1.LeaseChange {
 
 // forget drops buffered changes at or below the position. No table read may be in progress.
 func (f *Follower) forget() {
-	for sequence := range f.kept {
-		if f.loaded && sequence <= f.position {
-			delete(f.kept, sequence)
-		}
-	}
+	maps.DeleteFunc(f.kept, func(sequence uint64, _ *feedv1.LeaseChange) bool { return f.loaded && sequence <= f.position })
 }

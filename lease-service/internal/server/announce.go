@@ -20,11 +20,11 @@ func (s *Service) announceLocked(events []decider.Event) {
 	}
 	cluster, _ := s.cfg.Nodes.Cluster()
 	subject := bus.LeaseEventsSubject(cluster)
-	counter := s.cfg.Metrics.events.WithLabelValues(kindLabel(events[0].Kind))
+	counter := s.cfg.Metrics.events.WithLabelValues(kindLabels[events[0].Kind])
 	for i := range events {
 		event := &events[i]
 		if i > 0 && event.Kind != events[i-1].Kind {
-			counter = s.cfg.Metrics.events.WithLabelValues(kindLabel(event.Kind))
+			counter = s.cfg.Metrics.events.WithLabelValues(kindLabels[event.Kind])
 		}
 		counter.Inc()
 		if s.cfg.Bus == nil {
@@ -55,17 +55,11 @@ func traceHeader(span []byte) bus.Header {
 	return header
 }
 
-func kindLabel(kind leasev1.Kind) string {
-	switch kind {
-	case leasev1.Kind_KIND_GRANTED:
-		return "granted"
-	case leasev1.Kind_KIND_EXPIRING:
-		return "expiring"
-	case leasev1.Kind_KIND_EXPIRED:
-		return "expired"
-	case leasev1.Kind_KIND_REVOKED:
-		return "revoked"
-	case leasev1.Kind_KIND_UNSPECIFIED:
-	}
-	return "unspecified"
+// kindLabels is indexed by leasev1.Kind.
+var kindLabels = [...]string{
+	leasev1.Kind_KIND_UNSPECIFIED: "unspecified",
+	leasev1.Kind_KIND_GRANTED:     "granted",
+	leasev1.Kind_KIND_EXPIRING:    "expiring",
+	leasev1.Kind_KIND_EXPIRED:     "expired",
+	leasev1.Kind_KIND_REVOKED:     "revoked",
 }

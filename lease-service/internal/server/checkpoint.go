@@ -40,7 +40,7 @@ func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 // checkpoint makes one call. Its result arrives through the lease sequence, which keepalives wait
 // for. A checkpoint that does not reach the table is proposed again when it is next due.
 func (s *Service) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest, what string, inFlight *bool) {
-	sequence, err := s.consensus.checkpoint(ctx, request)
+	response, err := s.consensus.checkpoint(ctx, request)
 	if err != nil {
 		what = "failed"
 		s.cfg.Logger.DebugContext(ctx, "failed to record or clear lease checkpoints", "leases", len(request.GetCheckpoints()), "error", err)
@@ -50,7 +50,7 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	*inFlight = false
-	s.follower.NoteHead(sequence)
+	s.follower.NoteHead(response.GetSequence())
 	s.followedLocked(now)
 	if err == nil && len(request.GetCheckpoints()) == checkpointsMax {
 		signal(s.tickNow) // more are probably waiting

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -38,84 +40,47 @@ func (c *consensusClient) awaitCluster(ctx context.Context) (uint64, bool) {
 }
 
 func (c *consensusClient) heartbeat(ctx context.Context, leave bool) (*consensusv1.LeaseHeartbeatResponse, error) {
-	node, err := c.nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := c.nodes.Ask(ctx, node, beatTimeout)
-	defer cancel()
 	instance := proto.CloneOf(c.instance)
 	instance.Address = cmp.Or(c.address(), instance.GetAddress())
-	response, err := node.LeaseHeartbeat(bounded, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave})
-	if err != nil {
-		c.blame(ctx, node)
-		return nil, fmt.Errorf("server: heartbeat to %s: %w", node.Address, err)
-	}
-	return response, nil
+	return call(ctx, c, "heartbeat to", beatTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.LeaseHeartbeatResponse, error) {
+		return node.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave})
+	})
 }
 
 func (c *consensusClient) present(response *consensusv1.LeaseHeartbeatResponse) bool {
-	for _, instance := range response.GetView().GetInstances() {
-		if instance.GetName() == c.instance.GetName() && instance.GetIncarnation() == c.instance.GetIncarnation() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(response.GetView().GetInstances(), func(i *feedv1.Instance) bool {
+		return i.GetName() == c.instance.GetName() && i.GetIncarnation() == c.instance.GetIncarnation()
+	})
 }
 
 // read returns which leases exist, at a read index taken after this call started.
 func (c *consensusClient) read(ctx context.Context, ids []int64) (*consensusv1.ReadLeasesResponse, error) {
-	node, err := c.nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := c.nodes.Ask(ctx, node, readTimeout)
-	defer cancel()
-	response, err := node.ReadLeases(bounded, &consensusv1.ReadLeasesRequest{Ids: ids})
-	if err == nil && len(response.GetTtlS()) != len(ids) {
-		err = fmt.Errorf("server: got %d results for %d leases", len(response.GetTtlS()), len(ids))
-	}
-	if err != nil {
-		c.blame(ctx, node)
-		return nil, fmt.Errorf("server: read leases at %s: %w", node.Address, err)
-	}
-	return response, nil
+	return call(ctx, c, "read leases at", readTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.ReadLeasesResponse, error) {
+		response, err := node.ReadLeases(ctx, &consensusv1.ReadLeasesRequest{Ids: ids})
+		if err == nil && len(response.GetTtlS()) != len(ids) {
+			err = fmt.Errorf("server: got %d results for %d leases", len(response.GetTtlS()), len(ids))
+		}
+		return response, err
+	})
 }
 
 func (c *consensusClient) readPage(ctx context.Context, after int64, least uint64) (*consensusv1.LeaseTableResponse, error) {
-	node, err := c.nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := c.nodes.Ask(ctx, node, pageTimeout)
-	defer cancel()
-	page, err := node.LeaseTable(bounded, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least, LeaderOnly: true})
-	if err != nil {
-		c.blame(ctx, node)
-		return nil, fmt.Errorf("server: read the lease table at %s: %w", node.Address, err)
-	}
-	return page, nil
+	return call(ctx, c, "read the lease table at", pageTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.LeaseTableResponse, error) {
+		return node.LeaseTable(ctx, &consensusv1.LeaseTableRequest{AfterId: after, Limit: pageMax, MinSequence: least, LeaderOnly: true})
+	})
 }
 
 func (c *consensusClient) expire(ctx context.Context, decision decider.Decision) (*consensusv1.ExpireLeasesResponse, error) {
-	node, err := c.nodes.Node()
-	if err != nil {
-		return nil, err
-	}
-	bounded, cancel := c.nodes.Ask(telemetry.Outgoing(ctx), node, proposeTimeout)
-	defer cancel()
-	response, err := node.ExpireLeases(bounded, &consensusv1.ExpireLeasesRequest{
-		Ids: decision.IDs, Epoch: decision.Epoch, Name: c.instance.GetName(), Incarnation: c.instance.GetIncarnation(),
-		DecidedSequence: decision.Sequence,
+	return call(ctx, c, "expire leases at", proposeTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.ExpireLeasesResponse, error) {
+		response, err := node.ExpireLeases(telemetry.Outgoing(ctx), &consensusv1.ExpireLeasesRequest{
+			Ids: decision.IDs, Epoch: decision.Epoch, Name: c.instance.GetName(), Incarnation: c.instance.GetIncarnation(),
+			DecidedSequence: decision.Sequence,
+		})
+		if err == nil && len(response.GetOutcomes()) != len(decision.IDs) {
+			err = fmt.Errorf("server: got %d outcomes for %d expiries", len(response.GetOutcomes()), len(decision.IDs))
+		}
+		return response, err
 	})
-	if err == nil && len(response.GetOutcomes()) != len(decision.IDs) {
-		err = fmt.Errorf("server: got %d outcomes for %d expiries", len(response.GetOutcomes()), len(decision.IDs))
-	}
-	if err != nil {
-		c.blame(ctx, node)
-		return nil, fmt.Errorf("server: expire leases at %s: %w", node.Address, err)
-	}
-	return response, nil
 }
 
 func (c *consensusClient) checkpointRequest(epoch uint64) *consensusv1.CheckpointLeasesRequest {
@@ -124,28 +89,33 @@ func (c *consensusClient) checkpointRequest(epoch uint64) *consensusv1.Checkpoin
 	}
 }
 
-func (c *consensusClient) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest) (sequence uint64, err error) {
-	node, err := c.nodes.Node()
-	if err != nil {
-		return 0, err
-	}
-	bounded, cancel := c.nodes.Ask(ctx, node, proposeTimeout)
-	defer cancel()
-	response, err := node.CheckpointLeases(bounded, request)
-	if err != nil {
-		c.blame(ctx, node)
-		return 0, err
-	}
-	return response.GetSequence(), nil
+func (c *consensusClient) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest) (*consensusv1.CheckpointLeasesResponse, error) {
+	return call(ctx, c, "checkpoint leases at", proposeTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.CheckpointLeasesResponse, error) {
+		return node.CheckpointLeases(ctx, request)
+	})
 }
 
 func (c *consensusClient) feedFrom(position *uint64) *consensusv1.FeedRequest {
 	return &consensusv1.FeedRequest{Name: c.instance.GetName(), AfterLeaseSequence: position}
 }
 
-// blame switches to another node, unless the caller cancelled the call.
-func (c *consensusClient) blame(ctx context.Context, node nodeclient.Node) {
+// call makes one attempt at the preferred node. After a failure it switches to another node, unless
+// the caller cancelled the call.
+func call[R any](
+	ctx context.Context, c *consensusClient, what string, timeout time.Duration, rpc func(context.Context, nodeclient.Node) (*R, error),
+) (*R, error) {
+	node, err := c.nodes.Node()
+	if err != nil {
+		return nil, err
+	}
+	bounded, cancel := c.nodes.Ask(ctx, node, timeout)
+	defer cancel()
+	response, err := rpc(bounded, node)
+	if err == nil {
+		return response, nil
+	}
 	if ctx.Err() == nil {
 		c.nodes.Blame(node)
 	}
+	return nil, fmt.Errorf("server: %s %s: %w", what, node.Address, err)
 }

@@ -94,16 +94,8 @@ func (f *source) run(ctx context.Context) error {
 	}
 }
 
-// decode decodes a bus message, skipping the key changes of an encoded one.
-func decode(message bus.Message) (*feedv1.Message, error) {
-	if message.Value != nil {
-		return bus.Decode[feedv1.Message](message)
-	}
-	return sequencer.Decode(message.Payload)
-}
-
 func (f *source) fromBus(message bus.Message) {
-	decoded, err := decode(message)
+	decoded, err := bus.Decode[feedv1.Message](message)
 	if err != nil {
 		f.service.cfg.Logger.Warn("failed to decode a bus message", "error", err)
 		return

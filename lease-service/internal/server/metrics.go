@@ -2,6 +2,7 @@ package server
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -9,7 +10,7 @@ import (
 
 // Metrics holds the metrics of a Service. Create one with NewMetrics.
 type Metrics struct {
-	registerer prometheus.Registerer
+	factory    promauto.Factory
 	keepAlives [len(outcomeLabels)]prometheus.Counter
 	heartbeats *prometheus.CounterVec
 	expiries   *prometheus.CounterVec
@@ -27,29 +28,25 @@ var outcomeLabels = [...]string{"unspecified", "renewed", "not_found", "not_owne
 
 // NewMetrics creates and registers the metrics. A nil registerer leaves them unexported.
 func NewMetrics(registerer prometheus.Registerer) *Metrics {
-	if registerer == nil {
-		registerer = prometheus.NewRegistry()
+	factory := promauto.With(registerer)
+	counter := func(name, help string) prometheus.Counter {
+		return factory.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	vector := func(name, help, label string) *prometheus.CounterVec {
-		v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
-		registerer.MustRegister(v)
-		return v
+		return factory.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
 	}
 	m := &Metrics{
-		registerer: registerer,
+		factory:    factory,
 		heartbeats: vector("holdfast_lease_heartbeats_total", "Heartbeats to the consensus tier by outcome.", "outcome"),
 		expiries:   vector("holdfast_lease_expiries_total", "Proposed lease expiries by outcome.", "outcome"),
 		events:     vector("holdfast_lease_events_total", "Events of leases owned by this instance, by kind.", "kind"),
 		tables:     vector("holdfast_lease_table_reads_total", "Lease table reads by outcome. The table is read at startup and when a feed gap cannot be filled.", "outcome"),
 		checkpoints: vector("holdfast_lease_checkpoints_total",
 			"Checkpoints of a lease's remaining TTL that were recorded, cleared for a keepalive, or failed.", "what"),
-		expired: prometheus.NewCounter(prometheus.CounterOpts{Name: "holdfast_lease_expired_total", Help: "Leases expired by this instance."}),
+		expired: counter("holdfast_lease_expired_total", "Leases expired by this instance."),
+		renewed: counter("etcd_debugging_lease_renewed_total", "Keepalives that renewed a lease."),
+		lapsed:  counter("etcd_debugging_server_lease_expired_total", "Leases expired by this instance."),
 	}
-	m.renewed = prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_debugging_lease_renewed_total", Help: "Keepalives that renewed a lease."})
-	m.lapsed = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "etcd_debugging_server_lease_expired_total", Help: "Leases expired by this instance.",
-	})
-	registerer.MustRegister(m.expired, m.renewed, m.lapsed)
 	answers := vector("holdfast_lease_keepalives_total", "Keepalive responses by outcome. The outcome done counts renewal block requests for client revokes.", "outcome")
 	for i, label := range outcomeLabels {
 		if i > 0 {
@@ -62,11 +59,11 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 // observe registers the gauges that read a service's state.
 func (m *Metrics) observe(s *Service) {
 	gauge := func(name, help string, value func() float64) {
-		m.registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
+		m.factory.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return value()
-		}))
+		})
 	}
 	gauge("holdfast_lease_owned", "Leases that this instance owns.", func() float64 { return float64(s.core.Owned()) })
 	gauge("holdfast_lease_known", "Leases in the cluster, regardless of owner.", func() float64 { return float64(s.core.Known()) })
