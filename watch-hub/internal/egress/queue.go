@@ -281,10 +281,3 @@ func (q *Queue) Sent() int64 {
 	defer q.mu.Unlock()
 	return q.sent
 }
-
-// Bytes returns the total size of the queued deliveries.
-func (q *Queue) Bytes() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.bytes
-}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 )
@@ -20,17 +21,18 @@ type Metrics struct {
 
 // NewMetrics creates the metrics and registers them with registerer, which may be nil.
 func NewMetrics(registerer prometheus.Registerer) *Metrics {
+	factory := promauto.With(registerer)
 	gauge := func(name, help string) prometheus.Gauge {
-		return prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help})
+		return factory.NewGauge(prometheus.GaugeOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help})
 	}
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help})
+		return factory.NewCounter(prometheus.CounterOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help})
 	}
 	causes := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(
+		return factory.NewCounterVec(
 			prometheus.CounterOpts{Namespace: "holdfast", Subsystem: "watch", Name: name, Help: help}, []string{"cause"})
 	}
-	m := &Metrics{
+	return &Metrics{
 		gaps:       causes("gaps_total", "Total number of detected or suspected gaps in the change feed, by cause."),
 		backfills:  causes("backfills_total", "Total number of gaps filled from a node's history, by cause."),
 		fetches:    counter("history_fetches_total", "Total number of history requests for watches that start before the in-memory window."),
@@ -46,12 +48,6 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 		span:       gauge("window_revisions", "Number of revisions in the in-memory window of recent changes."),
 		spanBytes:  gauge("window_bytes", "Size in bytes of the in-memory window of recent changes."),
 	}
-	if registerer == nil { // metrics are not exported
-		return m
-	}
-	registerer.MustRegister(m.gaps, m.backfills, m.fetches, m.lookups, m.revisions, m.deliveries,
-		m.watchers, m.live, m.streams, m.position, m.lag, m.lagSeconds, m.span, m.spanBytes)
-	return m
 }
 
 func (m *Metrics) observe(s hub.Stats, lag time.Duration) {

@@ -134,7 +134,6 @@ type Stats struct {
 	Streams, Registrations, Live int
 	Position, Head, WindowBase   int64
 	WindowBytes                  int
-	Refused                      uint64
 }
 
 // Stats returns the current statistics.
@@ -142,7 +141,6 @@ func (c *Core) Stats() Stats {
 	s := Stats{
 		Streams: len(c.streams), Live: c.live.Len(),
 		Position: c.position, Head: c.follower.Head(), WindowBase: c.window.Base(), WindowBytes: c.window.Bytes(),
-		Refused: c.follower.Refused(),
 	}
 	for _, st := range c.streams {
 		s.Registrations += st.count()

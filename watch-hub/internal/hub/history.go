@@ -1,6 +1,8 @@
 package hub
 
 import (
+	"maps"
+
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
@@ -24,11 +26,7 @@ func (l *catchUpQueue) due(scansMax int) bool { return l.behind.len() > 0 && l.s
 func (c *Core) forget(p *catchUpScan) {
 	delete(c.scans, p.id)
 	p.catchUpQueue.scans--
-	for of, fetching := range p.catchUpQueue.fetching {
-		if fetching == p {
-			delete(p.catchUpQueue.fetching, of)
-		}
-	}
+	maps.DeleteFunc(p.catchUpQueue.fetching, func(_ match.Range, fetching *catchUpScan) bool { return fetching == p })
 	for r := p.awaits.first(); r != nil; r = p.awaits.first() {
 		p.awaits.remove(r)
 		r.place, r.catchUpScan = placeNone, nil

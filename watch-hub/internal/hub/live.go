@@ -2,6 +2,7 @@ package hub
 
 import (
 	"slices"
+	"sort"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
@@ -48,15 +49,8 @@ type heldInterval struct {
 func (c *Core) accept(i window.Interval) {
 	c.window.Append(i)
 	revisions := i.Revisions
-	for {
-		r := c.futures.first()
-		if r == nil || r.covered >= i.To {
-			break
-		}
-		cut := 0
-		for cut < len(revisions) && revisions[cut].GetRevision() <= r.covered {
-			cut++
-		}
+	for r := c.futures.first(); r != nil && r.covered < i.To; r = c.futures.first() {
+		cut := sort.Search(len(revisions), func(n int) bool { return revisions[n].GetRevision() > r.covered })
 		c.dispatch(r.covered, revisions[:cut])
 		revisions = revisions[cut:]
 		c.joinFutures()

@@ -200,10 +200,7 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 	f.directHead = 0
 	first, behindSince := time.Time{}, time.Time{}
 	f.mu.Unlock()
-	err = f.config.Nodes.Feed(ctx, node, f.config.Name, func(m *feedv1.Message) error {
-		if m.GetClusterId() != f.config.ClusterID {
-			return fmt.Errorf("source: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, m.GetClusterId())
-		}
+	err = f.config.Nodes.Feed(ctx, node, f.config.Name, f.config.ClusterID, func(m *feedv1.Message) error {
 		f.config.Receive(m, nil)
 		f.mu.Lock()
 		defer f.mu.Unlock()

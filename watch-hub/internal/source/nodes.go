@@ -244,7 +244,7 @@ func (n *Nodes) previousFrom(ctx context.Context, node string, timeout time.Dura
 
 // Feed calls each with the changes that node applies from now on, until the stream fails or times
 // out, or each returns an error.
-func (n *Nodes) Feed(ctx context.Context, node, name string, each func(*feedv1.Message) error) error {
+func (n *Nodes) Feed(ctx context.Context, node, name string, clusterID uint64, each func(*feedv1.Message) error) error {
 	conn, err := n.dial(node)
 	if err != nil {
 		return err
@@ -261,6 +261,9 @@ func (n *Nodes) Feed(ctx context.Context, node, name string, each func(*feedv1.M
 		m, err := stream.Recv()
 		if err != nil {
 			return fmt.Errorf("source: feed of %s: %w", node, err)
+		}
+		if m.GetClusterId() != clusterID {
+			return fmt.Errorf("source: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, m.GetClusterId())
 		}
 		watchdog.Stop()
 		if err := each(m); err != nil {

@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 
@@ -46,10 +45,7 @@ var errProbed = errors.New("source: probed")
 
 // head returns the latest revision that node has applied.
 func (f *Feeder) head(ctx context.Context, node string) (head int64, err error) {
-	err = f.config.Nodes.Feed(ctx, node, f.config.Name, func(m *feedv1.Message) error {
-		if m.GetClusterId() != f.config.ClusterID {
-			return fmt.Errorf("source: node %s belongs to a different cluster (%x): check --consensus-endpoints", node, m.GetClusterId())
-		}
+	err = f.config.Nodes.Feed(ctx, node, f.config.Name, f.config.ClusterID, func(m *feedv1.Message) error {
 		head = m.GetHeadRevision()
 		return errProbed
 	})

@@ -82,9 +82,6 @@ func NewFollower(clusterID uint64, limits Limits) *Follower {
 // Started reports whether the follower has a position.
 func (f *Follower) Started() bool { return f.started }
 
-// Position returns the revision up to which all changes have been accepted.
-func (f *Follower) Position() int64 { return f.position }
-
 // Head returns the highest revision known to exist.
 func (f *Follower) Head() int64 { return max(f.head, f.position) }
 
@@ -93,10 +90,6 @@ func (f *Follower) Compact() int64 { return f.compact }
 
 // HasLeader reports whether the publisher of the last valid message had a leader.
 func (f *Follower) HasLeader() bool { return f.hasLeader }
-
-// Refused returns the number of messages rejected for a wrong cluster ID, a wrong version or
-// malformed contents, such as changes outside their interval.
-func (f *Follower) Refused() uint64 { return f.refused }
 
 // Know records that revision head exists, although it may not have been published yet.
 func (f *Follower) Know(head int64) { f.head = max(f.head, head) }

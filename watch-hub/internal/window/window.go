@@ -61,9 +61,6 @@ func (w *Window) Append(i Interval) {
 // Base returns the exclusive lower bound of the revisions in the window.
 func (w *Window) Base() int64 { return w.base }
 
-// Last returns the inclusive upper bound of the revisions in the window.
-func (w *Window) Last() int64 { return w.last }
-
 // Bytes returns the approximate size of the window.
 func (w *Window) Bytes() int { return w.bytes }
 
