@@ -1,6 +1,10 @@
 package raftnode
 
-import "go.etcd.io/raft/v3/raftpb"
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
 
 // acknowledged records the last append acknowledgement sent to each leader. Raft answers every
 // commit notification by repeating its previous acknowledgement, so with a single writer half of
@@ -15,14 +19,7 @@ type acknowledgement struct {
 // news filters duplicate acknowledgements out of msgs, in place. Every second duplicate is kept,
 // because a leader that lost the original probes again on each heartbeat and needs an answer.
 func (a *acknowledged) news(msgs []*raftpb.Message) []*raftpb.Message {
-	kept := msgs[:0]
-	for _, m := range msgs {
-		if !a.repeats(m) {
-			kept = append(kept, m)
-		}
-	}
-	clear(msgs[len(kept):])
-	return kept
+	return slices.DeleteFunc(msgs, a.repeats)
 }
 
 func (a *acknowledged) repeats(m *raftpb.Message) bool {

@@ -208,12 +208,9 @@ func (a *appender) put(answered bool) error {
 	if a.hard != nil {
 		a.written.Term, a.written.Vote = a.hard.Term, a.hard.Vote
 	}
-	if k := len(a.entries); k > 0 {
+	if len(a.entries) > 0 {
 		n.condition.unwritten.Add(-storedBytes(a.entries))
 		n.storage.append(a.entries)
-		if n.cfg.Hooks.Appended != nil && sync {
-			n.cfg.Hooks.Appended(a.entries[k-1].GetIndex())
-		}
 	}
 	clear(a.entries)
 	a.entries, a.bytes, a.hard = a.entries[:0], 0, nil

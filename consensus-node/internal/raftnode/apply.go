@@ -84,15 +84,11 @@ func (a *applyLoop) noteApplied(index, term uint64) {
 // as the entry. Apply must propagate [ErrStopped]. Any other error means that the change is invalid
 // for the current membership and has no effect; every member gets the same result.
 func (n *Node) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
-	return n.applyLoop.applyConfChange(cc)
-}
-
-func (a *applyLoop) applyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
 	var cs *raftpb.ConfState
 	var refused error
-	err := a.n.do(context.Background(), func() {
-		if cs, refused = ApplyConfChange(a.n.loop.raw, cc); refused == nil {
-			a.n.loop.setMembers(cs)
+	err := n.do(context.Background(), func() {
+		if cs, refused = ApplyConfChange(n.loop.raw, cc); refused == nil {
+			n.loop.setMembers(cs)
 		}
 	})
 	if err != nil {
@@ -101,7 +97,7 @@ func (a *applyLoop) applyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, e
 	if refused != nil {
 		return nil, refused
 	}
-	a.confState = cs
+	n.applyLoop.confState = cs
 	return cs, nil
 }
 

@@ -54,9 +54,6 @@ func (h *delayedCommits) noteEager(m *raftpb.Message) {
 		delete(h.eager, m.GetFrom())
 		return
 	}
-	if h.eager == nil {
-		h.eager = map[uint64]bool{}
-	}
 	h.eager[m.GetFrom()] = true
 	h.release()
 }
@@ -70,9 +67,6 @@ func (h *delayedCommits) delays(m *raftpb.Message) bool {
 		delete(h.byMember, m.GetTo())
 		return false
 	}
-	if h.byMember == nil {
-		h.byMember = map[uint64]*raftpb.Message{}
-	}
 	if len(h.byMember) == 0 && h.n.stepper == nil {
 		h.timer.Reset(h.n.cfg.CommitDelay)
 	}
@@ -82,9 +76,6 @@ func (h *delayedCommits) delays(m *raftpb.Message) bool {
 
 // beats records the commit index of a heartbeat.
 func (h *delayedCommits) beats(m *raftpb.Message) {
-	if h.beaten == nil {
-		h.beaten = map[uint64]uint64{}
-	}
 	h.beaten[m.GetTo()] = m.GetCommit()
 }
 

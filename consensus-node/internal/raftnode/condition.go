@@ -151,9 +151,6 @@ func storedBytes(entries []*raftpb.Entry) (bytes int64) {
 }
 
 func (c *conditions) note(peer, flags uint64) {
-	if c.reports == nil {
-		c.reports = map[uint64]report{}
-	}
 	if c.has(peer, flagLowSpace) && flags&flagLowSpace == 0 && c.regained != nil {
 		close(c.regained)
 		c.regained = nil
@@ -216,7 +213,8 @@ func (c *conditions) tick() {
 
 // forgetPeers is called when this node does not lead.
 func (c *conditions) forgetPeers() {
-	c.leadTicks, c.nextHandOver, c.reports = 0, 0, nil
+	c.leadTicks, c.nextHandOver = 0, 0
+	clear(c.reports)
 	c.n.condition.restricted.Store(false)
 	c.n.condition.restrictedIfLow.Store(false)
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -91,33 +92,23 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-func orDefault[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
-}
-
 func (c Config) withDefaults() Config {
-	c.Tick = orDefault(c.Tick, 100*time.Millisecond)
-	c.ElectionTicks = orDefault(c.ElectionTicks, 10)
-	c.SnapshotCount = orDefault(c.SnapshotCount, 10_000)
-	c.CatchUpEntries = orDefault(c.CatchUpEntries, 5_000)
-	c.LogBytesMax = orDefault(c.LogBytesMax, 256<<20)
-	c.LogBytesKept = min(orDefault(c.LogBytesKept, 32<<20), c.LogBytesMax)
+	c.Tick = cmp.Or(c.Tick, 100*time.Millisecond)
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
+	c.SnapshotCount = cmp.Or(c.SnapshotCount, 10_000)
+	c.CatchUpEntries = cmp.Or(c.CatchUpEntries, 5_000)
+	c.LogBytesMax = cmp.Or(c.LogBytesMax, 256<<20)
+	c.LogBytesKept = min(cmp.Or(c.LogBytesKept, 32<<20), c.LogBytesMax)
 	if c.LogDiskBytes > 0 {
 		c.LogBytesKept, c.LogBytesMax = min(c.LogBytesKept, c.LogDiskBytes/2), min(c.LogBytesMax, c.LogDiskBytes)
 	}
-	c.UncommittedBytesMax = orDefault(c.UncommittedBytesMax, 64<<20)
-	c.ConfirmAfter = orDefault(c.ConfirmAfter, 50*time.Millisecond)
-	c.Logger = orDefault(c.Logger, slog.New(slog.DiscardHandler))
+	c.UncommittedBytesMax = cmp.Or(c.UncommittedBytesMax, 64<<20)
+	c.ConfirmAfter = cmp.Or(c.ConfirmAfter, 50*time.Millisecond)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = clock.Boottime{}.Now
 	}
-	if c.ConfState == nil {
-		c.ConfState = &raftpb.ConfState{}
-	}
+	c.ConfState = cmp.Or(c.ConfState, &raftpb.ConfState{})
 	return c
 }
 

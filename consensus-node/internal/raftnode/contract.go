@@ -68,13 +68,9 @@ type Transport interface {
 	SendSnapshot(ctx context.Context, m *raftpb.Message, img DBSnapshot, urgent func() bool) error
 }
 
-// Hooks report the progress of writes, for tracing, and of snapshot installations, for tests. Nil
-// fields are skipped; the others must be fast.
+// Hooks report the progress of snapshot installations, for tests. Nil fields are skipped; the others
+// must be fast.
 type Hooks struct {
-	// Appended is called when the local log is durable up to index.
-	Appended func(index uint64)
-	// Committed is called when the commit index advances to index.
-	Committed func(index uint64)
 	// Snapshot is called synchronously at each step of installing a received snapshot. An error
 	// stops the node at that step. A process may exit at any step and recovers at its next start.
 	Snapshot func(step SnapshotStep) error

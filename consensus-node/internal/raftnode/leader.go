@@ -4,37 +4,33 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
-)
 
-// transfer is a pending leadership transfer.
-type transfer struct {
-	done chan error // buffered
-}
+	"github.com/holdfastdb/holdfast/services/clock"
+)
 
 // transfers tracks the leadership transfer in progress. The loop owns it.
 type transfers struct {
 	n *Node
 	l *loop
 
-	pending []*transfer
-	ticks   int // ticks since the leadership transfer began
+	pending []chan<- error // buffered; each receives the outcome
+	ticks   int            // ticks since the leadership transfer began
 }
 
 // TransferLeader transfers leadership to member to, and returns once this node is no longer the
 // leader. Proposals are dropped meanwhile. It returns [*NotLeaderError], [ErrFaultyTransferee],
 // [ErrTransferFailed] after one election timeout, or the context's error on failure.
 func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
-	t := &transfer{done: make(chan error, 1)}
-	err := n.do(ctx, func() { n.loop.transfers.start(t, to) })
+	done := make(chan error, 1)
+	err := n.do(ctx, func() { n.loop.transfers.start(done, to) })
 	if err != nil {
 		return err
 	}
 	select {
-	case err := <-t.done:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -61,19 +57,19 @@ func (n *Node) NextLeader(ctx context.Context, term uint64) (uint64, error) {
 	}
 }
 
-func (ts *transfers) start(t *transfer, to uint64) {
+func (ts *transfers) start(done chan<- error, to uint64) {
 	switch {
 	case ts.l.raw.BasicStatus().RaftState != raft.StateLeader:
-		t.done <- &NotLeaderError{Leader: ts.l.leader}
+		done <- &NotLeaderError{Leader: ts.l.leader}
 	case to == ts.n.cfg.ID:
-		t.done <- nil
+		done <- nil
 	case !slices.Contains(ts.l.voters, to):
-		t.done <- fmt.Errorf("raft: member %x is not a voter", to)
+		done <- fmt.Errorf("raft: member %x is not a voter", to)
 	case ts.l.conditions.has(to, flagFaulty):
-		t.done <- ErrFaultyTransferee
+		done <- ErrFaultyTransferee
 	default:
 		ts.l.raw.TransferLeader(to)
-		ts.pending = append(ts.pending, t)
+		ts.pending = append(ts.pending, done)
 	}
 }
 
@@ -97,10 +93,8 @@ func (n *Node) HandOver(ctx context.Context) error {
 		case !others || check == checks:
 			return nil
 		}
-		select {
-		case <-time.After(n.cfg.Tick):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := clock.Pause(ctx, n.cfg.Tick); err != nil {
+			return err
 		}
 	}
 }
@@ -156,8 +150,8 @@ func (ts *transfers) settle() {
 	default:
 		return
 	}
-	for _, t := range ts.pending {
-		t.done <- outcome
+	for _, done := range ts.pending {
+		done <- outcome
 	}
 	ts.pending = nil
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -48,8 +49,10 @@ func (l *loop) init(n *Node) {
 	l.reads = readRounds{n: n, l: l}
 	l.sends = snapshotSends{n: n, l: l, sending: map[uint64]uint64{}, catchUps: map[uint64]catchUp{}, failures: map[uint64]int{}}
 	l.transfers = transfers{n: n, l: l}
-	l.delayedCommits = delayedCommits{n: n, l: l}
-	l.conditions = conditions{n: n, l: l}
+	l.delayedCommits = delayedCommits{
+		n: n, l: l, byMember: map[uint64]*raftpb.Message{}, beaten: map[uint64]uint64{}, eager: map[uint64]bool{},
+	}
+	l.conditions = conditions{n: n, l: l, reports: map[uint64]report{}}
 }
 
 func (l *loop) makeRaft() (err error) {
@@ -96,12 +99,7 @@ func (l *loop) makeRaft() (err error) {
 // entries.
 func (l *loop) bootstrap() error {
 	peers := slices.Clone(l.n.cfg.Bootstrap)
-	slices.SortFunc(peers, func(a, b raft.Peer) int {
-		if a.ID < b.ID {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(peers, func(a, b raft.Peer) int { return cmp.Compare(a.ID, b.ID) })
 	cs := &raftpb.ConfState{}
 	for _, p := range peers {
 		cs.Voters = append(cs.Voters, p.ID)
@@ -322,12 +320,7 @@ func (l *loop) noteReady(rd *raft.Ready) {
 			l.noteLead()
 			l.term, l.barrier = term, 0
 		}
-		if commit := rd.HardState.GetCommit(); commit != l.commit {
-			l.commit = commit
-			if l.n.cfg.Hooks.Committed != nil {
-				l.n.cfg.Hooks.Committed(commit)
-			}
-		}
+		l.commit = rd.HardState.GetCommit()
 	}
 	if l.state != raft.StateLeader {
 		l.barrier = 0

@@ -553,16 +553,3 @@ func TestLogIsCutOnlyBelowTheDurableIndex(t *testing.T) {
 		require.Len(t, c.agree().Rows, 101)
 	})
 }
-
-func TestHooksFollowAWrite(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var appended, committed uint64
-		c := newCluster(t, 1, 1, func(cfg *Config) {
-			cfg.Hooks = Hooks{Appended: func(i uint64) { appended = i }, Committed: func(i uint64) { committed = i }}
-		})
-		index := c.mustPut("a")
-		synctest.Wait()
-		require.Equal(t, index, appended)
-		require.Equal(t, index, committed)
-	})
-}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // ErrOtherTerm means that the node is not in the requested term.
@@ -124,9 +126,7 @@ func (n *Node) collect(ctx context.Context, own time.Duration, since <-chan time
 		select {
 		case at := <-since:
 			if reports = append(reports, at); len(reports) == enough {
-				timer := time.NewTimer(n.cfg.Tick)
-				defer timer.Stop()
-				late = timer.C
+				late = time.After(n.cfg.Tick)
 			}
 			continue
 		case <-late:
@@ -152,9 +152,7 @@ func (n *Node) askSilence(
 		if silent, err := ask(ctx, member, term); err == nil {
 			return n.cfg.Now() - silent, true
 		}
-		select {
-		case <-time.After(n.cfg.Tick / 2):
-		case <-ctx.Done():
+		if clock.Pause(ctx, n.cfg.Tick/2) != nil {
 			return 0, false
 		}
 	}

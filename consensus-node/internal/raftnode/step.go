@@ -268,8 +268,8 @@ func (r *Read) Leave() { r.r.readers.Add(-1) }
 
 // TransferLeader starts a transfer like [Node.TransferLeader]. The result is sent on the channel.
 func (s *Stepper) TransferLeader(to uint64) (<-chan error, error) {
-	t := &transfer{done: make(chan error, 1)}
-	return t.done, s.input(func() { s.n.loop.transfers.start(t, to) })
+	done := make(chan error, 1)
+	return done, s.input(func() { s.n.loop.transfers.start(done, to) })
 }
 
 // Receive offers a snapshot like [Node.ReceiveSnapshot]. The result is sent on the channel.

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -98,24 +99,9 @@ func (c *called) answer(l *loop) {
 // negative if this node is not one of them or the configuration is joint; the normal election
 // timeout applies then.
 func (l *loop) rankOf(gone uint64) (rank, ranks int) {
-	rank = -1
 	if l.joint {
-		return rank, 0
+		return -1, 0
 	}
-	before := 0
-	for _, id := range l.voters {
-		switch {
-		case id == gone:
-			continue
-		case id < l.n.cfg.ID:
-			before++
-		case id == l.n.cfg.ID:
-			rank = 0
-		}
-		ranks++
-	}
-	if rank == 0 {
-		rank = before
-	}
-	return rank, ranks
+	others := slices.DeleteFunc(slices.Sorted(slices.Values(l.voters)), func(id uint64) bool { return id == gone })
+	return slices.Index(others, l.n.cfg.ID), len(others)
 }
