@@ -77,7 +77,7 @@ func (p *Packer) lingers() bool {
 	case left <= 0:
 		return false
 	case g.timer == nil:
-		g.timer = time.AfterFunc(left, p.signal)
+		g.timer = time.AfterFunc(left, p.Resume)
 	default:
 		g.timer.Reset(left)
 	}

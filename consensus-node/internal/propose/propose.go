@@ -209,9 +209,6 @@ func New(cfg Config) *Packer {
 	}
 }
 
-// Resume makes the Packer check its queues again.
-func (p *Packer) Resume() { p.signal() }
-
 // Submit queues a write. If the queue is full or Run has ended, it calls w.Done at once with
 // NotProposed.
 func (p *Packer) Submit(w Write) {
@@ -238,7 +235,7 @@ func (p *Packer) Submit(w Write) {
 	queue.push(queued{Write: w, size: size, at: now})
 	p.linger.came(p.outstanding(), now)
 	p.mu.Unlock()
-	p.signal()
+	p.Resume()
 }
 
 // Run packs and proposes writes until the context ends, then fails all that are still waiting.
@@ -246,9 +243,9 @@ func (p *Packer) Run(ctx context.Context) error {
 	var sweeping sync.WaitGroup
 	sweeping.Go(func() { p.runSweep(ctx) })
 	defer sweeping.Wait()
-	defer p.end()
+	defer p.End()
 	for {
-		for p.proposeNext(ctx) {
+		for p.Step(ctx) {
 		}
 		select {
 		case <-p.wake:
@@ -265,15 +262,16 @@ func (p *Packer) runSweep(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C():
-			p.sweep()
+			p.Sweep()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// proposeNext proposes one entry from the queues. It returns false if nothing may be proposed now.
-func (p *Packer) proposeNext(ctx context.Context) bool {
+// Step proposes one entry from the queues. It returns false if nothing may be proposed now.
+// Step, Sweep and End replace Run in a single-threaded simulation.
+func (p *Packer) Step(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
 	}
@@ -366,7 +364,15 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 // Resolve delivers an outcome from apply. It drops one without a waiter, such as another node's or
 // one that timed out.
 func (p *Packer) Resolve(outcome apply.Outcome) {
-	p.resolve(outcome.ID, Outcome{Outcome: outcome})
+	p.mu.Lock()
+	w, ok := p.waiting[outcome.ID]
+	if ok {
+		p.forget(w)
+	}
+	p.mu.Unlock()
+	if ok {
+		w.done(Outcome{Outcome: outcome})
+	}
 }
 
 // Pending returns the number of proposed writes that await their outcome.
@@ -395,18 +401,6 @@ func (p *Packer) Waits(id uint64) bool {
 	return ok
 }
 
-func (p *Packer) resolve(id uint64, outcome Outcome) {
-	p.mu.Lock()
-	w, ok := p.waiting[id]
-	if ok {
-		p.forget(w)
-	}
-	p.mu.Unlock()
-	if ok {
-		w.done(outcome)
-	}
-}
-
 // forget removes a waiter, and releases its pack's in-flight budget if it was the last. The caller
 // holds the lock.
 func (p *Packer) forget(w *waiter) {
@@ -416,12 +410,12 @@ func (p *Packer) forget(w *waiter) {
 		delete(p.packs, w.pack)
 		p.inFlight--
 		p.inFlightBytes -= w.pack.bytes
-		p.signal()
+		p.Resume()
 	}
 }
 
-// sweep fails the proposed and queued writes that have timed out.
-func (p *Packer) sweep() {
+// Sweep fails the proposed and queued writes that have timed out.
+func (p *Packer) Sweep() {
 	now, term := p.cfg.Now(), p.cfg.Raft.Term()
 	var late []*waiter
 	p.mu.Lock()
@@ -461,7 +455,8 @@ func timeoutError(leaderChanged bool) error {
 // errEnded is returned for writes in flight when the node stops. Their outcome is unknown.
 var errEnded = errors.New("the node stopped before the outcome was known")
 
-func (p *Packer) end() {
+// End fails all waiting writes. Run calls it when it returns.
+func (p *Packer) End() {
 	p.mu.Lock()
 	p.closed = true
 	waiting, queue := p.waiting, p.backlog.takeAll()
@@ -475,7 +470,8 @@ func (p *Packer) end() {
 	}
 }
 
-func (p *Packer) signal() {
+// Resume makes the Packer check its queues again.
+func (p *Packer) Resume() {
 	select {
 	case p.wake <- struct{}{}:
 	default:
