@@ -66,23 +66,15 @@ func appendField(dst []byte, field protowire.Number, v int64) []byte {
 func ParseRow(key, value []byte) (Lease, error) {
 	var l Lease
 	for rest := value; len(rest) > 0; {
-		field, kind, n := protowire.ConsumeTag(rest)
+		field, kind, n := protowire.ConsumeField(rest)
 		if n < 0 {
 			return Lease{}, fmt.Errorf("%w: lease %x: %w", ErrRow, key, protowire.ParseError(n))
 		}
-		rest = rest[n:]
-		if kind != protowire.VarintType {
-			if n = protowire.ConsumeFieldValue(field, kind, rest); n < 0 {
-				return Lease{}, fmt.Errorf("%w: lease %x: %w", ErrRow, key, protowire.ParseError(n))
-			}
-			rest = rest[n:]
+		_, _, tag := protowire.ConsumeTag(rest)
+		v, _ := protowire.ConsumeVarint(rest[tag:n])
+		if rest = rest[n:]; kind != protowire.VarintType {
 			continue
 		}
-		v, n := protowire.ConsumeVarint(rest)
-		if n < 0 {
-			return Lease{}, fmt.Errorf("%w: lease %x: %w", ErrRow, key, protowire.ParseError(n))
-		}
-		rest = rest[n:]
 		switch field {
 		case fieldID:
 			l.ID = int64(v)

@@ -13,6 +13,7 @@ package liveness
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -173,9 +174,5 @@ func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[str
 			latest[name] = h.instance
 		}
 	}
-	joined := make([]*feedv1.Instance, 0, len(latest))
-	for _, instance := range latest {
-		joined = append(joined, instance)
-	}
-	return joined
+	return slices.Collect(maps.Values(latest))
 }

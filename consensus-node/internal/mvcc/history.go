@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"errors"
+
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
@@ -95,16 +97,14 @@ func (r *replay) ended(next Revision) bool {
 }
 
 // errStop aborts a scan after fn has returned false.
-type errStop struct{}
-
-func (errStop) Error() string { return "mvcc: the reader has stopped" }
+var errStop = errors.New("mvcc: the reader has stopped")
 
 func (r *replay) add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
-	if rev.Main <= r.v.compact && !r.held(rev, kv.Key) {
+	if rev.Main <= r.v.compact && !r.v.left(lookup(r.v.tree, kv.Key), rev) {
 		return nil // compacted but not yet dropped
 	}
 	if r.ended(rev) {
-		return errStop{}
+		return errStop
 	}
 	if rev.Main > r.v.compact {
 		if err := r.seq.add(rev); err != nil {
@@ -125,16 +125,6 @@ func kept(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 		Key: data[:len(kv.Key):len(kv.Key)], Value: data[len(kv.Key):],
 		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
 	}
-}
-
-// held reports whether rev is the key's last record at or below the view's compact revision.
-func (r *replay) held(rev Revision, key []byte) bool {
-	h := lookup(r.v.tree, key)
-	if h == nil {
-		return false
-	}
-	rec, ok := h.before(r.v.compact + 1)
-	return ok && rec.rev == rev
 }
 
 // match reports whether events for key are wanted. An empty key marks a revision bump (see

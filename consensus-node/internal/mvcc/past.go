@@ -63,7 +63,7 @@ func (p *Past) take(v *View, key string, h *history, from int64) {
 			p.upTo = p.changes[n-1].Rev.Main
 			return false
 		}
-		if r.rev.Main > v.compact || v.left(h, r) {
+		if r.rev.Main > v.compact || v.left(h, r.rev) {
 			if n := len(p.changes); n == cap(p.changes) { // append's 25% growth would leave four times the size as garbage
 				p.changes = append(make([]Change, 0, max(1, 2*n)), p.changes...)
 			}
@@ -83,10 +83,13 @@ func (v *View) previous(h *history, r record) Revision {
 	return Revision{}
 }
 
-// left reports whether r, at or below the compact revision, is the key's last such record.
-func (v *View) left(h *history, r record) bool {
+// left reports whether rev, at or below the compact revision, is the key's last such record. h may be nil.
+func (v *View) left(h *history, rev Revision) bool {
+	if h == nil {
+		return false
+	}
 	last, ok := h.before(v.compact + 1)
-	return ok && last.rev == r.rev
+	return ok && last.rev == rev
 }
 
 // cut sorts the changes and truncates them at p.upTo, which it first lowers to the revision of

@@ -33,33 +33,24 @@ func (r *Ranges) Contain(key []byte) bool {
 // each calls fn once for every tree entry whose key is in the set. It stops and returns false as
 // soon as fn returns false.
 func (r *Ranges) each(t *tree, fn func(e entry, h *history) bool) bool {
+	more := true
+	visit := func(e entry) bool {
+		more = fn(e, e.slot.Load())
+		return more
+	}
 	for _, i := range r.bounded {
-		if i.end == i.begin+"\x00" {
-			if e, ok := t.Get(entry{key: i.begin}); ok && !r.after(i.begin) && !fn(e, e.slot.Load()) {
-				return false
-			}
-			continue
+		if i.end != i.begin+"\x00" {
+			t.Ascend(entry{key: i.begin}, func(e entry) bool { return e.key < i.end && !r.after(e.key) && visit(e) })
+		} else if e, ok := t.Get(entry{key: i.begin}); ok && !r.after(i.begin) {
+			visit(e)
 		}
-		more := true
-		t.Ascend(entry{key: i.begin}, func(e entry) bool {
-			if e.key >= i.end || r.after(e.key) {
-				return false
-			}
-			more = fn(e, e.slot.Load())
-			return more
-		})
 		if !more {
 			return false
 		}
 	}
-	if r.open == nil {
-		return true
+	if r.open != nil {
+		t.Ascend(entry{key: *r.open}, visit)
 	}
-	more := true
-	t.Ascend(entry{key: *r.open}, func(e entry) bool {
-		more = fn(e, e.slot.Load())
-		return more
-	})
 	return more
 }
 

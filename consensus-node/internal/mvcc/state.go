@@ -100,11 +100,6 @@ func (e Event) creates() bool {
 	return e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision
 }
 
-// Proto returns the event in etcd's form, with PrevKv if it is known.
-func (e Event) Proto() *mvccpb.Event {
-	return &mvccpb.Event{Type: e.Type, Kv: e.Kv, PrevKv: e.PrevKv}
-}
-
 // LeaseKey identifies the attachment of a key to a lease.
 type LeaseKey struct {
 	ID  int64
