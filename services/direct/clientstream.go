@@ -119,25 +119,25 @@ func (s *clientStream) next() (any, error) {
 	case <-s.client.Done():
 		return nil, contextError(s.client)
 	case <-s.conn.ctx.Done():
-		return s.last(s.conn.errClosed())
+		return buffered(s.toClient, s.conn.errClosed())
 	case <-s.done:
 	}
 	if s.status == nil {
-		return s.last(io.EOF)
+		return buffered(s.toClient, io.EOF)
 	}
 	if s.client.Err() != nil {
 		return nil, contextError(s.client)
 	}
 	if s.conn.ctx.Err() != nil {
-		return s.last(s.conn.errClosed())
+		return buffered(s.toClient, s.conn.errClosed())
 	}
-	return s.last(s.status)
+	return buffered(s.toClient, s.status)
 }
 
-// last returns the next buffered message, or end if there is none.
-func (s *clientStream) last(end error) (any, error) {
+// buffered returns the next message in c without blocking, or end if there is none.
+func buffered(c <-chan any, end error) (any, error) {
 	select {
-	case msg := <-s.toClient:
+	case msg := <-c:
 		return msg, nil
 	default:
 		return nil, end

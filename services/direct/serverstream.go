@@ -63,11 +63,6 @@ func (s *serverStream) next() (any, error) {
 		return nil, contextError(s.server)
 	case <-s.halfClosed:
 		// Messages sent before CloseSend are already in the buffer.
-		select {
-		case msg := <-s.toServer:
-			return msg, nil
-		default:
-			return nil, io.EOF
-		}
+		return buffered(s.toServer, io.EOF)
 	}
 }

@@ -15,21 +15,10 @@ const (
 
 // String returns the state's name in lower case.
 func (s State) String() string {
-	switch s {
-	case New:
-		return "new"
-	case Starting:
-		return "starting"
-	case Running:
-		return "running"
-	case Stopping:
-		return "stopping"
-	case Stopped:
-		return "stopped"
-	case Failed:
-		return "failed"
+	if s < New || s > Failed {
+		return "unknown"
 	}
-	return "unknown"
+	return [...]string{"new", "starting", "running", "stopping", "stopped", "failed"}[s]
 }
 
 // follows reports whether the diagram in doc.go has a transition from s to next.

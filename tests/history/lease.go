@@ -1,6 +1,8 @@
 package history
 
 import (
+	"cmp"
+	"slices"
 	"sync"
 	"time"
 )
@@ -179,13 +181,7 @@ func CheckLate(leases []*Lease, latest func(ttl, renewed, gone time.Duration) ti
 // first returns the earliest observation that the lease is gone. l.mu must be held and l.gone must
 // not be empty.
 func (l *Lease) first() Gone {
-	first := l.gone[0]
-	for _, g := range l.gone {
-		if g.At < first.At {
-			first = g
-		}
-	}
-	return first
+	return slices.MinFunc(l.gone, func(a, b Gone) int { return cmp.Compare(a.At, b.At) })
 }
 
 // endedLease returns the ID of the lease whose keys c deleted, if c deleted all of them and changed

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -147,8 +148,7 @@ func caused(before *State, o *Resolution, c *Change) bool {
 	if after == before || (!o.Guessed && response.Succeeded != o.Response.Succeeded) {
 		return false
 	}
-	events := difference(before, after)
-	return slices.EqualFunc(events, c.Events, func(a, b Event) bool { return a == b })
+	return slices.Equal(difference(before, after), c.Events)
 }
 
 // difference returns the events that lead from one state to the next, sorted by key.
@@ -163,12 +163,7 @@ func difference(before, after *State) (events []Event) {
 			events = append(events, Event{KV: KV{Key: kv.Key, Mod: after.Revision}, Deleted: true})
 		}
 	}
-	slices.SortFunc(events, func(a, b Event) int {
-		if a.Key < b.Key {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(events, func(a, b Event) int { return cmp.Compare(a.Key, b.Key) })
 	return events
 }
 

@@ -102,15 +102,12 @@ func peekBool(b []byte, field protowire.Number) bool {
 		}
 		b = b[n:]
 		if num == field && typ == protowire.VarintType {
-			v, n := protowire.ConsumeVarint(b)
-			if n < 0 {
-				return false
-			}
+			var v uint64
+			v, n = protowire.ConsumeVarint(b)
 			value = v != 0
-			b = b[n:]
-			continue
+		} else {
+			n = protowire.ConsumeFieldValue(num, typ, b)
 		}
-		n = protowire.ConsumeFieldValue(num, typ, b)
 		if n < 0 {
 			return false
 		}

@@ -26,31 +26,30 @@ const HeadBytesMax = 96
 
 // Append appends the encoded head to b. Encoded events can be appended directly after it.
 func (h *WatchHead) Append(b []byte) []byte {
-	b = protowire.AppendTag(b, 1, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(h.Header.size()))
 	b = h.Header.append(b)
 	b = appendVarint(b, 2, uint64(h.WatchID))
-	b = appendBool(b, 3, h.Created)
-	b = appendBool(b, 4, h.Canceled)
+	b = appendVarint(b, 3, protowire.EncodeBool(h.Created))
+	b = appendVarint(b, 4, protowire.EncodeBool(h.Canceled))
 	b = appendVarint(b, 5, uint64(h.CompactRevision))
 	if h.CancelReason != "" {
 		b = protowire.AppendTag(b, 6, protowire.BytesType)
 		b = protowire.AppendString(b, h.CancelReason)
 	}
-	return appendBool(b, 7, h.Fragment)
+	return appendVarint(b, 7, protowire.EncodeBool(h.Fragment))
 }
 
 // KeepAliveResponse encodes an etcdserverpb.LeaseKeepAliveResponse.
 func KeepAliveResponse(header Header, lease, ttl int64) []byte {
 	b := make([]byte, 0, 72)
-	b = protowire.AppendTag(b, 1, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(header.size()))
 	b = header.append(b)
 	b = appendVarint(b, 2, uint64(lease))
 	return appendVarint(b, 3, uint64(ttl))
 }
 
+// append appends h as field 1 of a response.
 func (h *Header) append(b []byte) []byte {
+	b = protowire.AppendTag(b, 1, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(h.size()))
 	b = appendVarint(b, 1, h.ClusterID)
 	b = appendVarint(b, 2, h.MemberID)
 	b = appendVarint(b, 3, uint64(h.Revision))
@@ -75,11 +74,4 @@ func sizeVarint(field protowire.Number, v uint64) int {
 		return 0
 	}
 	return protowire.SizeTag(field) + protowire.SizeVarint(v)
-}
-
-func appendBool(b []byte, field protowire.Number, v bool) []byte {
-	if !v {
-		return b
-	}
-	return appendVarint(b, field, 1)
 }
