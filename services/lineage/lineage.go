@@ -33,9 +33,13 @@ var (
 	// ErrOtherGeneration is returned by calls and streams to a node of another generation.
 	ErrOtherGeneration = status.Error(codes.Unavailable, "lineage: node belongs to a different cluster generation (--force-new-cluster was used)")
 
-	// Deprecated: Use ErrClusterRecreated, which is the same error.
+	// ErrForced is the former name of ErrClusterRecreated.
+	//
+	// Deprecated: Use ErrClusterRecreated.
 	ErrForced = ErrClusterRecreated
-	// Deprecated: Use ErrOtherGeneration, which is the same error.
+	// ErrOther is the former name of ErrOtherGeneration.
+	//
+	// Deprecated: Use ErrOtherGeneration.
 	ErrOther = ErrOtherGeneration
 )
 
