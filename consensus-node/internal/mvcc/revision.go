@@ -24,8 +24,8 @@ func (r Revision) Compare(o Revision) int {
 func (r Revision) Less(o Revision) bool { return r.Compare(o) < 0 }
 
 const (
-	bucketKeyLen  = 17 // main, big-endian | '_' | sub, big-endian
-	tombstoneMark = 't'
+	bucketKeyLen    = 17 // main, big-endian | '_' | sub, big-endian
+	tombstoneSuffix = 't'
 )
 
 // ErrBucketOrder is returned, wrapped, for a corrupt "key" bucket: revisions are out of order or
@@ -43,7 +43,7 @@ func AppendBucketKey(dst []byte, rev Revision, tombstone bool) []byte {
 	dst = append(dst, '_')
 	dst = binary.BigEndian.AppendUint64(dst, uint64(rev.Sub))
 	if tombstone {
-		dst = append(dst, tombstoneMark)
+		dst = append(dst, tombstoneSuffix)
 	}
 	return dst
 }
@@ -51,7 +51,7 @@ func AppendBucketKey(dst []byte, rev Revision, tombstone bool) []byte {
 // ParseBucketKey is the inverse of AppendBucketKey. It returns ErrBucketKey for malformed input.
 func ParseBucketKey(b []byte) (rev Revision, tombstone bool, err error) {
 	switch {
-	case len(b) == bucketKeyLen+1 && b[bucketKeyLen] == tombstoneMark:
+	case len(b) == bucketKeyLen+1 && b[bucketKeyLen] == tombstoneSuffix:
 		tombstone = true
 	case len(b) != bucketKeyLen:
 		return Revision{}, false, ErrBucketKey

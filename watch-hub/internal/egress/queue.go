@@ -249,16 +249,16 @@ func (q *Queue) drop(n int) {
 	}
 }
 
-// workingWords is the number of heartbeats that one call to Working applies to. Heartbeats are sent
+// workingHeartbeats is the number of heartbeats that one call to Working applies to. Heartbeats are sent
 // at most once per second.
-const workingWords = 6
+const workingHeartbeats = 6
 
 // Working records that deliveries and the watermarks after them are held back, and that the values
 // they need are being fetched.
 func (q *Queue) Working() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.working = workingWords
+	q.working = workingHeartbeats
 }
 
 // Heartbeat returns a heartbeat response. Its interval is normally empty. After Working, it repeats the

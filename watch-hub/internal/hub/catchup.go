@@ -57,7 +57,7 @@ func (p *catchUpScan) matched() int64 {
 }
 
 func (p *catchUpScan) add(r *registration) {
-	r.place, r.catchUpScan = placePassing, p
+	r.place, r.catchUpScan = placeScanning, p
 	p.regs[r] = struct{}{}
 	p.index.Add(r.spec, r.stream.id, r.id)
 	p.from = min(p.from, r.first)

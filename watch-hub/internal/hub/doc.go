@@ -10,7 +10,7 @@
 //	near, far  starts shortly or long before the window; waits in that queue for a history scan
 //	awaiting   waits for a running history scan over its range to reach its position
 //	again      its history scan hit a compaction; is retried at the next Tick
-//	passing    receives changes from a scan, step by step
+//	scanning   receives changes from a scan, step by step
 //	held       its delivery from the window scan waits for previous values; then needs the next window scan
 //	parked     paused by backpressure: its proxy is slow, or too much is held for its stream
 //	live       is matched against every accepted interval
@@ -18,7 +18,7 @@
 // A scan lets many registrations catch up together. The window scan reads the window for all
 // ready registrations. A history scan reads many ranges from a node in one request. Neither
 // scan is repeated for each registration. Both run in bounded steps so that live traffic continues
-// in between. A registration switches from passing to live atomically between two intervals, so no
+// in between. A registration switches from scanning to live atomically between two intervals, so no
 // change is lost or duplicated. Steps are shorter when previous values are expected to be large. A
 // delivery that grows far beyond its estimate is dropped and retried in shorter steps.
 //

@@ -20,7 +20,7 @@ const (
 	placeFar
 	placeAwaiting
 	placeAgain
-	placePassing
+	placeScanning
 	placeHeld
 	placeParked
 )
@@ -198,7 +198,7 @@ func (c *Core) remove(st *stream, id uint64) bool {
 		c.far.behind.remove(r)
 	case placeAwaiting:
 		r.catchUpScan.awaits.remove(r)
-	case placePassing:
+	case placeScanning:
 		c.leave(r)
 	case placeParked:
 		delete(st.parked, r)
