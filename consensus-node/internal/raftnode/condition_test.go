@@ -44,6 +44,11 @@ func TestAFaultyMemberLeavesLeadershipToOthers(t *testing.T) {
 				require.NotContains(t, []*member{faulty, second}, c.leader())
 				settle()
 				require.NoError(t, c.leader().crash())
+				crashed := time.Now()
+				if next := c.leader(); next == faulty || next == second { // the healthy members split their votes
+					require.Greater(t, time.Since(crashed), campaignAfterTimeouts*time.Duration(next.node.cfg.ElectionTicks)*testTick)
+					settle()
+				}
 				require.NotContains(t, []*member{faulty, second}, c.leader())
 			})
 		}
