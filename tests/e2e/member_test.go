@@ -182,10 +182,7 @@ func notThereYet(t *testing.T, s *system) {
 			require.Equal(t, codes.Unimplemented, code, "%s: %v", method, err)
 		}
 	}
-	for _, method := range []string{
-		"/etcdserverpb.Auth/AuthEnable", "/etcdserverpb.Auth/UserAdd", "/etcdserverpb.Auth/UserList", "/etcdserverpb.Auth/RoleAdd", "/etcdserverpb.Auth/RoleList",
-		"/v3lockpb.Lock/Unlock", "/v3electionpb.Election/Leader",
-	} {
+	for _, method := range []string{"/v3lockpb.Lock/Unlock", "/v3electionpb.Election/Leader"} {
 		check(method, conn.Invoke(bounded(t), method, &emptypb.Empty{}, &emptypb.Empty{}))
 	}
 }

@@ -25,6 +25,7 @@ func sameValue() []string {
 		"etcd_cluster_version", "etcd_disk_defrag_inflight", "etcd_server_snapshot_apply_in_progress_total", "etcd_network_known_peers",
 		"etcd_debugging_mvcc_keys_total", "etcd_debugging_mvcc_current_revision", "etcd_debugging_mvcc_compact_revision",
 		"etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_watch_stream_total", "etcd_debugging_mvcc_slow_watcher_total",
+		"etcd_debugging_auth_revision",
 	}
 }
 
@@ -75,7 +76,7 @@ func alsoThere() []string {
 // missing are etcd's metrics that do not exist here; docs/observability.md says why.
 func missing() []string {
 	return []string{
-		"etcd_debugging_auth_revision", "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
+		"etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
 		"etcd_debugging_mvcc_pending_events_total", "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
 		"etcd_debugging_server_watch_send_loop_progress_duration_seconds",
 		"etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds",

@@ -28,11 +28,6 @@ func TestRefused(t *testing.T) {
 	write(t, source, false)
 	endpoint := source.Endpoints()[0]
 	good := save(t, endpoint)
-	must(t, "etcdctl", "--endpoints", endpoint, "user", "add", "root:secret")
-	must(t, "etcdctl", "--endpoints", endpoint, "user", "grant-role", "root", "root")
-	must(t, "etcdctl", "--endpoints", endpoint, "auth", "enable")
-	guarded := filepath.Join(t.TempDir(), "guarded.db")
-	must(t, "etcdctl", "--endpoints", endpoint, "--user", "root:secret", "snapshot", "save", guarded)
 	database := filepath.Join(source.Data, "s1", "member", "snap", "db")
 
 	data, err := os.ReadFile(good)
@@ -61,7 +56,6 @@ func TestRefused(t *testing.T) {
 		"directory a file": {[]string{"restore", good, "--data-dir", "full/file"}, "full/file"},
 		"below a file":     {[]string{"restore", good, "--data-dir", "full/file/below"}, "full/file/below"},
 		"wrong hash":       {[]string{"restore", damaged}, "expected sha256"},
-		"authentication":   {[]string{"restore", guarded}, "authentication enabled"},
 		"a running etcd's": {[]string{"restore", database, "--skip-hash-check"}, "in use"},
 		"missing":          {[]string{"restore", "nowhere.db"}, "nowhere.db"},
 		"status, missing":  {[]string{"status", "nowhere.db"}, "nowhere.db"},
@@ -89,9 +83,6 @@ func TestRefused(t *testing.T) {
 			})
 		}
 	}
-	// Authentication that is switched off again leaves users that lie there as they are.
-	must(t, "etcdctl", "--endpoints", endpoint, "--user", "root:secret", "auth", "disable")
-	must(t, "holdfast", "snapshot", "restore", save(t, endpoint), "--data-dir", filepath.Join(t.TempDir(), "d"))
 }
 
 // What the error for a directory of etcd's says to do works, word for word.

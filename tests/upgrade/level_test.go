@@ -31,12 +31,9 @@ func stopped(t *testing.T, released bool) (*framework.Cluster, string) {
 
 func TestCurrentBuildRefusesWhatItDoesNotUnderstand(t *testing.T) {
 	t.Parallel()
-	for want, row := range map[string][3]string{
-		"use a newer release": {"holdfast_meta", "format", "99"},
-		"authentication":      {"auth", "authEnabled", "\x01"},
-	} {
+	refused := func(want, bucket, key, value string) (database string) {
 		c, database := stopped(t, false)
-		setRow(t, database, row[0], row[1], row[2])
+		setRow(t, database, bucket, key, value)
 		before, err := os.ReadFile(database)
 		require.NoError(t, err)
 		code, stderr := c.Exits(t, "s1")
@@ -45,11 +42,15 @@ func TestCurrentBuildRefusesWhatItDoesNotUnderstand(t *testing.T) {
 		after, err := os.ReadFile(database)
 		require.NoError(t, err)
 		require.Equal(t, before, after)
-
-		output, err := run(t, framework.Program(t, "holdfast"), "snapshot", "restore", database, "--skip-hash-check", "--data-dir", t.TempDir())
-		require.Error(t, err)
-		require.Contains(t, output, want)
+		return database
 	}
+	// A restore accepts this one, because etcd's snapshots have no feature level either.
+	refused("authentication is enabled at feature level 1", "auth", "authEnabled", "\x01")
+
+	newer := refused("use a newer release", "holdfast_meta", "format", "99")
+	output, err := run(t, framework.Program(t, "holdfast"), "snapshot", "restore", newer, "--skip-hash-check", "--data-dir", t.TempDir())
+	require.Error(t, err)
+	require.Contains(t, output, "use a newer release")
 }
 
 // The store writes authEnabled only together with a higher feature level. The released build does not
