@@ -29,6 +29,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/httpapi"
 	"github.com/holdfastdb/holdfast/proxy/internal/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
+	"github.com/holdfastdb/holdfast/proxy/internal/locks"
 	"github.com/holdfastdb/holdfast/proxy/internal/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
@@ -130,6 +131,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	}, listeners...)
 	chain := p.edge.Chain(p.server, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
+	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf})
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
 	return p, nil
 }

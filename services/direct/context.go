@@ -30,11 +30,23 @@ func carried(p *peer.Peer) context.Context {
 	return peer.NewContext(metadata.NewIncomingContext(context.Background(), metadata.MD{}), p)
 }
 
+type valuesKey struct{}
+
+// WithValues returns a context for calls whose handlers see the values of another context, such as the peer
+// and the incoming metadata of the call on whose behalf they are made. Otherwise a handler sees none of its
+// caller's values.
+func WithValues(ctx, values context.Context) context.Context {
+	return context.WithValue(ctx, valuesKey{}, context.WithoutCancel(values))
+}
+
 // serverContext derives a handler's context from the client's. It has the client's cancellation and
 // deadline, the client's outgoing metadata as incoming metadata, and the peer. It is also canceled
 // by Close and by release, which the caller must call.
 func (c *Conn) serverContext(client context.Context, r *reply) (ctx context.Context, release func()) {
 	values := c.carried
+	if given, ok := client.Value(valuesKey{}).(context.Context); ok {
+		values = given
+	}
 	if md, ok := metadata.FromOutgoingContext(client); ok {
 		values = metadata.NewIncomingContext(values, md)
 	}

@@ -39,7 +39,7 @@ func TestEveryEtcdRPCHasOneRow(t *testing.T) {
 		}
 	}
 	for m := range methods.All() {
-		if name := m.FullName(); name != "" {
+		if name := m.FullName(); strings.HasPrefix(name, "/etcdserverpb.") { // the proxy's package locks checks the others
 			require.NotContains(t, got, name)
 			got[name] = streams{m.ClientStreams, m.ServerStreams}
 		}

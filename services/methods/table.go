@@ -9,6 +9,8 @@ const (
 	cluster     = "etcdserverpb.Cluster"
 	maintenance = "etcdserverpb.Maintenance"
 	auth        = "etcdserverpb.Auth"
+	lock        = "v3lockpb.Lock"
+	election    = "v3electionpb.Election"
 )
 
 var table = []Method{
@@ -60,6 +62,15 @@ var table = []Method{
 	{Service: auth, Name: "RoleDelete", ID: consensusv1.Method_METHOD_ROLE_DELETE, Writes: true},
 	{Service: auth, Name: "RoleGrantPermission", ID: consensusv1.Method_METHOD_ROLE_GRANT_PERMISSION, Writes: true},
 	{Service: auth, Name: "RoleRevokePermission", ID: consensusv1.Method_METHOD_ROLE_REVOKE_PERMISSION, Writes: true},
+
+	// The proxy serves these with KV, Watch and Lease calls, which carry the caller's identity.
+	{Service: lock, Name: "Lock", Writes: true, LongRunning: true, Access: ByRequest},
+	{Service: lock, Name: "Unlock", Writes: true, Access: ByRequest},
+	{Service: election, Name: "Campaign", Writes: true, LongRunning: true, Access: ByRequest},
+	{Service: election, Name: "Proclaim", Writes: true, Access: ByRequest},
+	{Service: election, Name: "Leader", Access: ByRequest},
+	{Service: election, Name: "Observe", ServerStreams: true, LongRunning: true, Access: ByRequest},
+	{Service: election, Name: "Resign", Writes: true, Access: ByRequest},
 
 	{ID: consensusv1.Method_METHOD_FENCE},
 	{ID: consensusv1.Method_METHOD_CHECK, Access: Public},

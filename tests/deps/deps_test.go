@@ -93,6 +93,9 @@ func TestLibraries(t *testing.T) {
 			dir := filepath.Join(root(t), module)
 			rules := []deptest.Rule{{
 				Import: "go.etcd.io/etcd/server", Because: "Holdfast is not etcd's server; it speaks its API (go.etcd.io/etcd/api)",
+				Except: []string{ // generated API definitions that exist only in that module
+					"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb", "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb",
+				},
 			}}
 			only := func(where []string, rule deptest.Rule) {
 				for _, place := range where {
@@ -123,8 +126,9 @@ func TestLibraries(t *testing.T) {
 			only([]string{"consensus-node"}, deptest.Rule{
 				Import: "go.etcd.io/bbolt", TestsMay: true, Because: "the consensus node alone is durable; tests damage what it stored",
 			})
-			only([]string{"tests"}, deptest.Rule{
-				Import: "go.etcd.io/etcd/client/v3", TestsMay: true, Because: "a service is what clients speak to, not one of them",
+			only([]string{"tests", "proxy/internal/locks"}, deptest.Rule{
+				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
+				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election",
 			})
 			deptest.Check(t, dir, rules...)
 		})

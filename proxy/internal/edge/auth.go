@@ -18,10 +18,23 @@ import (
 
 // credentialsOf returns the credentials of a client's call. conn may be nil.
 func credentialsOf(ctx context.Context, conn *connection) *consensusv1.Credentials {
+	if given, ok := ctx.Value(credentialsKey{}).(*consensusv1.Credentials); ok {
+		return given
+	}
 	if conn == nil {
 		return access.Credentials(ctx, nil)
 	}
 	return access.Credentials(ctx, conn.commonName)
+}
+
+type credentialsKey struct{}
+
+// OnBehalf returns the values for in-process calls that serve the client's call of ctx; see
+// direct.WithValues. Their credentials do not expire, because such a call may wait for hours.
+func (e *Edge) OnBehalf(ctx context.Context) context.Context {
+	call := &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx))}
+	credentials, _ := e.config.Rights.Permit(ctx, call) // if they are invalid, the calls fail too
+	return context.WithValue(ctx, credentialsKey{}, credentials)
 }
 
 // permitted checks the permission before serve runs. It is for handlers that have an effect, or share

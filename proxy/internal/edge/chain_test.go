@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,7 +25,7 @@ func TestEveryMethodHasARoute(t *testing.T) {
 	for m := range methods.All() {
 		_, unary := routes[m.Name]
 		_, streaming := streams[m.Name]
-		if m.Service != "" && m.Service != "etcdserverpb.Auth" {
+		if strings.HasPrefix(m.Service, "etcdserverpb.") {
 			require.Equal(t, m.ServerStreams, streaming, m.FullName())
 			require.Equal(t, !m.ServerStreams, unary, m.FullName())
 		}

@@ -1,0 +1,84 @@
+// Package locks serves etcd's Lock and Election services. It runs the recipes of clientv3's concurrency
+// package against the proxy's own API, with the caller's identity. Its waiters therefore share their
+// queues with clients that run those recipes themselves.
+//
+// Beyond etcd, a campaign checks its key again after waiting, and a waiter whose call is cancelled loses its
+// key even while auth is enabled. As in etcd, every error has the code Unknown.
+package locks
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/services/direct"
+)
+
+// API is the proxy's own API.
+type API struct {
+	Conn grpc.ClientConnInterface
+	// OnBehalf returns the context values that make an in-process call count as one of the client of ctx,
+	// for as long as that client's call lasts.
+	OnBehalf func(ctx context.Context) context.Context
+}
+
+// withClient runs one request with a client of its own.
+func withClient[T any](ctx context.Context, api API, run func(*clientv3.Client) (T, error)) (T, error) {
+	conn := callerConn{conn: api.Conn, values: api.OnBehalf(ctx)}
+	client := clientv3.NewCtxClient(context.WithoutCancel(ctx)) // the recipes clean up with this context
+	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
+	client.Watcher = clientv3.NewWatchFromWatchClient(pb.NewWatchClient(conn), client)
+	client.Lease = unrenewed{grants: pb.NewLeaseClient(conn)}
+	defer func() { _ = client.Close() }() // it only reports that its context has ended
+	return run(client)
+}
+
+// withSession is withClient for a recipe. Lease 0 stands for a new lease of 60 s that is never renewed.
+func withSession[T any](ctx context.Context, api API, lease int64, run func(*concurrency.Session) (T, error)) (T, error) {
+	return withClient(ctx, api, func(client *clientv3.Client) (none T, _ error) {
+		session, err := concurrency.NewSession(client, concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
+		if err != nil {
+			return none, err
+		}
+		return run(session)
+	})
+}
+
+// callerConn makes calls with the values of one client's call.
+type callerConn struct {
+	conn   grpc.ClientConnInterface
+	values context.Context //nolint:containedctx // only its values are used
+}
+
+// Invoke ignores cancellation: a recipe can remove its key only if it learns that the key was written.
+// The proxy's request timeout still applies.
+func (c callerConn) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
+	return c.conn.Invoke(direct.WithValues(context.WithoutCancel(ctx), c.values), method, request, response, opts...)
+}
+
+func (c callerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.conn.NewStream(direct.WithValues(ctx, c.values), desc, method, opts...)
+}
+
+// unrenewed is the part of clientv3.Lease that a session uses, without keepalives: renewing the lease is the
+// caller's job.
+type unrenewed struct {
+	clientv3.Lease
+	grants pb.LeaseClient
+}
+
+func (u unrenewed) Grant(ctx context.Context, ttlS int64) (*clientv3.LeaseGrantResponse, error) {
+	response, err := u.grants.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: ttlS})
+	return &clientv3.LeaseGrantResponse{ID: clientv3.LeaseID(response.GetID())}, clientv3.ContextError(ctx, err)
+}
+
+func (unrenewed) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
+	none := make(chan *clientv3.LeaseKeepAliveResponse)
+	close(none)
+	return none, nil
+}
+
+func (unrenewed) Close() error { return nil }
