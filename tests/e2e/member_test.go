@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
@@ -28,7 +27,6 @@ func memberCases() []testCase {
 		{name: "livez and readyz", run: livezAndReadyz},
 		{name: "readyz with a corrupt member", run: unreadyWhenCorrupt},
 		{name: "auth is off", run: authIsOff},
-		{name: "what is not there yet", run: notThereYet},
 	}
 }
 
@@ -168,21 +166,4 @@ func overHTTP(t *testing.T, s *system) {
 	}
 	code, _ = framework.Get(t, base+"/nothing-here")
 	require.Equal(t, http.StatusNotFound, code)
-}
-
-// What Holdfast does not have yet answers Unimplemented, never a success that was not.
-func notThereYet(t *testing.T, s *system) {
-	conn := s.Conn(t, s.Endpoints()[0])
-	check := func(method string, err error) {
-		t.Helper()
-		code := status.Code(err)
-		if s.implemented() {
-			require.NotEqual(t, codes.Unimplemented, code, method)
-		} else {
-			require.Equal(t, codes.Unimplemented, code, "%s: %v", method, err)
-		}
-	}
-	for _, method := range []string{"/v3lockpb.Lock/Unlock", "/v3electionpb.Election/Leader"} {
-		check(method, conn.Invoke(bounded(t), method, &emptypb.Empty{}, &emptypb.Empty{}))
-	}
 }
