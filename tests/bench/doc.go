@@ -38,6 +38,12 @@
 // response. put-compact-million, put-defragment-million and put-snapshot-million measure the load
 // alone for -seconds, and then for the duration of the maintenance operation.
 //
+// # Rows with TLS and authentication
+//
+// The rows with -cert or -token in their names, and the login storms, run every system with mutual TLS
+// and authentication, as a user with a permission for one key range. A login storm measures puts
+// while 200 other clients log in; it continues past -seconds until 20 further puts have finished.
+//
 // # Results
 //
 // Each measurement is a JSON line in the results file, with these fields:
@@ -54,6 +60,7 @@
 //   - commit_p99_ms: the p99 of operations that overlapped a write to a node's bbolt file, detected
 //     by its modification time.
 //   - endpoint_p50_ms and endpoint_p99_ms: latency per endpoint, if clients stay with one.
+//   - logins_per_s (login storms): answered logins per second beside the puts.
 //   - server_cpu and load_cpu: the share of one CPU used by the system and by the load generator.
 //     If load_cpu is near 1, the generator was the bottleneck and the output says so. In that case
 //     ops_per_s and the latencies say little about the system, but cpu_us_per_op remains valid.

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
 func main() {
@@ -55,6 +57,8 @@ type settings struct {
 	loadCPU     int
 	list        bool
 	verbose     bool
+	// tls is not a flag: start sets it for the layout of a row that uses TLS.
+	tls *runner.Credentials
 }
 
 func parse(args []string, stderr io.Writer) (settings, error) {

@@ -96,6 +96,14 @@ func (st *stage) idleMemory(ctx context.Context) (usage, error) {
 
 // once is the default steps: a warm-up followed by one measured interval.
 func once(ctx context.Context, st *stage) error {
+	if err := st.warmUp(ctx); err != nil {
+		return err
+	}
+	return st.measureFor(ctx, 0)
+}
+
+// warmUp waits for the load's setup and then for -warmup.
+func (st *stage) warmUp(ctx context.Context) error {
 	if st.meter.started != nil {
 		select {
 		case <-st.meter.started:
@@ -103,15 +111,20 @@ func once(ctx context.Context, st *stage) error {
 			return context.Cause(ctx)
 		}
 	}
-	if err := pause(ctx, st.warmup); err != nil {
-		return err
-	}
+	return pause(ctx, st.warmup)
+}
+
+// measureFor measures for -seconds, and then until the given number of further operations has completed.
+func (st *stage) measureFor(ctx context.Context, further uint64) error {
 	if err := st.open(); err != nil {
 		return err
 	}
 	profiled := make(chan error, 1)
 	go func() { profiled <- st.profile(ctx) }()
 	err := pause(ctx, st.measured)
+	if err == nil {
+		err = st.meter.awaitMore(ctx, further)
+	}
 	return errors.Join(err, st.shut(), <-profiled)
 }
 
@@ -134,7 +147,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	if s.connections > 0 && r.clients > 1 {
 		connections = min(s.connections, r.clients)
 	}
-	target, err := connect(ctx, endpoints, connections)
+	target, err := sys.connectAs(ctx, r.identity, endpoints, connections)
 	if err != nil {
 		return got, err
 	}
@@ -256,7 +269,7 @@ func figures(m *meter, spans []span) (result, error) {
 		OpsPerS: ops / seconds, P50Ms: milliseconds(m.latencies.quantile(0.5)), P99Ms: milliseconds(m.latencies.quantile(0.99)),
 		CPUUsPerOp: servers * 1e6 / ops, RSSMB: peak / 1e6, ServerCPU: servers / seconds, LoadCPU: load / seconds,
 		OthersCPU: max(0, busy-servers) / seconds, Seconds: seconds,
-		CommitP99Ms: milliseconds(m.inCommits.quantile(0.99)),
+		CommitP99Ms: milliseconds(m.inCommits.quantile(0.99)), LoginsPerS: float64(m.logins) / seconds,
 	}
 	for _, h := range m.atEndpoint {
 		r.EndpointP50Ms = append(r.EndpointP50Ms, milliseconds(h.quantile(0.5)))

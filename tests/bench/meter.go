@@ -14,6 +14,7 @@ type meter struct {
 	done      uint64        // completed operations, including while closed
 	started   chan struct{} // closed when the load's setup is done; nil if it has none
 	latencies histogram
+	logins    uint64 // completed beside the measured operations
 	// inCommits holds the operations that overlapped a write to a node's database.
 	inCommits  histogram
 	lastCommit time.Time
@@ -57,6 +58,15 @@ func (m *meter) add(now time.Time, took time.Duration) {
 	}
 }
 
+// loggedIn counts a login of a client whose operations are not measured.
+func (m *meter) loggedIn() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.open {
+		m.logins++
+	}
+}
+
 // committed records the time at which a write to a node's database was observed.
 func (m *meter) committed(at time.Time) {
 	m.mu.Lock()
@@ -68,13 +78,16 @@ func (m *meter) committed(at time.Time) {
 const nextEvery = time.Millisecond
 
 // next waits until an operation completes.
-func (m *meter) next(ctx context.Context) error {
+func (m *meter) next(ctx context.Context) error { return m.awaitMore(ctx, 1) }
+
+// awaitMore waits until n further operations have completed.
+func (m *meter) awaitMore(ctx context.Context, n uint64) error {
 	count := func() uint64 {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		return m.done
 	}
-	for before := count(); count() == before; {
+	for goal := count() + n; count() < goal; {
 		if err := pause(ctx, nextEvery); err != nil {
 			return err
 		}

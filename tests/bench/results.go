@@ -39,6 +39,8 @@ type result struct {
 	XQuiet     float64 `json:"x_quiet,omitempty"`
 	// WorkS is the duration of the operation in seconds, or the mean if it was repeated.
 	WorkS float64 `json:"work_s,omitempty"`
+	// LoginsPerS is the rate of answered logins during a login storm.
+	LoginsPerS float64 `json:"logins_per_s,omitempty"`
 	// BytesEach is the growth in resident memory of all processes per item that the load created.
 	BytesEach float64 `json:"bytes_each,omitempty"`
 	// LoadedMB is the memory of all processes with the data loaded. StartMs is the time from a
@@ -105,6 +107,9 @@ func (r result) String() string {
 	}
 	if r.QuietP99Ms > 0 {
 		line += fmt.Sprintf("  quiet p99 %.2f ms (x %.2f), the work took %.2f s", r.QuietP99Ms, r.XQuiet, r.WorkS)
+	}
+	if r.LoginsPerS > 0 {
+		line += fmt.Sprintf("  %.1f logins/s", r.LoginsPerS)
 	}
 	if r.BytesEach > 0 {
 		line += fmt.Sprintf("  %.0f bytes each", r.BytesEach)

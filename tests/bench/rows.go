@@ -20,6 +20,7 @@ type row struct {
 	steps       steps     // runs alongside the load; nil means once
 	place       placement // which endpoints the clients use
 	args        []string  // flags for every node, the same on all systems
+	identity    identity  // turns on TLS and authentication unless it is anonymous
 	tmpfs       bool      // store the data on a tmpfs
 	threeOnly   bool      // has no single-node variant
 	freshPeak   bool      // reset peak memory when measurement starts
@@ -86,6 +87,7 @@ func rows() []row {
 				"gap_ms is the longest time between two acknowledged writes",
 		})
 	three = append(three, leaseRows()...)
+	three = append(three, secureRows()...)
 	all := make([]row, 0, 2*len(three))
 	for _, r := range three {
 		r.nodes = 3

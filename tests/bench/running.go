@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +33,7 @@ type running struct {
 	cluster   *runner.Runner
 	endpoints []string // host:port of each
 	data      string
+	tls       *runner.Credentials         // nil without TLS
 	names     []string                    // node names
 	admins    map[string]*grpc.ClientConn // direct connection to each node
 	installs  *counter
@@ -60,6 +62,11 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	if err != nil {
 		return nil, fmt.Errorf("data: %w", err)
 	}
+	if r.identity != anonymous {
+		if s.tls, err = runner.NewCredentials(filepath.Join(data, "certs")); err != nil {
+			return nil, errors.Join(err, os.RemoveAll(data))
+		}
+	}
 	layout := sys.layout(s, r, data, ports)
 	var profiles map[string]string
 	if s.profileTo != "" {
@@ -72,24 +79,37 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 		return nil, errors.Join(err, os.RemoveAll(data))
 	}
 	up := &running{
-		system: sys, data: data, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
+		system: sys, data: data, tls: s.tls, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
 		installs: newCounter(output, sys.installed), profiles: profiles, down: map[string]bool{}, past: map[string]usage{},
 	}
 	up.cluster = runner.New(layout, runner.Options{Output: up.installs, Grace: stopGrace})
 	for _, client := range layout.Clients {
-		up.endpoints = append(up.endpoints, strings.TrimPrefix(client, "http://"))
+		_, endpoint, _ := strings.Cut(client, "://")
+		up.endpoints = append(up.endpoints, endpoint)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := up.cluster.Start(ctx); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(data))
 	}
-	for _, node := range up.names { // etcd and standalone members serve clients on the admin port
-		if up.admins[node], err = dial(net.JoinHostPort(host, strconv.Itoa(ports[node].Admin))); err != nil {
-			return nil, errors.Join(err, up.stop(ctx))
-		}
+	if err := up.dialNodes(ports); err != nil {
+		return nil, errors.Join(err, up.stop(ctx))
 	}
 	return up, nil
+}
+
+// dialNodes connects to each node as root. etcd and standalone members serve clients on the admin port.
+func (r *running) dialNodes(ports runner.PortPlan) error {
+	asRoot, err := certificateOf(r.tls, "root")
+	if err != nil {
+		return err
+	}
+	for _, node := range r.names {
+		if r.admins[node], err = dial(net.JoinHostPort(host, strconv.Itoa(ports[node].Admin)), asRoot...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // stop stops all processes and deletes their data.

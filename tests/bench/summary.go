@@ -69,6 +69,7 @@ func columns(results []result) []column {
 		{"quiet_p99_ms", "%.2f", func(r result) float64 { return r.QuietP99Ms }, true},
 		{"x_quiet", "%.2f", func(r result) float64 { return r.XQuiet }, true},
 		{"work_s", "%.2f", func(r result) float64 { return r.WorkS }, true},
+		{"logins_per_s", "%.1f", func(r result) float64 { return r.LoginsPerS }, true},
 		{"bytes_each", "%.0f", func(r result) float64 { return r.BytesEach }, true},
 		{"loaded_mb", "%.0f", func(r result) float64 { return r.LoadedMB }, true},
 		{"start_ms", "%.0f", func(r result) float64 { return r.StartMs }, true},

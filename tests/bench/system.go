@@ -89,7 +89,7 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 	for _, name := range nodeNames() {
 		extra[name] = r.args
 	}
-	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra})
+	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, TLS: s.tls})
 	for i, tier := range layout.Tiers {
 		layout.Tiers[i] = slices.DeleteFunc(tier, func(p runner.Process) bool { return slices.Contains(s.without, p.Name) })
 	}
@@ -100,7 +100,11 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 // flags needed to form a cluster and those of the row.
 func members(program string) func(settings, row, string, runner.PortPlan) runner.Layout {
 	return func(s settings, r row, data string, ports runner.PortPlan) runner.Layout {
-		url := func(port int) string { return fmt.Sprintf("http://%s:%d", host, port) }
+		scheme := "http"
+		if s.tls != nil {
+			scheme = "https"
+		}
+		url := func(port int) string { return fmt.Sprintf("%s://%s:%d", scheme, host, port) }
 		// The port plan is for the split system. Here the nodes' admin ports serve clients.
 		names := nodeNames()[:r.nodes]
 		var initial, clients []string
@@ -121,6 +125,9 @@ func members(program string) func(settings, row, string, runner.PortPlan) runner
 					"--initial-cluster-token", "holdfast-bench",
 				}, r.args...),
 			})
+			if s.tls != nil {
+				secureMember(&tier[i], s.tls, ports[name])
+			}
 		}
 		return runner.Layout{Tiers: [][]runner.Process{tier}, Clients: clients}
 	}

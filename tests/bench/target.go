@@ -16,6 +16,8 @@ import (
 type target struct {
 	endpoints []string
 	conns     []*grpc.ClientConn
+	// nameless are the dial options of a client that passes TLS but has no user.
+	nameless []grpc.DialOption
 	// pauses is true if the system stops responding while it defragments, as etcd does. On other
 	// systems, a timeout is a failure.
 	pauses bool
@@ -30,15 +32,16 @@ const responseBytesMax = 1 << 30
 // killed process has restarted.
 const reconnectEvery = 50 * time.Millisecond
 
-// dial returns a connection that is established lazily.
+// dial returns a connection that is established lazily. The options override the defaults.
 func dial(endpoint string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+endpoint, append(more,
+	return grpc.NewClient("passthrough:///"+endpoint, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: reconnectEvery, Multiplier: 1, MaxDelay: reconnectEvery},
 			MinConnectTimeout: connectTimeout,
 		}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))...)
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
+	}, more...)...)
 }
 
 // connect waits until all connections are established, so that no run includes their setup.
