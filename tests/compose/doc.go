@@ -1,7 +1,7 @@
 // Package compose runs the system in docker-compose.yml and injects faults under load. It kills and
 // partitions each service in turn, scales the proxies up and down, and checks the history that
 // clients observed through the load balancer. It also checks that Jaeger has a trace that spans all
-// services.
+// services. A short second test runs docker-compose.secure.yml, with TLS and authentication.
 //
 // The tests need a Docker engine and the images from `make images images-offline`, so they run only
 // with -compose, which `make test-compose` sets. Each run uses its own Compose project and removes

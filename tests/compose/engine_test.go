@@ -34,6 +34,7 @@ type engine struct {
 	root, project string
 	compose       []string // the command
 	ports         map[string]int
+	env           []string // further variables for the Compose files
 }
 
 // newEngine picks a project's name and its ports on this host: the usual ones where they are free.
@@ -78,6 +79,7 @@ func (e *engine) run(ctx context.Context, command ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = e.root
 	cmd.Env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+e.project)
+	cmd.Env = append(cmd.Env, e.env...)
 	for name, port := range e.ports {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("%s=%d", name, port))
 	}
