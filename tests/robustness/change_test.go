@@ -131,6 +131,9 @@ func (r *run) otherURL(t *testing.T, name string) string {
 	t.Helper()
 	port, err := r.network.Listen(t.Context(), name, localAddress(r.Ports[name].Peer))
 	require.NoError(t, err)
+	if r.secure() {
+		return "https://" + localAddress(port)
+	}
 	return "http://" + localAddress(port)
 }
 

@@ -15,7 +15,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 
-	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/relay"
 	"github.com/holdfastdb/holdfast/tests/workload"
@@ -205,7 +204,7 @@ func deafOwner(t *testing.T, r *run, rng *rand.Rand) {
 // when one is back.
 func killBothOwners(t *testing.T, r *run, _ *rand.Rand) {
 	names := r.owners()
-	leases := pb.NewLeaseClient(framework.Dial(t, framework.HostPort(t, r.Endpoints()[0])))
+	leases := pb.NewLeaseClient(r.ConnAs(t, worker().Name, r.Endpoints()[0]))
 	ctx, cancel := context.WithTimeout(t.Context(), 3*recoverTimeout)
 	defer cancel()
 	for _, name := range names {

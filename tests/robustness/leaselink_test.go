@@ -23,7 +23,7 @@ func TestLeasesBehindACutLink(t *testing.T) {
 		t.Skip("no link can be cut here")
 	}
 	followers := s.present(s.leader(t).name)
-	client := s.ClientWith(t, nil, s.ClientURL(followers[0].name))
+	client := s.ClientAs(t, worker().Name, s.ClientURL(followers[0].name))
 	kept := map[clientv3.LeaseID]<-chan *clientv3.LeaseKeepAliveResponse{}
 	for range leases {
 		granted, err := client.Grant(t.Context(), int64(ttl/time.Second))

@@ -17,6 +17,7 @@ var (
 	durationFlag = flag.Duration("duration", 50*time.Second, "how long faults happen, for each system")
 	seedFlag     = flag.Uint64("seed", 0, "seed of the faults and the clients; 0 takes HOLDFAST_SEED or a new one")
 	systemFlag   = flag.String("system", "standalone,split", "which of standalone, split and etcd")
+	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
 	onlyFlag     = flag.String("only", "", "let these faults alone happen, for example kill-leader,pause")
 )
 

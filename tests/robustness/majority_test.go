@@ -11,10 +11,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/relay"
 	"github.com/holdfastdb/holdfast/tests/workload"
@@ -46,7 +46,7 @@ func cutAllNodes(t *testing.T, r *run, _ *rand.Rand) {
 func (r *run) withoutMajority(t *testing.T, left []string, lose, mend func()) {
 	t.Helper()
 	endpoints := r.endpointsOf(left)
-	ended := requireLeader(t, endpoints[0])
+	ended := requireLeader(t, r.ConnAs(t, worker().Name, endpoints[0]))
 	lose()
 	lost := r.Now()
 	select {
@@ -73,9 +73,8 @@ func (r *run) endpointsOf(nodes []string) (out []string) {
 }
 
 // requireLeader watches with the metadata that asks to be told when there is no leader. The channel gets how it ended.
-func requireLeader(t *testing.T, endpoint string) <-chan error {
+func requireLeader(t *testing.T, conn *grpc.ClientConn) <-chan error {
 	t.Helper()
-	conn := framework.Dial(t, framework.HostPort(t, endpoint))
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"))
 	t.Cleanup(cancel)
 	stream, err := pb.NewWatchClient(conn).Watch(ctx)

@@ -14,7 +14,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 
-	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -85,7 +84,7 @@ func find(list []*pb.Member, is func(*pb.Member) bool) *pb.Member {
 // ask asks for a change once, through any client URL.
 func (r *run) ask(t *testing.T, rng *rand.Rand, c memberChange) error {
 	t.Helper()
-	conn := framework.Dial(t, framework.HostPort(t, pick(rng, r.Endpoints())))
+	conn := r.ConnAs(t, root, pick(rng, r.Endpoints()))
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), askTimeout)
 	defer cancel()

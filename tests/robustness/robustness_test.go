@@ -5,13 +5,17 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 // TestRobustness lets faults of chance happen to each system.
 func TestRobustness(t *testing.T) {
 	for kind := range strings.SplitSeq(*systemFlag, ",") {
 		t.Run(kind, func(t *testing.T) {
-			withClients(t, kind, func(r *run, rng *rand.Rand) { r.happenAll(t, rng, *durationFlag) })
+			// The other tests cover the split system without TLS and authentication.
+			system := startWith(t, kind, framework.Options{TLS: *secureFlag || kind == "split"})
+			withClientsOf(t, system, kind, func(r *run, rng *rand.Rand) { r.happenAll(t, rng, *durationFlag) })
 		})
 	}
 }
@@ -41,7 +45,7 @@ func withClientsOf(t *testing.T, system *system, kind string, happen func(r *run
 	r := startRun(t, system, s)
 	defer func() {
 		if t.Failed() {
-			t.Logf("run again with -seed=%d -system=%s", s, kind)
+			t.Logf("run again with -seed=%d -system=%s -secure=%t", s, kind, *secureFlag)
 			r.save(t)
 		}
 	}()

@@ -62,7 +62,7 @@ type streamEnd struct {
 
 func startRun(t *testing.T, s *system, seed uint64) *run {
 	t.Helper()
-	return &run{system: s, Workload: workload.New(seed), client: s.Client(t), throughOne: map[string][]*history.Watch{}}
+	return &run{system: s, Workload: workload.New(seed), client: s.ClientAs(t, root, s.Endpoints()...), throughOne: map[string][]*history.Watch{}}
 }
 
 // dial is a client with a name of its own; through one URL alone its connections are told apart.
@@ -77,7 +77,7 @@ func (r *run) dial(t *testing.T, name string, endpoints ...string) workload.Clie
 		c.Conns = &workload.Connections{}
 		options = append(options, grpc.WithStatsHandler(c.Conns))
 	}
-	c.Client = r.ClientWith(t, options, endpoints...)
+	c.Client = r.workerClient(t, name, options, endpoints...)
 	return c
 }
 
@@ -127,7 +127,10 @@ func (r *run) clients(ctx context.Context, t *testing.T) {
 		c := r.dial(t, fmt.Sprintf("lease%d", i), r.Endpoints()[i%len(r.Endpoints()):]...)
 		r.writers.Go(func() { r.HoldLeases(ctx, c) })
 	}
-	c := r.dial(t, "compactor", r.Endpoints()...)
+	if r.secure() {
+		r.writers.Go(func() { r.changeRoles(ctx) })
+	}
+	c := workload.Client{Name: "compactor", Client: r.ClientAs(t, root, r.Endpoints()...)}
 	const compactEvery = 2 * time.Second
 	r.writers.Go(func() { r.Compact(ctx, c, compactEvery, r.reference) })
 }
@@ -233,6 +236,9 @@ func (r *run) finish(t *testing.T, stopWriters, stopReaders func()) {
 		require.NoError(t, ctx.Err(), "not all nodes tell their hash at %d", head)
 	}
 	r.keptLive(ctx, t)
+	if r.secure() {
+		r.refusesStrangers(ctx, t)
+	}
 	stopReaders()
 	r.readers.Wait()
 	r.check(t, head, got)
@@ -281,6 +287,7 @@ func (r *run) check(t *testing.T, head int64, stored *clientv3.GetResponse) {
 		violations = append(violations, r.stored(joined, stored)...)
 	}
 	violations = append(violations, r.unclear()...)
+	violations = append(violations, r.denied()...)
 	violations = append(violations, history.CheckLate(r.Leases(), r.latest)...)
 	r.summary(t, time.Since(begun))
 	for _, v := range violations {

@@ -30,6 +30,8 @@ type system struct {
 	// serving is the process behind each client URL.
 	serving map[string]string
 	disk    *disk // of the last node
+	// token sends the token of the user worker. It is nil if the clients have none.
+	token grpc.DialOption
 
 	removed map[string]bool // processes that ended because their member was removed
 	later   int             // how many names were given to nodes that came later
@@ -97,11 +99,11 @@ func leftOut(t *testing.T, format string, args ...any) {
 
 func startSystem(t *testing.T, kind string) *system {
 	t.Helper()
-	return startBuild(t, kind, false)
+	return startWith(t, kind, framework.Options{TLS: *secureFlag})
 }
 
-// startBuild starts a system of the current programs or of the released ones.
-func startBuild(t *testing.T, kind string, released bool) *system {
+// startWith starts a system with the given options. With TLS, it also enables authentication.
+func startWith(t *testing.T, kind string, options framework.Options) *system {
 	t.Helper()
 	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}}
 	t.Cleanup(s.network.Close)
@@ -117,15 +119,25 @@ func startBuild(t *testing.T, kind string, released bool) *system {
 	if !relay.Identifies() {
 		leftOut(t, "cuts. This machine does not tell processes apart by their connections")
 	}
-	data := t.TempDir()
-	s.disk = mountDisk(t, filepath.Join(data, names[len(names)-1]))
-	s.Cluster = start(t, framework.Options{Data: data, Released: released, Via: func(tb testing.TB, name string, port int) int {
+	options.Data = t.TempDir()
+	s.disk = mountDisk(t, filepath.Join(options.Data, names[len(names)-1]))
+	options.Via = func(tb testing.TB, name string, port int) int {
 		tb.Helper()
 		via, err := s.network.Listen(tb.Context(), name, localAddress(port))
 		require.NoError(tb, err)
 		return via
-	}})
+	}
+	if options.TLS {
+		options.Extra = map[string][]string{}
+		for _, name := range names {
+			options.Extra[name] = []string{tokenTTL}
+		}
+	}
+	s.Cluster = start(t, options)
 	s.describe(t, names)
+	if s.secure() {
+		s.enableAuth(t)
+	}
 	return s
 }
 
@@ -162,10 +174,15 @@ func (s *system) describe(t *testing.T, names []string) {
 // dialNode is a connection to the port on which a node answers for itself.
 func (s *system) dialNode(t *testing.T, name string) *grpc.ClientConn {
 	t.Helper()
+	return s.ConnAs(t, root, s.nodeURL(name))
+}
+
+// nodeURL returns the URL of that port.
+func (s *system) nodeURL(name string) string {
 	if s.standalone() {
-		return framework.Dial(t, framework.HostPort(t, s.ClientURL(name)))
+		return s.ClientURL(name)
 	}
-	return framework.Dial(t, framework.HostPort(t, s.AdminURL(name)))
+	return s.AdminURL(name)
 }
 
 // leader is the node that says it leads; it waits until one does.

@@ -14,7 +14,7 @@ import (
 func TestRollingUpgrade(t *testing.T) {
 	for _, kind := range []string{"standalone", "split"} {
 		t.Run(kind, func(t *testing.T) {
-			withClientsOf(t, startBuild(t, kind, true), kind, func(r *run, _ *rand.Rand) {
+			withClientsOf(t, startWith(t, kind, framework.Options{Released: true}), kind, func(r *run, _ *rand.Rand) {
 				r.progress(t, "before the upgrade")
 				leader := r.leader(t).name
 				order := append(slices.DeleteFunc(r.names(), func(name string) bool { return name == leader }), leader)
