@@ -32,6 +32,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
 // Open locks the data directory and builds the node. It does not listen. The caller runs the node's
@@ -42,7 +43,7 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, deps: deps, failed: make(chan error, 1), durable: make(chan struct{}, 1), damaged: make(chan struct{}, 1),
-		registry: discovery.NewRegistry(), metrics: metrics.New(), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
+		registry: discovery.NewRegistry(), metrics: metrics.New(cfg.slowApply()), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
 	}
 	var err error
 	if n.tokens, err = cfg.Auth.load(deps.Logger); err != nil {
@@ -114,6 +115,7 @@ func (n *Node) openDisk() error {
 	}
 	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
 	n.log = n.deps.Logger.With("member_id", fmt.Sprintf("%x", n.memberID), "cluster_id", fmt.Sprintf("%x", n.clusterID))
+	n.slow = slowlog.New(n.log, "apply request took too long", n.cfg.slowApply()) // etcd's message, which alerts match
 	n.volume = space.NewMonitor(space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated})
 	return nil
 }
@@ -209,6 +211,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	}}
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(database), Raft: n.raft, Ring: n.ring, Waiting: n.packer, Views: n.views, Observer: n.metrics,
+		Slow:         n.slow,
 		Changed:      func() { n.registry.Changed(); n.events.Changed(); n.reportAuth() },
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep,
 		Busy: func() bool { return database.Pressure() >= busyPressure },
@@ -227,7 +230,7 @@ func (n *Node) buildAPI() {
 	n.server = api.New(api.Config{
 		Backend: &backend.Backend{
 			ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store,
-			Buffers: n.deps.Buffers, Observer: n.metrics, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+			Buffers: n.deps.Buffers, Observer: n.metrics, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		},
 		Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
 		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward,

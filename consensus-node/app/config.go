@@ -43,6 +43,8 @@ type Config struct {
 	ForceNewCluster        bool
 	Space                  SpaceConfig
 	Auth                   AuthConfig
+	// SlowApply is the duration above which applying a write or serving a read is logged. 0 selects the default.
+	SlowApply time.Duration
 	// FeedBufferBytes limits the recent changes kept in memory for watch-hubs that fill a gap.
 	FeedBufferBytes uint
 	// Consistency schedules the comparison of the members' key spaces.
@@ -84,6 +86,7 @@ const (
 	// snapshotRateLeast is the minimum rate. A slower transfer would look stalled.
 	snapshotRateLeast = 1 << 20
 
+	slowApplyDefault      = 100 * time.Millisecond
 	healthIntervalDefault = 5 * time.Second
 	catchUpTimeoutDefault = 100 * time.Millisecond
 )
@@ -117,6 +120,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "Entries kept for lagging members; entries that all members have are dropped sooner.")
 		f.Uint64Var(&c.SnapshotBytesPerSecond, "snapshot-send-bytes-per-second", defaultSnapshotRate,
 			"Rate limit for sending database snapshots to lagging members, at least 1 MiB (0: no limit).")
+		f.DurationVar(&c.SlowApply, "warning-apply-duration", slowApplyDefault, "Log writes that take longer than this to apply, and reads to serve.")
 		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "Maximum number of operations in a transaction.")
 		f.UintVar(&c.RequestBytesMax, "max-request-bytes", 1_572_864, "Maximum size of a write request in bytes.")
 	})
@@ -190,6 +194,8 @@ func (c *Config) flags() *bootstrap.Flags {
 func (c *Config) dir() datadir.Dir {
 	return datadir.Dir{Path: c.DataDir, EtcdDefault: c.etcdDataDir, LogFS: c.logFS, SegmentBytes: c.logSegmentBytes}
 }
+
+func (c *Config) slowApply() time.Duration { return cmp.Or(c.SlowApply, slowApplyDefault) }
 
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }
 

@@ -32,6 +32,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
 // Dependencies are what a node needs from its process.
@@ -58,6 +59,7 @@ type Node struct {
 	cfg                 *Config
 	deps                Dependencies
 	log                 *slog.Logger
+	slow                *slowlog.Log
 	metrics             *metrics.Metrics
 	memberID, clusterID uint64
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/http"
 	"strings"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -94,7 +92,9 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	}
 	p.Defer(n.Close)
 
-	peerServer := p.Network.Serve(grpcserver.Config{Logger: p.Logger, RecvBytesMax: PeerBytesMax, Internal: true, Payloads: deps.Buffers}, peerListeners...)
+	peerServer := p.Network.Serve(grpcserver.Config{
+		Logger: p.Logger, HTTP: n.PeerHTTP(), RecvBytesMax: PeerBytesMax, Internal: true, Payloads: deps.Buffers,
+	}, peerListeners...)
 	n.Register(peerServer)
 	observed := grpcserver.Config{Logger: p.Logger, HTTP: n.httpHandler(telemetry.MetricsHandler(p.Metrics))}
 	admin, metrics := p.Network.Serve(observed, adminListeners...), p.Network.Serve(observed, metricsListeners...)
@@ -107,19 +107,6 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 // PeerBytesMax limits one message on the peer address. It is the same for all members, whatever their
 // --max-request-bytes.
 const PeerBytesMax = 64 << 20
-
-// httpHandler serves /metrics and /health.
-func (n *Node) httpHandler(metrics http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", metrics)
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
-		const timeout = 2 * time.Second
-		ctx, cancel := context.WithTimeout(r.Context(), timeout)
-		defer cancel()
-		health.Handler(func() error { return n.Healthy(ctx) }).ServeHTTP(w, r)
-	})
-	return telemetry.WithProfiles(n.cfg.Profiles, mux)
-}
 
 // announceReady prints the ready line once the node can serve a linearizable read.
 func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdout io.Writer) {

@@ -76,10 +76,14 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	}
 	a.Defer(a.changes.close)
 	a.Network.NoteOpenHop(s.bus.unauthenticated())
+	if err := a.buildNode(ctx); err != nil {
+		return nil, err
+	}
 	peers := a.Network.Serve(grpcserver.Config{
-		Logger: a.Logger, RecvBytesMax: consensus.PeerBytesMax, Internal: true, Payloads: a.buffers,
+		Logger: a.Logger, HTTP: a.node.PeerHTTP(), RecvBytesMax: consensus.PeerBytesMax, Internal: true, Payloads: a.buffers,
 	}, peerListeners...)
-	for _, build := range []func(context.Context, grpc.ServiceRegistrar) error{a.buildNode, a.buildHub, a.buildLease} {
+	a.node.Register(peers)
+	for _, build := range []func(context.Context, grpc.ServiceRegistrar) error{a.buildHub, a.buildLease} {
 		if err := build(ctx, peers); err != nil {
 			return nil, err
 		}
@@ -98,7 +102,7 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	), nil
 }
 
-func (a *assembly) buildNode(ctx context.Context, peers grpc.ServiceRegistrar) error {
+func (a *assembly) buildNode(ctx context.Context) error {
 	tracers, changes, err := a.common(ctx, consensus.Program)
 	if err != nil {
 		return err
@@ -112,7 +116,6 @@ func (a *assembly) buildNode(ctx context.Context, peers grpc.ServiceRegistrar) e
 	}
 	a.Defer(a.node.Close)
 	a.Defer(func() error { a.inProcess.Close(); return nil })
-	a.node.Register(peers)
 	a.node.RegisterConsensus(a.inProcess)
 	return nil
 }

@@ -39,6 +39,8 @@ type Config struct {
 	// WatchNotifyInterval is the interval between progress notifications to idle watches that
 	// requested them.
 	WatchNotifyInterval time.Duration
+	// SlowRequest is the duration above which a unary request is logged. 0 selects the default.
+	SlowRequest time.Duration
 	// RemovalTime is how long a lease-service may acknowledge keepalives after losing contact with
 	// the consensus tier. 0 selects the cluster's default.
 	RemovalTime time.Duration
@@ -72,6 +74,7 @@ const (
 	defaultClientURL    = "http://localhost:2379"
 	defaultElectionMs   = 1000
 	defaultRequestBytes = 1_572_864
+	slowRequestDefault  = 300 * time.Millisecond
 	defaultWatchBuffer  = 16 << 20
 	// requestOverhead is the allowance for gRPC's overhead on a request, as in etcd.
 	requestOverhead = 512 << 10
@@ -111,6 +114,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 			"Maximum concurrent calls and streams per client connection. Limits the responses buffered for a slow client.")
 		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer,
 			"Maximum bytes of events queued per watch stream. Above it, a slow client's watches pause and catch up later.")
+		f.DurationVar(&c.SlowRequest, "warning-unary-request-duration", slowRequestDefault, "Log unary requests that take longer than this.")
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Interval between progress notifications for idle watches that request them.")
 		f.DurationVar(&c.WatchNotifyInterval, "experimental-watch-progress-notify-interval", fanout.NotifyIntervalDefault,

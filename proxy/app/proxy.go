@@ -44,6 +44,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/slowlog"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
@@ -185,7 +186,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.leases = lease.NewInstances(p.pool, p.topology, own, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	p.edge = edge.New(edge.Config{
-		Calls: p.calls, Rights: p.rights,
+		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits,
 			NotifyInterval: p.config.WatchNotifyInterval, RightsTimeout: timeout, Observer: p.observer, Log: p.log,

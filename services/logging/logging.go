@@ -7,8 +7,10 @@ package logging
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
+	"path"
 	"slices"
 	"strings"
 
@@ -25,21 +27,36 @@ const (
 
 // New returns a logger that writes records at or above level to w. A non-empty component is added
 // to each record as the attribute "component". Level names are in lower case and include etcd's
-// "panic" and "fatal" above "error". Credentials in URLs are masked.
+// "panic" and "fatal" above "error". Each record also has etcd's keys "ts" and "caller". Credentials in URLs
+// are masked.
 func New(w io.Writer, level slog.Level, component string) *slog.Logger {
-	handler := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: rewrite})
-	logger := slog.New(traced{handler})
+	return newLogger(traced{slog.NewJSONHandler(w, options(level)), true}, component)
+}
+
+// NewConsole is like New, but writes key=value pairs for people to read.
+func NewConsole(w io.Writer, level slog.Level, component string) *slog.Logger {
+	return newLogger(traced{slog.NewTextHandler(w, options(level)), false}, component)
+}
+
+func options(level slog.Level) *slog.HandlerOptions {
+	return &slog.HandlerOptions{Level: level, AddSource: true, ReplaceAttr: rewrite}
+}
+
+func newLogger(handler slog.Handler, component string) *slog.Logger {
+	logger := slog.New(handler)
 	if component != "" {
 		logger = logger.With("component", component)
 	}
 	return logger
 }
 
-// rewrite names levels as etcd does and masks credentials in URLs.
+// rewrite names levels and callers as etcd does and masks credentials in URLs.
 func rewrite(_ []string, a slog.Attr) slog.Attr {
 	switch value := a.Value.Any().(type) {
 	case slog.Level:
 		return slog.String(a.Key, levelName(value))
+	case *slog.Source:
+		return slog.String("caller", fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(value.File)), path.Base(value.File), value.Line))
 	case string:
 		return slog.String(a.Key, config.Redact(value))
 	case error:
@@ -64,11 +81,17 @@ func levelName(level slog.Level) string {
 	return strings.ToLower(level.String())
 }
 
-// traced is a slog.Handler that adds trace and span IDs.
-type traced struct{ slog.Handler }
+// traced is a slog.Handler that adds trace and span IDs, and etcd's timestamp if ts is set.
+type traced struct {
+	slog.Handler
+	ts bool
+}
 
 // Handle adds the IDs if ctx has a sampled span. An unsampled trace could not be looked up.
 func (t traced) Handle(ctx context.Context, record slog.Record) error {
+	if t.ts {
+		record.AddAttrs(slog.String("ts", record.Time.Format("2006-01-02T15:04:05.000000Z0700")))
+	}
 	if sc := trace.SpanContextFromContext(ctx); sc.IsSampled() && sc.IsValid() {
 		record.AddAttrs(slog.String(TraceKey, sc.TraceID().String()), slog.String(SpanKey, sc.SpanID().String()))
 	}
@@ -76,7 +99,9 @@ func (t traced) Handle(ctx context.Context, record slog.Record) error {
 }
 
 // WithAttrs implements slog.Handler. The derived handler also adds the IDs.
-func (t traced) WithAttrs(attrs []slog.Attr) slog.Handler { return traced{t.Handler.WithAttrs(attrs)} }
+func (t traced) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return traced{t.Handler.WithAttrs(attrs), t.ts}
+}
 
 // WithGroup implements slog.Handler. The derived handler also adds the IDs.
-func (t traced) WithGroup(name string) slog.Handler { return traced{t.Handler.WithGroup(name)} }
+func (t traced) WithGroup(name string) slog.Handler { return traced{t.Handler.WithGroup(name), t.ts} }

@@ -36,7 +36,7 @@ func (c Flags) Declare(set *config.Set) {
 	}
 	set.Group("Observability", func(f *pflag.FlagSet) {
 		f.Var(c.MetricsURLs, "listen-metrics-urls", "URLs to serve /metrics and /health on.")
-		f.StringVar(c.OTLPEndpoint, "otlp-endpoint", "", "host:port of an OTLP/gRPC trace receiver. Tracing is off without it.")
+		f.StringVar(c.OTLPEndpoint, "otlp-endpoint", "", "host:port or URL of an OTLP/gRPC trace receiver. Defaults to OTEL_EXPORTER_OTLP_ENDPOINT.")
 		f.BoolVar(c.Profiles, "enable-pprof", false, "Serve Go runtime profiles at /debug/pprof/ on the metrics and client URLs.")
 		f.Var(c.LogLevel, "log-level", "Lowest level that is logged.")
 		if c.SampleRatio != nil {

@@ -1,7 +1,7 @@
 // Package process is the skeleton of every Holdfast server program. It parses flags, dispatches
 // subcommands, and sets up logging, tracing, metrics, the network and the bus. A program supplies its
 // flags, its own subcommands and a function that builds and runs its parts. Every program also gets
-// etcd's TLS flags and the commands help, version, health and completion.
+// etcd's TLS, logging and tracing flags, and the commands help, version, health and completion.
 //
 // Logs, traces and metrics never block the program: output that its reader does not accept in time
 // is dropped and counted.
@@ -70,6 +70,9 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	prog.Declare(set)
 	security := &config.TLS{}
 	security.Declare(set)
+	logs, tracing := &logSettings{}, &etcdTracing{}
+	logs.declare(set)
+	tracing.declare(set)
 	root := prog.commandTree(set, security, src) //nolint:contextcheck // commands get ctx from ExecuteContext
 	// Cobra never sees the server's arguments: it would take "health" in "-name health" for a command.
 	if len(src.Args) > 0 && !strings.HasPrefix(src.Args[0], "-") {
@@ -92,7 +95,10 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
-	p := newProcess(prog, set, stdout, stderr)
+	p := &Process{program: prog, flags: set, tracing: tracing}
+	if err := p.open(logs, stdout, stderr); err != nil {
+		return p.close(ctx, err)
+	}
 	for _, warning := range outcome.Warnings {
 		p.Logger.Warn(warning)
 	}

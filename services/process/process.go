@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -31,70 +30,58 @@ type Process struct {
 	// Stdout takes the ready line. Writes never block.
 	Stdout io.Writer
 
-	program Program
-	flags   *config.Set
-	outputs []*output
-	closers []func() error
+	program  Program
+	flags    *config.Set
+	tracing  *etcdTracing
+	outputs  []*output
+	logFiles []io.Closer
+	closers  []func() error
 
 	mu       sync.Mutex // the metrics handler reads tracings
 	tracings []*telemetry.Telemetry
 }
 
-func newProcess(prog Program, flags *config.Set, stdout, stderr io.Writer) *Process {
-	component := prog.Name
-	if prog.Composite {
+// open creates the logger, the metrics and the network. The caller must call close, also after an error.
+func (p *Process) open(settings *logSettings, stdout, stderr io.Writer) error {
+	out := asOutput(stdout)
+	p.Stdout, p.outputs = out, []*output{out}
+	logs, err := p.openLogs(settings, out, asOutput(stderr))
+	if err != nil {
+		return err
+	}
+	p.outputs = append(p.outputs, logs...)
+	var writers []io.Writer
+	for _, o := range logs {
+		writers = append(writers, o)
+	}
+	component, newLogger := p.program.Name, logging.New
+	if p.program.Composite {
 		component = ""
 	}
-	out, logs := asOutput(stdout), asOutput(stderr)
-	logger := logging.New(logs, prog.Flags.LogLevel.Level(), component)
-	p := &Process{
-		Logger: logger, Metrics: telemetry.NewRegistry(prog.Name), Network: network.New(logger), Stdout: out,
-		program: prog, flags: flags, outputs: []*output{out, logs},
+	if settings.format.String() == "console" {
+		newLogger = logging.NewConsole
 	}
+	p.Logger = newLogger(io.MultiWriter(writers...), p.program.Flags.LogLevel.Level(), component)
+	p.Metrics, p.Network = telemetry.NewRegistry(p.program.Name), network.New(p.Logger)
 	p.Defer(p.Network.Close)
 	p.Metrics.MustRegister(
 		p.Network.Collector(),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "holdfast_log_lines_dropped_total", Help: "Log lines dropped because stderr was blocked or closed.",
-		}, func() float64 { return float64(logs.dropped.Load()) }),
+			Name: "holdfast_log_lines_dropped_total", Help: "Log lines dropped because their output was blocked or failed.",
+		}, func() (sum float64) {
+			for _, o := range logs {
+				sum += float64(o.dropped.Load())
+			}
+			return sum
+		}),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "holdfast_trace_spans_dropped_total", Help: "Sampled spans dropped because the trace receiver was slow or down.",
 		}, p.droppedSpans))
-	return p
+	return nil
 }
 
 // Defer registers a function to call after Program.Run returns, last registered first.
 func (p *Process) Defer(closer func() error) { p.closers = append(p.closers, closer) }
-
-// Tracers returns a tracer provider, or nil if tracing is off. component names one service of a
-// composite program and is empty otherwise.
-func (p *Process) Tracers(ctx context.Context, component string) (trace.TracerProvider, error) {
-	flags := p.program.Flags
-	cfg := telemetry.Config{
-		ServiceName: p.program.Name, Component: component, InstanceID: *flags.Name,
-		OTLPEndpoint: *flags.OTLPEndpoint, SampleRatio: 1, Logger: p.Logger,
-	}
-	if flags.SampleRatio != nil {
-		cfg.SampleRatio = *flags.SampleRatio
-	}
-	tracing, err := telemetry.Start(ctx, cfg)
-	if err != nil || !tracing.Enabled() {
-		return nil, err
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.tracings = append(p.tracings, tracing)
-	return tracing.TracerProvider(), nil
-}
-
-func (p *Process) droppedSpans() (sum float64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, tracing := range p.tracings {
-		sum += float64(tracing.Dropped())
-	}
-	return sum
-}
 
 // Run logs the version and the effective settings, then runs the parts until ctx ends or one fails;
 // see lifecycle.NewGroup. A program that refuses to start before this point prints only its error.
@@ -123,6 +110,9 @@ func (p *Process) close(ctx context.Context, err error) error {
 	ending.Wait()
 	for _, o := range p.outputs {
 		o.flush()
+	}
+	for _, file := range p.logFiles {
+		err = errors.Join(err, file.Close())
 	}
 	return err
 }

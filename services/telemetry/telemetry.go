@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
+	"os"
 	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
@@ -31,12 +30,15 @@ type Config struct {
 	Component string
 	// InstanceID is the optional service.instance.id attribute, such as the member's name.
 	InstanceID string
-	// OTLPEndpoint is the "host:port" or "http://host:port" of an OTLP gRPC receiver. If empty,
-	// tracing is disabled.
+	// OTLPEndpoint is the "host:port", "http://host:port" or "https://host:port" of an OTLP gRPC
+	// receiver. If empty, the OTEL_EXPORTER_OTLP variables apply; without them tracing is disabled.
 	OTLPEndpoint string
 	// SampleRatio is the fraction, from 0 to 1, of traces started by this process that are sampled.
 	// A trace started by a caller follows the caller's decision.
 	SampleRatio float64
+	// FixedName and FixedRatio give ServiceName and SampleRatio precedence over OTEL_SERVICE_NAME and
+	// OTEL_TRACES_SAMPLER.
+	FixedName, FixedRatio bool
 	// Logger receives the SDK's errors, mainly failed exports, at most once every 30 seconds. The
 	// SDK's error handler is global, so the last Start with a Logger wins. If nil, the handler is
 	// unchanged.
@@ -70,17 +72,12 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 	if !(config.SampleRatio >= 0 && config.SampleRatio <= 1) { // also rejects NaN
 		return nil, failure.New(failure.Config, fmt.Sprintf("the sample ratio %v must be between 0 and 1", config.SampleRatio))
 	}
-	if config.OTLPEndpoint == "" {
-		return &Telemetry{provider: noop.NewTracerProvider()}, nil
-	}
-	address, err := hostPort(config.OTLPEndpoint)
-	if err != nil {
+	exporter, err := newExporter(ctx, config)
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	exporter, err := otlptracegrpc.New(ctx, otlptracegrpc.WithEndpoint(address), otlptracegrpc.WithInsecure(),
-		otlptracegrpc.WithTimeout(exportTimeout))
-	if err != nil {
-		return nil, failure.Wrap(failure.Config, "cannot export traces to "+config.OTLPEndpoint, err)
+	case exporter == nil:
+		return &Telemetry{provider: noop.NewTracerProvider()}, nil
 	}
 	if config.Logger != nil {
 		otel.SetErrorHandler(&complaints{logger: config.Logger})
@@ -92,11 +89,15 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 }
 
 func (t *Telemetry) newProvider(config Config) *sdk.TracerProvider {
-	return sdk.NewTracerProvider(
-		sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans)),
-		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(config.SampleRatio))),
-		sdk.WithResource(resource.NewSchemaless(attributes(config)...)),
-	)
+	attrs := append(attributes(config), resource.Environment().Attributes()...) // the last of a key wins
+	if config.FixedName {
+		attrs = append(attrs, attribute.String("service.name", config.ServiceName))
+	}
+	options := []sdk.TracerProviderOption{sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans)), sdk.WithResource(resource.NewSchemaless(attrs...))}
+	if config.FixedRatio || os.Getenv("OTEL_TRACES_SAMPLER") == "" { // otherwise the SDK reads the variable
+		options = append(options, sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(config.SampleRatio))))
+	}
+	return sdk.NewTracerProvider(options...)
 }
 
 func attributes(config Config) []attribute.KeyValue {
@@ -129,21 +130,6 @@ func (c *complaints) Handle(err error) {
 		c.last = now
 		c.logger.Warn("tracing", "error", err)
 	}
-}
-
-// hostPort validates an endpoint and returns it in the "host:port" form that the exporter needs.
-func hostPort(endpoint string) (string, error) {
-	if strings.ContainsAny(endpoint, "@?") {
-		return "", failure.New(failure.Config, "the OTLP endpoint cannot have credentials or a query: write host:port")
-	}
-	if strings.HasPrefix(endpoint, "https://") {
-		return "", failure.New(failure.Config, "the OTLP endpoint "+endpoint+": TLS is not supported yet, use http")
-	}
-	address := strings.TrimSuffix(strings.TrimPrefix(endpoint, "http://"), "/")
-	if host, port, ok := strings.Cut(address, ":"); !ok || host == "" || port == "" || strings.Contains(address, "/") {
-		return "", failure.New(failure.Config, "the OTLP endpoint "+endpoint+" must be host:port or http://host:port")
-	}
-	return address, nil
 }
 
 // TracerProvider returns the provider of tracers. It is never nil.

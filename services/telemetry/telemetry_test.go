@@ -134,7 +134,7 @@ func TestAReceiverThatIsNotThereHoldsNothingUp(t *testing.T) {
 
 func TestBadConfig(t *testing.T) {
 	for _, config := range []telemetry.Config{
-		{OTLPEndpoint: "https://x:1"},
+		{OTLPEndpoint: "ftp://x:1"},
 		{OTLPEndpoint: "x"},
 		{OTLPEndpoint: ":4317"},
 		{OTLPEndpoint: "http://x:1/v1/traces"},

@@ -41,8 +41,9 @@ func Commit() string {
 	return "unknown"
 }
 
-// Text returns the output of --version: the Holdfast version followed by lines like etcd's.
+// Text returns the output of --version: the Holdfast version followed by lines like etcd's. Installers
+// parse the line "etcd Version".
 func Text(program string) string {
-	return fmt.Sprintf("%s Version: %s\netcd API Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
-		program, Holdfast, API, Commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	return fmt.Sprintf("%s Version: %s\netcd API Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\netcd Version: %s\n",
+		program, Holdfast, API, Commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, API)
 }

@@ -18,5 +18,6 @@ func TestText(t *testing.T) {
 	text := version.Text("proxy")
 	require.Contains(t, text, "proxy Version: "+version.Holdfast+"\n")
 	require.Contains(t, text, "etcd API Version: 3.7.0\n")
+	require.Contains(t, text, "\netcd Version: 3.7.0\n")
 	require.NotEmpty(t, version.Commit())
 }

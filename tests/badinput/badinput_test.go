@@ -120,7 +120,7 @@ func TestFlags(t *testing.T) {
 		{"sample ratio", "holdfast", local("--otlp-endpoint", "127.0.0.1:4317", "--otlp-sample-ratio", "1.5"), nil, []string{"sample ratio 1.5"}},
 		{"sample ratio without a receiver", "holdfast", local("--otlp-sample-ratio", "-0.1"), nil, []string{"sample ratio -0.1", "0 and 1"}},
 		{"sample ratio of a proxy", "proxy", []string{"--consensus-endpoints", "http://127.0.0.1:1", "--otlp-sample-ratio", "NaN"}, nil, []string{"sample ratio NaN"}},
-		{"trace receiver", "holdfast", local("--otlp-endpoint", "https://here:1"), nil, []string{"https://here:1"}},
+		{"trace receiver", "holdfast", local("--otlp-endpoint", "ftp://here:1"), nil, []string{"ftp://here:1"}},
 	} {
 		t.Run(c.program+" "+c.name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -66,7 +66,7 @@ func (s *step) command(c *journalv1.Command) (Outcome, error) {
 		return Outcome{}, err
 	}
 	if s.m.Applied != nil {
-		s.m.Applied(opOf(c), a.err != nil)
+		s.m.Applied(c, opOf(c), a.err != nil)
 	}
 	return Outcome{ID: c.GetId(), Response: a.response, Err: a.err, Revision: a.revision}, nil
 }

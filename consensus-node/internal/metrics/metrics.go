@@ -19,6 +19,8 @@ import (
 // dashboards and alert rules work. Values that can be read at scrape time come from [Sources]; the
 // others are recorded as they happen, with Metrics as the Observer of the state machine and the API.
 type Metrics struct {
+	slowAfter time.Duration // the threshold for a slow request
+
 	collectors []prometheus.Collector
 	Transport  *transport.Metrics
 
@@ -70,9 +72,6 @@ func (o *outcomes) observe(failed bool, took time.Duration) {
 	(*to).Observe(took.Seconds())
 }
 
-// slowAfter is etcd's default threshold for a slow request.
-const slowAfter = 100 * time.Millisecond
-
 // doubling returns exponential buckets like etcd's.
 func doubling(from float64, count int) []float64 {
 	return prometheus.ExponentialBuckets(from, 2, count)
@@ -100,8 +99,8 @@ func keep[C prometheus.Collector](m *Metrics, c C) C {
 }
 
 // New returns metrics that are not registered yet.
-func New() *Metrics {
-	m := &Metrics{Transport: transport.NewMetrics()}
+func New(slowAfter time.Duration) *Metrics {
+	m := &Metrics{slowAfter: slowAfter, Transport: transport.NewMetrics()}
 	m.changes = m.counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.")
 	m.newDiskMetrics()
 	m.newKeyMetrics()
@@ -145,7 +144,7 @@ func (m *Metrics) newKeyMetrics() {
 }
 
 func (m *Metrics) newRequestMetrics() {
-	m.slow = m.counter("etcd_server_slow_apply_total", "Writes that took over 100 ms to apply, and reads that took over 100 ms to serve.")
+	m.slow = m.counter("etcd_server_slow_apply_total", "Writes that took longer than --warning-apply-duration to apply, and reads that took longer to serve.")
 	applied := m.histograms("etcd_server_apply_duration_seconds", "Time to apply a command.", doubling(0.0001, 20),
 		"version", "op", "success")
 	for op := range m.applied {

@@ -39,7 +39,7 @@ func (m *Metrics) LeaderChanged() { m.changes.Inc() }
 // Command implements node.Observer.
 func (m *Metrics) Command(op apply.Op, failed bool, took time.Duration) {
 	m.applied[op].observe(failed, took)
-	if took > slowAfter {
+	if took > m.slowAfter {
 		m.slow.Inc()
 	}
 }
@@ -90,7 +90,7 @@ func (m *Metrics) Installing(now bool) { m.installing.Set(truth(now)) }
 // Request implements backend.Observer.
 func (m *Metrics) Request(kind backend.RequestKind, failed bool, took time.Duration) {
 	m.requests[kind].observe(failed, took)
-	if (kind == backend.RequestRange || kind == backend.RequestReadonlyTxn) && took > slowAfter {
+	if (kind == backend.RequestRange || kind == backend.RequestReadonlyTxn) && took > m.slowAfter {
 		m.slow.Inc()
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
 // Waiting tracks the callers that wait for command outcomes on this node.
@@ -51,8 +52,9 @@ type Config struct {
 	// Changed is called after the member list, the lease-service membership or the auth version
 	// changes. It must not block.
 	Changed func()
-	// Observer, if set, records metrics.
+	// Observer, if set, records metrics. Slow, if also set, logs commands that take long to apply.
 	Observer Observer
+	Slow     *slowlog.Log
 	// CompactBatch limits the keys and revisions of one compaction step, and CompactSleep is the pause
 	// between steps. 0 means the default; a negative CompactSleep means no pause.
 	CompactBatch int

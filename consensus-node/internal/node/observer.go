@@ -1,11 +1,14 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
 // Observer records a node's metrics. Its methods are called synchronously and must not block.
@@ -37,11 +40,28 @@ func (n *Node) attach(machine *apply.Machine) {
 	if n.cfg.Observer == (unobserved{}) {
 		return // avoid reading the clock
 	}
-	machine.Applied = func(op apply.Op, failed bool) {
+	machine.Applied = func(c *journalv1.Command, op apply.Op, failed bool) {
 		now := time.Now()
-		n.cfg.Observer.Command(op, failed, now.Sub(n.commandBegan))
-		n.commandBegan = now
+		took := now.Sub(n.commandBegan)
+		n.cfg.Observer.Command(op, failed, took)
+		if n.commandBegan = now; n.cfg.Slow.Slow(took) {
+			method, request := keyRequest(c)
+			n.cfg.Slow.Write(context.Background(), took, op.String(), method, request)
+		}
 	}
+}
+
+// keyRequest returns the request of a command that writes keys, and nothing for other commands.
+func keyRequest(c *journalv1.Command) (consensusv1.Method, []byte) {
+	switch command := c.GetCommand().(type) {
+	case *journalv1.Command_Put:
+		return consensusv1.Method_METHOD_PUT, command.Put
+	case *journalv1.Command_DeleteRange:
+		return consensusv1.Method_METHOD_DELETE_RANGE, command.DeleteRange
+	case *journalv1.Command_Txn:
+		return consensusv1.Method_METHOD_TXN, command.Txn
+	}
+	return consensusv1.Method_METHOD_UNSPECIFIED, nil
 }
 
 // compaction accumulates the statistics of one physical compaction.

@@ -38,6 +38,7 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 	counts, name := e.config.Metrics.method(service, m.MethodName, "unary"), service+"/"+m.MethodName
 	chain := nest(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		counts.received.Inc()
+		e.config.Metrics.unaryCalls.count(ctx)
 		ctx, span := e.span(ctx, name)
 		response, err := next(ctx, request)
 		counts.sent.Inc() // etcd counts an error as a message too
@@ -74,6 +75,7 @@ func (e *Edge) wrapStream(service string, s grpc.StreamDesc) grpc.StreamHandler 
 	info := &grpc.StreamServerInfo{FullMethod: "/" + name, IsClientStream: s.ClientStreams, IsServerStream: s.ServerStreams}
 	return func(impl any, under grpc.ServerStream) (err error) {
 		start := counts.begin()
+		e.config.Metrics.streamCalls.count(under.Context())
 		stream := &counted{ServerStream: under, ctx: under.Context(), counts: counts}
 		if !s.ClientStreams { // a bidirectional stream can last for months, so it has no span
 			ctx, span := e.span(stream.ctx, name)

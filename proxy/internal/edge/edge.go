@@ -2,11 +2,13 @@ package edge
 
 import (
 	"context"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
@@ -18,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
 // Config holds the dependencies of an Edge.
@@ -29,6 +32,8 @@ type Config struct {
 	Topology *topology.Follower
 	Monitor  *topology.Monitor
 	Metrics  *Metrics
+	// Slow, if not nil, logs slow unary calls.
+	Slow *slowlog.Log
 	// Buffers receives the buffers of large responses once they are sent. If nil, they are left to
 	// the garbage collector.
 	Buffers *buffers.Pool
@@ -100,7 +105,12 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		if r.classify != nil {
 			x.call.Class = r.classify(x.Data, e.config.Topology.Table())
 		}
-		if err := e.call(ctx, x, r.serve); err != nil {
+		began := time.Now()
+		err := e.call(ctx, x, r.serve)
+		if took := time.Since(began); e.config.Slow.Slow(took) {
+			e.logSlow(ctx, took, info.FullMethod, x, err)
+		}
+		if err != nil {
 			return nil, err
 		}
 		return &x.Frame, nil
@@ -131,6 +141,17 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	}
 	x.Frame = wire.Frame{Data: answer.GetResponse(), Buffers: e.config.Buffers} // the response buffer belongs to this call alone
 	return nil
+}
+
+func (e *Edge) logSlow(ctx context.Context, took time.Duration, method string, x *Request, err error) {
+	attrs := []any{"code", status.Code(err).String()}
+	if err == nil {
+		attrs = append(attrs, "response_bytes", len(x.Data))
+	}
+	if client, ok := peer.FromContext(ctx); ok {
+		attrs = append(attrs, "remote", client.Addr.String())
+	}
+	e.config.Slow.Write(ctx, took, method, x.call.Method, x.call.Request, attrs...)
 }
 
 // whileLed returns the handler of a bidirectional stream. serve learns of a lost leader only if the

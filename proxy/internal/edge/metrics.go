@@ -32,6 +32,8 @@ type Metrics struct {
 	lagTime   prometheus.Gauge
 	moved     *prometheus.CounterVec
 	hasLeader prometheus.Gauge
+
+	unaryCalls, streamCalls *clientVersions
 }
 
 // NewMetrics creates and registers the metrics. extensive adds a latency histogram, like etcd's
@@ -73,7 +75,11 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 		}, []string{"cause"}),
 		hasLeader: gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not."),
 	}
-	registerer.MustRegister(m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved)
+	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "etcd_server_client_requests_total", Help: "Total number of client requests, by the client's API version.",
+	}, []string{"type", "client_api_version"})
+	m.unaryCalls, m.streamCalls = newClientVersions(requests, "unary"), newClientVersions(requests, "stream")
+	registerer.MustRegister(requests, m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved)
 	// A node in the same process has already registered this gauge, and takes precedence.
 	if err := registerer.Register(m.hasLeader); err != nil && !errors.As(err, new(prometheus.AlreadyRegisteredError)) {
 		panic(err)

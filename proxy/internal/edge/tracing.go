@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"strings"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
@@ -50,9 +49,7 @@ func (e *Edge) span(ctx context.Context, name string) (context.Context, trace.Sp
 func (e *Edge) start(ctx context.Context, name string) (context.Context, trace.Span) {
 	ctx, span := e.config.Tracer.Start(ctx, name, e.server...)
 	if span.IsRecording() {
-		service, method, _ := strings.Cut(name, "/")
-		span.SetAttributes(attribute.String("rpc.system", "grpc"),
-			attribute.String("rpc.service", service), attribute.String("rpc.method", method))
+		span.SetAttributes(telemetry.RPCAttributes(name)...)
 	}
 	return ctx, span
 }
@@ -63,7 +60,7 @@ func end(span trace.Span, err error) {
 		return
 	}
 	if span.IsRecording() {
-		span.SetAttributes(attribute.Int("rpc.grpc.status_code", int(status.Code(err))))
+		span.SetAttributes(telemetry.RPCStatusAttributes(status.Code(err))...)
 		if err != nil {
 			span.SetStatus(codes.Error, status.Convert(err).Message())
 		}

@@ -3,7 +3,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"net/http"
 	"sync/atomic"
 
@@ -67,20 +66,9 @@ func (a *API) Drain() { a.draining.Store(true) }
 func (a *API) Draining() bool { return a.draining.Load() }
 
 func serveVersion(w http.ResponseWriter, r *http.Request) {
-	if !get(w, r) {
-		return
+	if get(w, r) {
+		version.ServeHTTP(w, r)
 	}
-	body, err := json.Marshal(struct {
-		Server  string `json:"etcdserver"`
-		Cluster string `json:"etcdcluster"`
-		Storage string `json:"storage"`
-	}{version.API, version.ClusterAPI, version.ClusterAPI})
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body) // fails only if the client has gone
 }
 
 // get refuses every other method, as etcd does.

@@ -21,6 +21,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
 // Limits are a node's request limits and timeouts. Most correspond to flags of etcd.
@@ -57,6 +58,7 @@ type Backend struct {
 	// Buffers supplies the memory of large responses. The last reader of a response may return it.
 	Buffers  *buffers.Pool
 	Observer Observer
+	Slow     *slowlog.Log // of reads; may be nil
 	Limits   Limits
 	Logger   *slog.Logger
 	Tracer   trace.Tracer

@@ -24,7 +24,7 @@ func (b *Backend) StartSpan(call *consensusv1.Call, name string) trace.Span {
 	}
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
 	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // the caller ends it
-		trace.WithAttributes(attribute.String("rpc.system", "grpc"), attribute.String("holdfast.method", call.GetMethod().String())))
+		trace.WithAttributes(telemetry.RPCAttributes("")...), trace.WithAttributes(attribute.String("holdfast.method", call.GetMethod().String())))
 	return span //nolint:spancheck // as above
 }
 

@@ -87,7 +87,7 @@ func (c *Coordinator) startOwnerSpan(ctx context.Context, name string, leases in
 	}
 	_, span := c.backend.Tracer.Start(trace.ContextWithRemoteSpanContext(context.Background(), parent), name, //nolint:spancheck // the caller ends it
 		trace.WithSpanKind(trace.SpanKindServer),
-		trace.WithAttributes(attribute.String("rpc.system", "grpc"), attribute.Int("holdfast.lease.count", leases)))
+		trace.WithAttributes(telemetry.RPCAttributes("")...), trace.WithAttributes(attribute.Int("holdfast.lease.count", leases)))
 	return span //nolint:spancheck // as above
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // Config holds the dependencies of a Dispatcher.
@@ -268,7 +269,10 @@ func (d *Dispatcher) wait(run func()) bool {
 // answerRead and answerWrite answer a call and report it to the observer. As in etcd, a write counts
 // as failed only if it timed out, not if apply returned an error.
 func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer) {
-	a.observe(a.dispatcher.handlers[call.GetMethod()].readKind, answer, answer.GetCode() != uint32(codes.OK))
+	took := a.observe(a.dispatcher.handlers[call.GetMethod()].readKind, answer, answer.GetCode() != uint32(codes.OK))
+	if slow := a.dispatcher.backend.Slow; took > 0 && slow.Slow(took) {
+		slow.Write(a.ctx, took, methods.ByID(call.GetMethod()).Name, call.GetMethod(), call.GetRequest(), "response_bytes", len(answer.GetResponse()))
+	}
 	a.answer(call, answer)
 }
 
@@ -277,8 +281,11 @@ func (a *arrival) answerWrite(call *consensusv1.Call, answer *consensusv1.Answer
 	a.answer(call, answer)
 }
 
-func (a *arrival) observe(kind backend.RequestKind, answer *consensusv1.Answer, failed bool) {
+// observe returns the call's duration, or 0 for a call that is not observed.
+func (a *arrival) observe(kind backend.RequestKind, answer *consensusv1.Answer, failed bool) (took time.Duration) {
 	if kind != backend.RequestOther && !answer.GetNotProposed() {
-		a.dispatcher.backend.Observer.Request(kind, failed, time.Since(a.began))
+		took = time.Since(a.began)
+		a.dispatcher.backend.Observer.Request(kind, failed, took)
 	}
+	return took
 }

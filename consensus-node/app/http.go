@@ -1,0 +1,48 @@
+package app
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/version"
+)
+
+// httpHandler serves /metrics and /health.
+func (n *Node) httpHandler(metrics http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", metrics)
+	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
+		const timeout = 2 * time.Second
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		defer cancel()
+		health.Handler(func() error { return n.Healthy(ctx) }).ServeHTTP(w, r)
+	})
+	return telemetry.WithProfiles(n.cfg.Profiles, mux)
+}
+
+// PeerHTTP returns the handler for etcd's routes on the peer port: /version and /members.
+func (n *Node) PeerHTTP() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /version", version.ServeHTTP)
+	mux.HandleFunc("GET /members", func(w http.ResponseWriter, _ *http.Request) {
+		members := []json.RawMessage{}
+		for _, m := range n.views.Members().Members() {
+			_, row, err := member.Row(m) // etcd stores and serves the same JSON
+			if err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
+				return
+			}
+			members = append(members, row)
+		}
+		w.Header().Set("X-Etcd-Cluster-ID", fmt.Sprintf("%x", n.clusterID))
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(members) // fails only if the client has gone
+	})
+	return mux
+}
