@@ -20,6 +20,7 @@ type span struct {
 	service, component  string
 	name, trace, id, up string
 	kind                tracev1.Span_SpanKind
+	attributes          []*commonv1.KeyValue
 	links               []string // span ids, each of the same trace unless it says so
 }
 
@@ -90,7 +91,7 @@ func (r *receiver) Export(_ context.Context, request *collectorv1.ExportTraceSer
 		for _, scope := range resource.GetScopeSpans() {
 			for _, s := range scope.GetSpans() {
 				got := span{
-					service: service, component: component, name: s.GetName(), kind: s.GetKind(),
+					service: service, component: component, name: s.GetName(), kind: s.GetKind(), attributes: s.GetAttributes(),
 					trace: hex.EncodeToString(s.GetTraceId()), id: hex.EncodeToString(s.GetSpanId()), up: hex.EncodeToString(s.GetParentSpanId()),
 				}
 				for _, link := range s.GetLinks() {
