@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -62,6 +63,9 @@ func (d *Dispatcher) authorizeStream(ctx context.Context, call *consensusv1.Call
 	}
 	if err == nil {
 		call.Credentials = id.Lasting(call.GetCredentials())
+	} else if call.GetMethod() == consensusv1.Method_METHOD_RANGE_STREAM {
+		_, invalid := parseRangeStream(call)
+		err = cmp.Or(invalid, err) // etcd validates a request before it checks the caller
 	}
 	return err
 }
