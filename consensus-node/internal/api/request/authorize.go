@@ -6,9 +6,11 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Every call passes one of the three functions in this file before it has any effect. A refusal by this
+// Every call passes one of the three authorize functions before it has any effect. A refusal by this
 // member's state is final only if there is no leader. Otherwise the member catches up and checks again,
 // because it may not have applied the caller's login or permission yet.
 
@@ -68,4 +70,32 @@ func (d *Dispatcher) authorizeStream(ctx context.Context, call *consensusv1.Call
 		err = cmp.Or(invalid, err) // etcd validates a request before it checks the caller
 	}
 	return err
+}
+
+// askLeader has the leader check a call about this member, and then starts it again. It reports false if
+// that is not needed. A member that is low on disk space or loading a snapshot may not catch up for a long
+// time, and that is when an operator needs its status and its defragmentation.
+func (a *arrival) askLeader(call *consensusv1.Call) bool {
+	d, method := a.dispatcher, call.GetMethod()
+	if !methods.ByID(method).ServedByLearner || method == consensusv1.Method_METHOD_AUTHORIZE || !d.lag.mayLag() {
+		return false
+	}
+	_, refusal := d.checker.CheckLocal(d.backend.Node.State(), call)
+	return refusal != nil && !call.GetCredentials().GetInternal() && d.wait(func() {
+		ctx, cancel := context.WithTimeout(a.ctx, d.backend.Timeout(call))
+		defer cancel()
+		verdict, err := d.forward(ctx, d.backend.Raft.Status().Leader, &consensusv1.Call{
+			Method: consensusv1.Method_METHOD_AUTHORIZE, Checked: method, Request: call.GetRequest(), Credentials: call.GetCredentials(),
+		})
+		switch {
+		case err != nil, verdict.GetNotProposed():
+			a.answer(call, d.backend.Failed(a.ctx, call, refusal))
+		case verdict.GetCode() != 0:
+			verdict.Id = call.GetId()
+			a.answer(call, verdict)
+		default:
+			call.Credentials = access.Internal()
+			a.startAll([]*consensusv1.Call{call})
+		}
+	})
 }

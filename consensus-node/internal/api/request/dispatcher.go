@@ -198,6 +198,7 @@ func (a *arrival) start(call *consensusv1.Call) read {
 		d.guard.RaiseNoSpace(func(error) { a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCNoSpace)) })
 	case err != nil:
 		a.answer(call, d.backend.Failed(a.ctx, call, err))
+	case a.askLeader(call):
 	case work.read == nil && work.keys == (keyRead{}):
 		return a.authorizeWork(call, work)
 	default:
