@@ -54,18 +54,19 @@ func seed(t *testing.T) uint64 {
 }
 
 // systems starts the system of ours that is tested, and an etcd.
-func systems(t *testing.T) (ours, etcd *framework.Cluster) {
+func systems(t *testing.T, nodeFlags ...string) (ours, etcd *framework.Cluster) {
 	t.Helper()
-	etcd = framework.Etcd(t, framework.Options{Args: []string{"--unsafe-no-fsync"}})
+	extra := map[string][]string{"s1": nodeFlags, "n1": nodeFlags, "n2": nodeFlags, "n3": nodeFlags}
+	etcd = framework.Etcd(t, framework.Options{Args: []string{"--unsafe-no-fsync"}, Extra: extra})
 	switch *systemFlag {
 	case "standalone":
-		return framework.Standalone(t, framework.Options{}), etcd
+		return framework.Standalone(t, framework.Options{Extra: extra}), etcd
 	case "split":
-		return framework.Split(t, framework.Options{}), etcd
+		return framework.Split(t, framework.Options{Extra: extra}), etcd
 	case "etcd": // proves the comparison itself
-		return framework.Etcd(t, framework.Options{Args: []string{"--unsafe-no-fsync"}}), etcd
+		return framework.Etcd(t, framework.Options{Args: []string{"--unsafe-no-fsync"}, Extra: extra}), etcd
 	case "kv":
-		return framework.Split(t, framework.Options{Without: []string{"hub1", "hub2", "lease1", "lease2"}}), etcd
+		return framework.Split(t, framework.Options{Without: []string{"hub1", "hub2", "lease1", "lease2"}, Extra: extra}), etcd
 	}
 	t.Fatalf("no system is called %q", *systemFlag)
 	return nil, nil

@@ -47,6 +47,10 @@ func MustDiffer() []Exception {
 			Reason: "another program, file and log; that they are there is compared",
 		},
 		{
+			What: []string{"AuthenticateResponse.token"}, blur: presence,
+			Reason: "tokens are random and have different formats; each system is sent its own",
+		},
+		{
 			What: []string{"StatusResponse.errors"}, blur: oneSpace,
 			Reason: "protobuf writes an alarm with one space or two, by chance for each build",
 		},

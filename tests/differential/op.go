@@ -27,6 +27,8 @@ type Op struct {
 	Raw []byte
 	// Leader is the value of the require-leader metadata, or empty for none.
 	Leader string
+	// User is the user whose latest token a Pair sends with the request, or empty for none.
+	User string
 }
 
 func ask(method string, request proto.Message) Op { return Op{Method: method, Request: request} }
@@ -62,6 +64,25 @@ const (
 	methodAuthOff    = "/etcdserverpb.Auth/AuthDisable"
 )
 
+// The further methods that an AuthGenerator uses. The response of methodWatch is the first on a new stream.
+const (
+	methodWatch            = "/etcdserverpb.Watch/Watch"
+	methodAuthOn           = "/etcdserverpb.Auth/AuthEnable"
+	methodUserAdd          = "/etcdserverpb.Auth/UserAdd"
+	methodUserGet          = "/etcdserverpb.Auth/UserGet"
+	methodUserList         = "/etcdserverpb.Auth/UserList"
+	methodUserDelete       = "/etcdserverpb.Auth/UserDelete"
+	methodUserChange       = "/etcdserverpb.Auth/UserChangePassword"
+	methodGrantRole        = "/etcdserverpb.Auth/UserGrantRole"
+	methodRevokeRole       = "/etcdserverpb.Auth/UserRevokeRole"
+	methodRoleAdd          = "/etcdserverpb.Auth/RoleAdd"
+	methodRoleGet          = "/etcdserverpb.Auth/RoleGet"
+	methodRoleList         = "/etcdserverpb.Auth/RoleList"
+	methodRoleDelete       = "/etcdserverpb.Auth/RoleDelete"
+	methodGrantPermission  = "/etcdserverpb.Auth/RoleGrantPermission"
+	methodRevokePermission = "/etcdserverpb.Auth/RoleRevokePermission"
+)
+
 // Pseudo-methods that stop both systems, gracefully or by a crash, and restart them. The response
 // is their Status.
 const (
@@ -81,7 +102,14 @@ func responses() map[string]proto.Message {
 		methodMembers: &pb.MemberListResponse{}, methodAdd: &pb.MemberAddResponse{}, methodRemove: &pb.MemberRemoveResponse{},
 		methodUpdate: &pb.MemberUpdateResponse{}, methodPromote: &pb.MemberPromoteResponse{}, methodLogin: &pb.AuthenticateResponse{},
 		methodAuthStatus: &pb.AuthStatusResponse{}, methodAuthOff: &pb.AuthDisableResponse{},
-		methodRestart: &pb.StatusResponse{}, methodCrash: &pb.StatusResponse{},
+		methodWatch: &pb.WatchResponse{}, methodAuthOn: &pb.AuthEnableResponse{},
+		methodUserAdd: &pb.AuthUserAddResponse{}, methodUserGet: &pb.AuthUserGetResponse{}, methodUserList: &pb.AuthUserListResponse{},
+		methodUserDelete: &pb.AuthUserDeleteResponse{}, methodUserChange: &pb.AuthUserChangePasswordResponse{},
+		methodGrantRole: &pb.AuthUserGrantRoleResponse{}, methodRevokeRole: &pb.AuthUserRevokeRoleResponse{},
+		methodRoleAdd: &pb.AuthRoleAddResponse{}, methodRoleGet: &pb.AuthRoleGetResponse{}, methodRoleList: &pb.AuthRoleListResponse{},
+		methodRoleDelete: &pb.AuthRoleDeleteResponse{}, methodGrantPermission: &pb.AuthRoleGrantPermissionResponse{},
+		methodRevokePermission: &pb.AuthRoleRevokePermissionResponse{},
+		methodRestart:          &pb.StatusResponse{}, methodCrash: &pb.StatusResponse{},
 	}
 }
 
@@ -100,6 +128,9 @@ func (o Op) String() string {
 	}
 	if o.Leader != "" {
 		text += fmt.Sprintf(" with %s=%q", rpctypes.MetadataRequireLeaderKey, o.Leader)
+	}
+	if o.User != "" {
+		text += " as " + o.User
 	}
 	return text
 }
@@ -139,8 +170,8 @@ func (o Op) Do(ctx context.Context, conn grpc.ClientConnInterface) Outcome {
 	}
 	var err error
 	switch o.Method {
-	case methodKeepAlive:
-		err = o.keepAlive(ctx, conn, answer)
+	case methodKeepAlive, methodWatch:
+		err = o.exchange(ctx, conn, answer)
 	case methodStream:
 		err = o.pages(ctx, conn, &pb.RangeStreamResponse{}, func(page proto.Message) {
 			proto.Merge(answer, page.(*pb.RangeStreamResponse).GetRangeResponse())
@@ -189,8 +220,8 @@ func (verbatim) Marshal(v any) ([]byte, error) {
 
 func (verbatim) Unmarshal(data []byte, v any) error { return proto.Unmarshal(data, v.(proto.Message)) }
 
-// keepAlive sends one keepalive on a new stream.
-func (o Op) keepAlive(ctx context.Context, conn grpc.ClientConnInterface, answer proto.Message) error {
+// exchange sends the request on a new bidirectional stream and receives one response.
+func (o Op) exchange(ctx context.Context, conn grpc.ClientConnInterface, answer proto.Message) error {
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, o.Method, grpc.ForceCodec(verbatim{}))
 	if err != nil {
 		return err

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -22,14 +24,26 @@ type Pair struct {
 	Restart  func(crash bool)
 	toOurs   drawnIDs // maps etcd's generated IDs to Holdfast's
 	toEtcd   drawnIDs
+	tokens   map[string]tokens // by user
 	clocks   clocks
 	coverage map[string]int
+}
+
+// tokens are the results of one login on both systems.
+type tokens struct{ ours, etcds string }
+
+func withToken(ctx context.Context, token string) context.Context {
+	if token == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
 }
 
 // NewPair returns a Pair of two fresh systems.
 func NewPair(ours, etcd grpc.ClientConnInterface) *Pair {
 	return &Pair{
 		Ours: ours, Etcd: etcd, toOurs: drawnIDs{}, toEtcd: drawnIDs{}, clocks: clocks{short: map[int64]time.Time{}}, coverage: map[string]int{},
+		tokens: map[string]tokens{},
 	}
 }
 
@@ -63,8 +77,8 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 	defer cancel()
 	var ours Outcome
 	var both sync.WaitGroup
-	both.Go(func() { ours = translated.Do(ctx, p.Ours) })
-	both.Go(func() { etcds = op.Do(ctx, p.Etcd) })
+	both.Go(func() { ours = translated.Do(withToken(ctx, p.tokens[op.User].ours), p.Ours) })
+	both.Go(func() { etcds = op.Do(withToken(ctx, p.tokens[op.User].etcds), p.Etcd) })
 	both.Wait()
 	p.learn(op, ours, etcds)
 	p.clocks.note(op, etcds, max(ours.Took, etcds.Took))
@@ -84,7 +98,7 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 	return etcds, nil
 }
 
-// learn records the lease and member IDs that the systems generated.
+// learn records the lease IDs, member IDs and tokens that the systems generated.
 func (p *Pair) learn(op Op, ours, etcds Outcome) {
 	if ours.Response == nil || etcds.Response == nil {
 		return
@@ -96,6 +110,8 @@ func (p *Pair) learn(op Op, ours, etcds Outcome) {
 	}
 	same(headerOf(ours).GetMemberId(), headerOf(etcds).GetMemberId())
 	switch o := ours.Response.(type) {
+	case *pb.AuthenticateResponse:
+		p.tokens[op.Request.(*pb.AuthenticateRequest).GetName()] = tokens{o.GetToken(), etcds.Response.(*pb.AuthenticateResponse).GetToken()}
 	case *pb.MemberAddResponse:
 		same(o.GetMember().GetID(), etcds.Response.(*pb.MemberAddResponse).GetMember().GetID())
 	case *pb.LeaseGrantResponse:

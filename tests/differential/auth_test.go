@@ -1,0 +1,33 @@
+package differential_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/differential"
+)
+
+// Random auth changes, and requests by random users, get the same responses as from etcd.
+func TestAuth(t *testing.T) {
+	const requestsMin = 2000 // enough to enable auth and use it, however slow the machine is
+	generator := differential.NewAuthGenerator(seed(t))
+	ours, etcd := systems(t, "--bcrypt-cost=4")
+	pair := differential.NewPair(ours.Conn(t, ours.Endpoints()[0]), etcd.Conn(t, etcd.Endpoints()[0]))
+	found := 0
+	for i, end := 0, time.Now().Add(*durationFlag); found < *moreFlag && (i < requestsMin || time.Now().Before(end)); i++ {
+		op := generator.Next()
+		answer, difference := pair.Do(t.Context(), op)
+		if difference != nil {
+			difference.At = i
+			t.Error(difference)
+			found++
+		}
+		generator.Learn(op, answer)
+	}
+	t.Log("\n" + pair.Covered())
+	for _, want := range []string{"AuthEnable: OK", "Authenticate: OK", "Put: OK", "Put: etcdserver: permission denied"} {
+		require.Contains(t, pair.Covered(), want)
+	}
+}
