@@ -121,17 +121,17 @@ func repairSegment(b []byte, seq uint64, prevEnd int64, prevChain uint32) (int64
 }
 
 // seedSegments returns two segments of a real log.
-func seedSegments(f *testing.F) (one, two []byte) {
-	f.Helper()
+func seedSegments(tb testing.TB) (one, two []byte) {
+	tb.Helper()
 	fsys := faultfs.New(1)
 	log, err := Create(fsys, fuzzDir, Metadata{ClusterID: 1}, Options{SegmentBytes: 1024, Salt: func() uint64 { return 7 }})
-	require.NoError(f, err)
+	require.NoError(tb, err)
 	for i := uint64(1); i <= 10; i++ {
 		term := i/4 + 1
-		require.NoError(f, log.Append([]*raftpb.Entry{{Index: &i, Term: &term, Data: make([]byte, 20)}},
+		require.NoError(tb, log.Append([]*raftpb.Entry{{Index: &i, Term: &term, Data: make([]byte, 20)}},
 			&raftpb.HardState{Term: &term, Commit: &i}, i%2 == 0))
 	}
-	require.NoError(f, log.RecordSnapshot(SnapshotRecord{Index: 8, Term: 3, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}}))
-	require.NoError(f, log.Close())
+	require.NoError(tb, log.RecordSnapshot(SnapshotRecord{Index: 8, Term: 3, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}}))
+	require.NoError(tb, log.Close())
 	return fsys.Content(path(fuzzDir, 1)), fsys.Content(path(fuzzDir, 2))
 }
