@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -21,16 +22,20 @@ import (
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
+const refusalLogInterval = 10 * time.Second
+
 // Service implements the Join call of the Consensus service, and statusv1.NodeServer.
 type Service struct {
 	statusv1.UnimplementedNodeServer
 	backend  *backend.Backend
 	registry *Registry
+	// refusals limits the warnings about proxies that do not enforce auth, because they retry forever.
+	refusals rate.Sometimes
 }
 
 // New returns a Service that records its callers in registry.
 func New(b *backend.Backend, registry *Registry) *Service {
-	return &Service{backend: b, registry: registry}
+	return &Service{backend: b, registry: registry, refusals: rate.Sometimes{Interval: refusalLogInterval}}
 }
 
 // topologyInterval is how often an unchanged topology is sent again. Packet loss does not end a stream,
@@ -58,10 +63,10 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 			s.registry.set(id, next)
 		}
 	}()
-	return backend.EndOfStream(s.sendTopologies(ctx, stream, unsafeProxy(first)))
+	return backend.EndOfStream(s.sendTopologies(ctx, stream, first))
 }
 
-func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer, unsafe bool) error {
+func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer, caller *consensusv1.Announcement) error {
 	var last *consensusv1.Topology
 	ticker := clock.Boottime{}.NewTicker(topologyInterval)
 	defer ticker.Stop()
@@ -72,7 +77,10 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 		if err != nil {
 			return err
 		}
-		if unsafe && access.Version(topology.GetAuthVersion()).Enabled() {
+		if unsafeProxy(caller) && access.Version(topology.GetAuthVersion()).Enabled() {
+			s.refusals.Do(func() { // such a proxy does not log the error
+				s.backend.Logger.Warn("refused a proxy whose release does not enforce auth: upgrade the proxy", "proxy", caller.GetName())
+			})
 			return status.Error(codes.FailedPrecondition, "auth is enabled, and this proxy's release does not enforce it: upgrade the proxy")
 		}
 		if !proto.Equal(topology, last) {
