@@ -60,7 +60,7 @@ func (attempt login) storm(ctx context.Context, t *target, clients int, m *meter
 			for {
 				switch err := try(ctx); {
 				case ctx.Err() != nil:
-					return nil
+					return nil //nolint:nilerr // the end of the load is not an error
 				case err != nil:
 					return fmt.Errorf("log in: %w", err)
 				}
