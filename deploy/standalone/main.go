@@ -23,7 +23,8 @@ func command(ctx context.Context, src config.Source, stdout, stderr io.Writer) e
 	s := newSettings()
 	return process.Program{
 		Name: program, Composite: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
-		Declare: s.declare, Finish: s.finish, Run: s.run,
+		HealthHTTPURLs: s.proxy.HTTP.ListenURLs,
+		Declare:        s.declare, Finish: s.finish, Run: s.run,
 		Summary:  "Run a Holdfast member with all four services in one process, as a replacement for etcd.",
 		Commands: append(consensus.Commands(program), status.Command()),
 	}.Main(ctx, src, stdout, stderr)

@@ -20,6 +20,7 @@ type Config struct {
 	Name string
 	// ListenClientURLs are bound unless Dependencies supplies listeners.
 	ListenClientURLs *config.URLs
+	HTTP             HTTPConfig
 	// AdvertiseClientURLs are logged when the proxy is ready.
 	AdvertiseClientURLs *config.URLs
 	// ConsensusEndpoints lists peer URLs of consensus nodes, in order of preference for
@@ -95,6 +96,7 @@ func NewConfig() *Config {
 	return &Config{
 		ListenClientURLs:    config.NewURLs(config.Listen, defaultClientURL),
 		AdvertiseClientURLs: config.NewURLs(config.Advertise, defaultClientURL),
+		HTTP:                newHTTPConfig(),
 		ElectionMs:          defaultElectionMs,
 		RequestBytesMax:     defaultRequestBytes,
 		WatchBufferBytes:    defaultWatchBuffer,
@@ -120,6 +122,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 		f.DurationVar(&c.WatchNotifyInterval, "experimental-watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Same as --watch-progress-notify-interval, for etcd 3.5's command lines.")
 	})
+	c.HTTP.declare(set)
 }
 
 // DeclareProcess declares the flags of a proxy that runs as a separate process.

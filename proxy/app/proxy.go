@@ -41,6 +41,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -97,6 +98,8 @@ type Proxy struct {
 	server   *grpcserver.Server
 	local    *inprocess.Conn
 	ready    chan struct{}
+	// httpServer is nil unless HTTP has its own URLs.
+	httpServer *grpcserver.Server
 }
 
 // clientWorkers is the number of reusable goroutines that serve calls. More would be slower: gRPC
@@ -120,8 +123,12 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	sent, received := p.metrics.Bytes()
 	codec, requestBytesMax := wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received), int(config.RequestBytesMax)+requestOverhead
 	p.local = inprocess.New(codec, requestBytesMax)
+	handler, err := p.serveHTTP(ctx, deps, requestBytesMax)
+	if err != nil {
+		return nil, err
+	}
 	p.server = deps.Network.Serve(grpcserver.Config{
-		Logger: deps.Logger, HTTP: p.HTTP(deps.MetricsHandler),
+		Logger: deps.Logger, HTTP: handler,
 		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		Options: []grpc.ServerOption{
@@ -138,14 +145,18 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 }
 
 func (d Dependencies) clientListeners(ctx context.Context, config *Config) ([]net.Listener, error) {
-	switch {
-	case d.ClientListeners != nil:
+	if d.ClientListeners != nil {
 		return d.ClientListeners, nil
-	case d.Network != nil:
-		return d.Network.Listen(ctx, config.ListenClientURLs)
+	}
+	return d.listen(ctx, config.ListenClientURLs)
+}
+
+func (d Dependencies) listen(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {
+	if d.Network != nil {
+		return d.Network.Listen(ctx, urls)
 	}
 	// The address of a URL with TLS keeps its scheme, so it fails here instead of serving plaintext.
-	return d.Files.Listen(ctx, config.ListenClientURLs.DialAddresses()...)
+	return d.Files.Listen(ctx, urls.DialAddresses()...)
 }
 
 // wire creates the components and connects them.
@@ -269,7 +280,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		}
 	}
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
-	return append(parts, []lifecycle.Part{
+	parts = append(parts, []lifecycle.Part{
 		{Name: "proxy leader monitor", Run: endless(p.monitor.Run)},
 		{Name: "proxy prober", Run: endless(p.prober.Run)},
 		{Name: "proxy calls", Stop: closing(p.calls.Close)},
@@ -278,8 +289,11 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
 		{Name: "proxy readiness", Run: endless(p.readiness)},
 		{Name: "proxy in-process clients", Stop: closing(p.local.Close)},
-		p.clients(),
 	}...)
+	if p.httpServer != nil {
+		parts = append(parts, p.httpServer.Part("proxy HTTP clients"))
+	}
+	return append(parts, p.clients())
 }
 
 // clients returns the client server, which drains when it stops. First the health checks fail, and

@@ -137,6 +137,9 @@ func (prog Program) healthCommand(set *config.Set, security *config.TLS, src con
 			_, err := io.WriteString(cmd.OutOrStdout(), version.Text(prog.Name))
 			return err
 		}
+		if own := prog.HealthHTTPURLs; own != nil && len(own.List()) > 0 {
+			return checkHealth(cmd, "listen-client-http-urls", own, security)
+		}
 		return checkHealth(cmd, flag, urls, security)
 	}
 	return cmd

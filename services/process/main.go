@@ -11,6 +11,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/logging"
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
@@ -32,8 +34,8 @@ func Exec(name string, heapHeadroom uint64, main func(ctx context.Context, src c
 	collector.Pace(heapHeadroom)
 	clock.Slacken()
 	stderr := asOutput(os.Stderr)
-	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" { // by default gRPC writes its errors straight to stderr
-		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, stderr))
+	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" { // by default gRPC writes its errors straight to stderr, as plain text
+		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, slog.NewLogLogger(logging.New(stderr, slog.LevelError, "grpc").Handler(), slog.LevelError).Writer()))
 	}
 	code := lifecycle.Main(name, stderr, func(ctx context.Context) error {
 		return main(ctx, config.Process(os.Args[1:]), os.Stdout, stderr)
@@ -57,6 +59,8 @@ type Program struct {
 	Finish func(config.Outcome) error
 	// HealthURLs are the client URLs that the health command queries; nil means the metrics URLs.
 	HealthURLs *config.URLs
+	// HealthHTTPURLs replace HealthURLs if they are set and not empty.
+	HealthHTTPURLs *config.URLs
 	// Composite marks a program of several services, each of which logs under its own component.
 	Composite bool
 	// Run builds the program's parts and passes them to Process.Run.

@@ -56,6 +56,12 @@ func connectionOf(ctx context.Context) *connection {
 	return c
 }
 
+// SharedConnection returns the state of a connection, for use as the local address of in-process calls. Their
+// serializable reads then never go back.
+func SharedConnection() net.Addr {
+	return &connection{Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}}
+}
+
 // Connections wraps server credentials to attach state to each connection. gRPC passes only the
 // addresses and the AuthInfo from a connection to its calls without a per-call cost. The state travels
 // as the local address, so that the AuthInfo stays a credentials.TLSInfo. With certAuth, a client's

@@ -139,7 +139,13 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	if conn != nil {
 		conn.saw(answer.GetRevision())
 	}
-	x.Frame = wire.Frame{Data: answer.GetResponse(), Buffers: e.config.Buffers} // the response buffer belongs to this call alone
+	response := answer.GetResponse()
+	if term := wire.ResponseTerm(response); term != 0 {
+		if highest := e.config.Topology.RaiseTerm(term); highest > term { // from a member that lags
+			response = wire.WithTerm(response, highest)
+		}
+	}
+	x.Frame = wire.Frame{Data: response, Buffers: e.config.Buffers} // the response buffer belongs to this call alone
 	return nil
 }
 

@@ -380,7 +380,7 @@ func (cs *clientStream) write(response *watch.Response) error {
 // stamp updates a header just before it is sent. A watch outlives elections, so the term may have
 // changed, and a cancel response must not be older than other responses on its connection.
 func (cs *clientStream) stamp(head *wire.WatchHead) {
-	head.Header.Term = max(head.Header.Term, cs.server.config.Hubs.config.Topology.Table().Term)
+	head.Header.Term = cs.server.config.Hubs.config.Topology.RaiseTerm(head.Header.Term)
 	seen := cs.raiseRevision(head.Header.Revision) // the client may read a key as soon as it receives this
 	if head.Canceled && head.CompactRevision == 0 {
 		head.Header.Revision = seen

@@ -224,7 +224,7 @@ func (ks *keepStreamState) send(r response) error {
 	ks.raiseRevision(r.revision)
 	for range covered {
 		table := ks.service.topology.Table()
-		header := wire.Header{ClusterID: table.ClusterID, MemberID: table.Leader, Revision: r.revision, Term: table.Term}
+		header := wire.Header{ClusterID: table.ClusterID, MemberID: table.Leader, Revision: r.revision, Term: ks.service.topology.RaiseTerm(table.Term)}
 		if err := ks.grpc.SendMsg(&wire.Frame{Data: wire.KeepAliveResponse(header, r.lease, r.ttl)}); err != nil {
 			return err
 		}

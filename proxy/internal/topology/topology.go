@@ -21,8 +21,9 @@ type Config = cluster.Config
 // Follower is a cluster.Client with a routing table. It is safe for concurrent use.
 type Follower struct {
 	*cluster.Client
-	log *slog.Logger
-	now atomic.Pointer[moment]
+	log  *slog.Logger
+	now  atomic.Pointer[moment]
+	term atomic.Uint64 // the highest seen
 
 	mu sync.Mutex
 	// leaderless is the time since which no leader has been known, or zero while there is one.
@@ -71,6 +72,16 @@ func (f *Follower) Viewed(view *feedv1.View) {
 	}
 }
 
+// RaiseTerm records a Raft term and returns the highest that the proxy has seen. Response headers carry that
+// one, because clients such as Patroni abandon an endpoint whose term falls.
+func (f *Follower) RaiseTerm(term uint64) uint64 {
+	for {
+		if highest := f.term.Load(); highest >= term || f.term.CompareAndSwap(highest, term) {
+			return max(highest, term)
+		}
+	}
+}
+
 // SawAuth records an auth version that came in an answer.
 func (f *Follower) SawAuth(version access.Version) {
 	if version > f.Table().AuthVersion {
@@ -92,6 +103,7 @@ func (f *Follower) update(view *feedv1.View, auth access.Version) {
 	}
 	table := routing.NewTable(state, before.table.Own, view)
 	table.AuthVersion = max(before.table.AuthVersion, auth)
+	f.RaiseTerm(table.Term)
 	f.now.Store(&moment{table, make(chan struct{})})
 	switch {
 	case table.HasLeader():

@@ -1,0 +1,60 @@
+package app
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/gateway"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+)
+
+// HTTPConfig configures HTTP for clients.
+type HTTPConfig struct {
+	// ListenURLs, if not empty, serve all HTTP, and the client URLs then serve only gRPC.
+	ListenURLs *config.URLs
+	// Gateway enables the JSON API.
+	Gateway bool
+	// Origins and Hosts are the values of --cors and --host-whitelist.
+	Origins, Hosts string
+}
+
+func newHTTPConfig() HTTPConfig {
+	return HTTPConfig{ListenURLs: config.NewURLs(config.Listen), Gateway: true, Origins: "*", Hosts: "*"}
+}
+
+func (c *HTTPConfig) declare(set *config.Set) {
+	set.Group("HTTP", func(f *pflag.FlagSet) {
+		f.Var(c.ListenURLs, "listen-client-http-urls", "URLs to serve all HTTP on. --listen-client-urls then serve only gRPC.")
+		f.BoolVar(&c.Gateway, "enable-grpc-gateway", c.Gateway, "Serve the JSON API under /v3/.")
+		f.StringVar(&c.Origins, "cors", c.Origins, "Comma-separated origins of the web pages that may call the HTTP API; * allows all.")
+		f.StringVar(&c.Hosts, "host-whitelist", c.Hosts, "Comma-separated host names accepted in HTTP requests without TLS; * allows all.")
+	})
+}
+
+// serveHTTP returns the HTTP handler for the client URLs. If HTTP has its own URLs, it binds them and returns nil.
+func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMax int) (handler http.Handler, err error) {
+	c := p.config.HTTP
+	handler, origins := p.HTTP(deps.MetricsHandler), gateway.ParseAllowList(c.Origins)
+	if c.Gateway {
+		handler, err = gateway.New(ctx, gateway.Config{
+			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.SharedConnection(), Origins: origins,
+			CertAuth: func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
+		}, handler)
+		if err != nil {
+			return nil, err
+		}
+	}
+	handler = gateway.GuardBrowsers(origins, gateway.ParseAllowList(c.Hosts), handler)
+	if c.ListenURLs == nil || len(c.ListenURLs.List()) == 0 {
+		return handler, nil
+	}
+	listeners, err := deps.listen(ctx, c.ListenURLs)
+	if err == nil {
+		p.httpServer = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)
+	}
+	return nil, err
+}

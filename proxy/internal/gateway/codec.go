@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+)
+
+// nestingMax limits the depth of a request. Each nested transaction takes two levels.
+const nestingMax = 1000
+
+var errTooLarge = errors.New("holdfast: the JSON request is larger than --max-request-bytes allows")
+
+// codec is etcd's JSON encoding, with limits on each request.
+type codec struct {
+	*runtime.JSONPb
+	// bytesMax limits the JSON of one request. It allows for base64 and field names; the encoded request
+	// then has to meet gRPC's limit.
+	bytesMax int
+}
+
+func newCodec(requestBytesMax int) *codec {
+	return &codec{bytesMax: 2 * requestBytesMax, JSONPb: &runtime.JSONPb{
+		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: nestingMax},
+	}}
+}
+
+// NewDecoder returns a decoder of consecutive requests.
+func (c *codec) NewDecoder(body io.Reader) runtime.Decoder {
+	limited := &limitedReader{reader: body}
+	decoder := c.JSONPb.NewDecoder(limited)
+	_, streamed := body.(streamedBody)
+	return runtime.DecoderFunc(func(request any) error {
+		limited.left = c.bytesMax
+		err := decoder.Decode(request)
+		if streamed && err != nil {
+			return io.EOF // as in etcd, the stream goes on without further requests; grpc-gateway would log the error
+		}
+		return err
+	})
+}
+
+// limitedReader fails with errTooLarge after left bytes.
+type limitedReader struct {
+	reader io.Reader
+	left   int
+}
+
+func (l *limitedReader) Read(p []byte) (int, error) {
+	if l.left <= 0 {
+		return 0, errTooLarge
+	}
+	n, err := l.reader.Read(p[:min(len(p), l.left)])
+	l.left -= n
+	return n, err
+}
+
+// streamedBody is a stream of requests whose first one is valid.
+type streamedBody struct {
+	io.Reader
+	io.Closer
+}
+
+// checkFirst decodes the first request of a stream, and returns the whole stream again. etcd never answers a
+// watch whose first request is malformed.
+func (c *codec) checkFirst(body io.ReadCloser, request proto.Message) (io.ReadCloser, error) {
+	var read bytes.Buffer
+	if err := c.NewDecoder(io.TeeReader(body, &read)).Decode(request); err != nil && !errors.Is(err, io.EOF) {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	return streamedBody{io.MultiReader(&read, body), body}, nil
+}
+
+// writeError writes etcd's error body. An oversized request gets the code that gRPC gives it, although
+// grpc-gateway reports every decoding error as InvalidArgument.
+func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
+	if status.Convert(err).Message() == errTooLarge.Error() {
+		err = status.Error(codes.ResourceExhausted, errTooLarge.Error())
+	}
+	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
+}

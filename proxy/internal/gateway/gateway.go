@@ -1,0 +1,127 @@
+// Package gateway serves etcd's JSON API under /v3/, over HTTP and WebSocket. It translates each request
+// into a call of the proxy's in-process client, so that it passes the same permissions, limits and metrics
+// as a gRPC call. As in etcd, only a token identifies a user here, never a certificate.
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/gorilla/websocket"
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/services/direct"
+)
+
+// Config configures the gateway.
+type Config struct {
+	Conn grpc.ClientConnInterface
+	// RequestBytesMax is the limit that Conn applies to an encoded request.
+	RequestBytesMax int
+	// Connection is the local address that handlers see. All JSON clients share it.
+	Connection net.Addr
+	// Origins are the web pages that may call the API.
+	Origins AllowList
+	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
+	CertAuth func() bool
+}
+
+type gateway struct {
+	config Config
+	codec  *codec
+	routes *runtime.ServeMux
+}
+
+// New returns a handler that serves /v3/ and its old name /v3beta/, and passes other requests to next.
+func New(ctx context.Context, config Config, next http.Handler) (http.Handler, error) {
+	g := &gateway{config: config, codec: newCodec(config.RequestBytesMax)}
+	g.routes = runtime.NewServeMux(
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, g.codec), runtime.WithErrorHandler(writeError), runtime.WithIncomingHeaderMatcher(matchHeader))
+	conn := config.Conn
+	err := errors.Join(
+		gw.RegisterKVHandlerClient(ctx, g.routes, pb.NewKVClient(conn)),
+		gw.RegisterWatchHandlerClient(ctx, g.routes, pb.NewWatchClient(conn)),
+		gw.RegisterLeaseHandlerClient(ctx, g.routes, pb.NewLeaseClient(conn)),
+		gw.RegisterClusterHandlerClient(ctx, g.routes, pb.NewClusterClient(conn)),
+		gw.RegisterMaintenanceHandlerClient(ctx, g.routes, pb.NewMaintenanceClient(conn)),
+		gw.RegisterAuthHandlerClient(ctx, g.routes, pb.NewAuthClient(conn)),
+		lockgw.RegisterLockHandlerClient(ctx, g.routes, v3lockpb.NewLockClient(conn)),
+		electiongw.RegisterElectionHandlerClient(ctx, g.routes, v3electionpb.NewElectionClient(conn)),
+	)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path, old := strings.CutPrefix(r.URL.Path, "/v3beta/"); old {
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = "/v3/"+path, ""
+		}
+		if strings.HasPrefix(r.URL.Path, "/v3/") {
+			g.serve(w, r)
+		} else {
+			next.ServeHTTP(w, r)
+		}
+	}), err
+}
+
+// matchHeader passes the trace context on, beside grpc-gateway's usual headers.
+func matchHeader(name string) (string, bool) {
+	if name == "Traceparent" || name == "Tracestate" {
+		return name, true
+	}
+	return runtime.DefaultHeaderMatcher(name)
+}
+
+// errCommonName is etcd's text, which APISIX looks for.
+const errCommonName = "CommonName of client sending a request against gateway will be ignored and not used as expected"
+
+func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
+	r = r.WithContext(direct.WithValues(r.Context(),
+		peer.NewContext(context.Background(), &peer.Peer{Addr: remoteAddr(r.RemoteAddr), LocalAddr: g.config.Connection})))
+	switch {
+	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && r.TLS.VerifiedChains[0][0].Subject.CommonName != "" && g.config.CertAuth():
+		http.Error(w, errCommonName, http.StatusBadRequest)
+	case foreign(r) && !g.config.Origins.Allows(r.Header.Get("Origin")):
+		// Missing CORS headers only hide the response. A browser would still send the write.
+		http.Error(w, "holdfast: the page's origin is not listed in --cors", http.StatusForbidden)
+	case websocket.IsWebSocketUpgrade(r):
+		g.serveWebSocket(w, r)
+	default:
+		g.route(w, r)
+	}
+}
+
+// streamedRequests has a constructor for the messages of each route whose body is a stream of them.
+var streamedRequests = map[string]func() proto.Message{
+	"/v3/watch":           func() proto.Message { return &pb.WatchRequest{} },
+	"/v3/lease/keepalive": func() proto.Message { return &pb.LeaseKeepAliveRequest{} },
+}
+
+func (g *gateway) route(w http.ResponseWriter, r *http.Request) {
+	if newRequest := streamedRequests[r.URL.Path]; newRequest != nil && r.Method == http.MethodPost {
+		_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/2 and WebSocket are always full duplex
+		body, err := g.codec.checkFirst(r.Body, newRequest())
+		if err != nil {
+			w.Header().Set("Connection", "close") // the rest of the body stays unread
+			writeError(r.Context(), g.routes, g.codec, w, r, err)
+			return
+		}
+		r.Body = body
+	}
+	g.routes.ServeHTTP(w, r)
+}
+
+// remoteAddr is a client's address as net/http reports it.
+type remoteAddr string
+
+func (remoteAddr) Network() string  { return "http" }
+func (a remoteAddr) String() string { return string(a) }

@@ -1,0 +1,90 @@
+package gateway_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/gateway"
+)
+
+const requestBytesMax = 32 << 10
+
+// accepting answers every unary call with an empty response, and refuses every stream.
+type accepting struct{}
+
+func (accepting) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
+
+func (accepting) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, status.Error(codes.Unavailable, "opened")
+}
+
+func post(handler http.Handler, path string, body []byte) *httptest.ResponseRecorder {
+	response := httptest.NewRecorder()
+	handler.ServeHTTP(response, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(body)))
+	return response
+}
+
+func newGateway(tb testing.TB) http.Handler {
+	tb.Helper()
+	handler, err := gateway.New(tb.Context(), gateway.Config{Conn: accepting{}, RequestBytesMax: requestBytesMax}, http.NotFoundHandler())
+	require.NoError(tb, err)
+	return handler
+}
+
+func nested(depth int) []byte {
+	return []byte(strings.Repeat(`{"success":[{"request_txn":`, depth) + "{}" + strings.Repeat("}]}", depth))
+}
+
+func TestLimits(t *testing.T) {
+	handler := newGateway(t)
+	for _, c := range []struct {
+		path string
+		body []byte
+		want int
+	}{
+		{"/v3/kv/txn", nested(128), http.StatusOK},
+		{"/v3/kv/txn", nested(600), http.StatusBadRequest},
+		{"/v3/kv/txn", []byte(`{"unknown":` + strings.Repeat("[", 2000) + strings.Repeat("]", 2000) + "}"), http.StatusBadRequest},
+		{"/v3/kv/put", []byte(`{"value":"` + strings.Repeat("AAAA", requestBytesMax/3) + `"}`), http.StatusOK},
+		{"/v3/kv/put", []byte(`{"value":"` + strings.Repeat("AAAA", requestBytesMax) + `"}`), http.StatusTooManyRequests},
+		{"/v3/watch", bytes.Repeat([]byte(" "), 3*requestBytesMax), http.StatusTooManyRequests},
+		{"/v3/watch", []byte(`{"create_request":1}`), http.StatusBadRequest},
+	} {
+		response := post(handler, c.path, c.body)
+		require.Equal(t, c.want, response.Code, "%.60s: %s", c.body, response.Body)
+	}
+}
+
+// FuzzBody checks that any body gets a response or etcd's error body.
+func FuzzBody(f *testing.F) {
+	paths := []string{"/v3/kv/txn", "/v3beta/kv/range", "/v3/watch", "/v3/lease/keepalive", "/v3/auth/role/grant", "/v3/election/proclaim"}
+	for i := range paths {
+		for _, body := range []string{"", "{", "null", "[]", "\xff", `{"key":"!"}`, `{"ID":1e99}`, `{"create_request":{"key":"YQ=="}} x`, string(nested(3))} {
+			f.Add(uint8(i), []byte(body))
+		}
+	}
+	handler := newGateway(f)
+	f.Fuzz(func(t *testing.T, route uint8, body []byte) {
+		response := post(handler, paths[int(route)%len(paths)], body)
+		var failure struct {
+			Code    codes.Code
+			Message string
+		}
+		require.NoError(t, json.Unmarshal(response.Body.Bytes(), &failure))
+		want := map[codes.Code]int{
+			codes.OK: http.StatusOK, codes.InvalidArgument: http.StatusBadRequest, codes.ResourceExhausted: http.StatusTooManyRequests,
+			codes.Unavailable: http.StatusServiceUnavailable,
+		}
+		require.Equal(t, want[failure.Code], response.Code, failure.Message)
+	})
+}
