@@ -148,9 +148,15 @@ func expectedOutcome(c cell, etcds string, admin bool) string {
 func noCallIsUnguarded(t *testing.T, got outcomes) {
 	open := []string{"Authenticate", "AuthStatus"}
 	needNoRights := []cell{
-		{method: "LeaseGrant"}, {method: "LeaseTimeToLive"}, {method: "Status"}, {method: "Alarm", request: "get"},
-		{method: "MemberList"}, {method: "MemberList", request: "linearizable"}, {method: "Txn", request: "empty"},
-		{method: "LeaseKeepAlive", request: "unknown"}, {method: "LeaseTimeToLive", request: "unknown"},
+		{method: "Txn", request: "empty"},
+		{method: "LeaseGrant"},
+		{method: "LeaseKeepAlive", request: "unknown"},
+		{method: "LeaseTimeToLive"},
+		{method: "LeaseTimeToLive", request: "unknown"},
+		{method: "MemberList"},
+		{method: "MemberList", request: "linearizable"},
+		{method: "Status"},
+		{method: "Alarm", request: "get"},
 	}
 	for c, outcome := range got {
 		if slices.Contains(open, c.method) {

@@ -59,7 +59,7 @@ func changesEndTheAffectedWatches(t *testing.T, s *system) {
 		t.Run(name, func(t *testing.T) {
 			own := "/" + name + "/"
 			s.addUser(t, name, read(own))
-			try(root.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: name, Role: "bystander"})).ok(t)
+			try(root.UserGrantRole(bounded(t), &pb.AuthUserGrantRoleRequest{User: name, Role: "bystander"})).ok(t)
 			token := s.login(t, name)
 			streams := []*watchStream{watchPrefix(t, s.first.withToken(token), own), watchPrefix(t, s.last.withToken(token), own)}
 			for _, w := range streams {
