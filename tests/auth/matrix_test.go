@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -131,17 +130,21 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 
 // expectedOutcome applies the intended differences to etcd's outcome. admin selects a follower's admin port.
 func expectedOutcome(c cell, etcds string, admin bool) string {
+	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"}
 	switch {
-	case admin && c.method == "Watch": // only proxies serve watches and leases
-		return "Unimplemented: unknown service etcdserverpb.Watch"
-	case admin && strings.HasPrefix(c.method, "Lease"):
-		return "Unimplemented: unknown service etcdserverpb.Lease"
+	case admin && slices.Contains(proxyOnly, serviceOf(c.method)):
+		return "Unimplemented: unknown service " + serviceOf(c.method)
 	case c == cell{"Txn", "empty", "no identity"}: // it would reveal the revision
 		return describe(rpctypes.ErrGRPCUserEmpty)
 	case admin && c.method == "MoveLeader" && c.caller == "root": // the oracle is a leader
 		return describe(rpctypes.ErrGRPCNotLeader)
 	}
 	return etcds
+}
+
+func serviceOf(name string) string {
+	all := slices.Collect(methods.All())
+	return all[slices.IndexFunc(all, func(m methods.Method) bool { return m.Name == name })].Service
 }
 
 // CVE-2026-33413: this holds whatever etcd answers.
@@ -177,6 +180,7 @@ func startMatrix(t *testing.T, run starter, options framework.Options) *system {
 	s.addUser(t, "reader", read(matrixPrefix))
 	s.addUser(t, "writer", write(matrixPrefix))
 	s.addUser(t, "owner", readWrite(matrixPrefix))
+	s.first.put(t, matrixElection+"/leader").ok(t)
 	s.enable(t)
 	grantMatrixLease(t, s)
 	return s
@@ -223,7 +227,7 @@ func (id identity) connect(t *testing.T, s *system, endpoint string) client {
 	return c
 }
 
-// call sends one request. The outcome of a bidirectional stream is that of its first response.
+// call sends one request. The outcome of a stream that has no end is that of its first response.
 func call(ctx context.Context, c client, method methods.Method, request proto.Message) string {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -242,7 +246,10 @@ func call(ctx context.Context, c client, method methods.Method, request proto.Me
 		}
 		return describe(err)
 	}
-	for err = stream.RecvMsg(&emptypb.Empty{}); err == nil && !method.ClientStreams; {
+	if err = stream.RecvMsg(&emptypb.Empty{}); errors.Is(err, io.EOF) {
+		return "ended without a response"
+	}
+	for err == nil && !method.ClientStreams && method.Name != "Observe" {
 		err = stream.RecvMsg(&emptypb.Empty{})
 	}
 	return describe(err)

@@ -1,7 +1,11 @@
 package auth
 
 import (
+	"maps"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -9,7 +13,9 @@ import (
 const (
 	matrixPrefix = "/m/"
 	matrixLease  = 7
-	unknownID    = 12345
+	// matrixElection has a leader.
+	matrixElection = matrixPrefix + "led"
+	unknownID      = 12345
 )
 
 // requests are the requests of one method, by a label.
@@ -19,6 +25,7 @@ type requests map[string]proto.Message
 // LeaseRevoke and AuthDisable. peerURL belongs to a member.
 func rows(peerURL string) map[string]requests {
 	all := keyRows()
+	maps.Copy(all, lockRows())
 	all["LeaseGrant"] = requests{"": &pb.LeaseGrantRequest{TTL: 600}}
 	all["LeaseRevoke"] = requests{"": &pb.LeaseRevokeRequest{ID: matrixLease}, "unknown": &pb.LeaseRevokeRequest{ID: unknownID}}
 	all["LeaseKeepAlive"] = requests{"": &pb.LeaseKeepAliveRequest{ID: matrixLease}, "unknown": &pb.LeaseKeepAliveRequest{ID: unknownID}}
@@ -120,5 +127,20 @@ func keyRows() map[string]requests {
 			"from key": createWatch(string(key), []byte{0}),
 			"reversed": createWatch(matrixPrefix+"b", []byte(matrixPrefix+"a")),
 		},
+	}
+}
+
+// No call waits, because all callers use the same lease.
+func lockRows() map[string]requests {
+	name, led, outside := []byte(matrixPrefix+"lock"), []byte(matrixElection), []byte("/other")
+	former := &v3electionpb.LeaderKey{Name: led, Key: []byte(matrixElection + "/former"), Rev: 1, Lease: matrixLease}
+	return map[string]requests{
+		"Lock":     {"": &v3lockpb.LockRequest{Name: name, Lease: matrixLease}},
+		"Unlock":   {"": &v3lockpb.UnlockRequest{Key: name}, "outside": &v3lockpb.UnlockRequest{Key: outside}},
+		"Campaign": {"": &v3electionpb.CampaignRequest{Name: name, Lease: matrixLease}},
+		"Proclaim": {"": &v3electionpb.ProclaimRequest{Leader: former}},
+		"Resign":   {"": &v3electionpb.ResignRequest{Leader: former}},
+		"Leader":   {"": &v3electionpb.LeaderRequest{Name: led}, "outside": &v3electionpb.LeaderRequest{Name: outside}},
+		"Observe":  {"": &v3electionpb.LeaderRequest{Name: led}},
 	}
 }
