@@ -7,8 +7,8 @@
 #     --cert certs/root/client.crt --key certs/root/client.key user list
 #
 # Each container mounts only its own directory of certs/, or of HOLDFAST_CERTS_DIR. The metrics
-# ports stay on HTTP for health checks and Prometheus. Tracing is off, because spans are exported
-# without TLS.
+# ports stay on HTTP for health checks and Prometheus. Tracing is off, because the Jaeger container
+# accepts spans without TLS.
 
 x-peer-tls: &peer-tls
   ETCD_PEER_CERT_FILE: /tls/peer.crt
