@@ -219,6 +219,13 @@ test-compose: images bin/certs bin/nats-server bin/jaeger
 	@deploy/images/offline.sh --missing nats jaeger haproxy
 	cd tests && go test -count=1 -v -timeout 20m ./compose -compose $(COMPOSE_TEST_FLAGS)
 
+## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; installs both from Debian if they are missing
+.PHONY: test-patroni
+test-patroni: build bin/cluster bin/etcdctl bin/nats-server
+	@command -v patroni >/dev/null && ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || \
+	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql; }
+	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
+
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
 rules-check:

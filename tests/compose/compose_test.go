@@ -99,6 +99,15 @@ func (e *engine) pages(t *testing.T) {
 		require.NoError(t, response.Body.Close())
 		require.Equal(t, http.StatusOK, response.StatusCode, path)
 	}
+	for _, use := range []func(*http.Protocols, bool){(*http.Protocols).SetHTTP1, (*http.Protocols).SetUnencryptedHTTP2} {
+		transport := &http.Transport{Protocols: &http.Protocols{}}
+		use(transport.Protocols, true)
+		response, err := (&http.Client{Transport: transport}).Post("http://"+e.address("HOLDFAST_CLIENT_PORT")+"/v3/kv/range", "", strings.NewReader(`{"key":"YQ=="}`))
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		transport.CloseIdleConnections()
+		require.Equal(t, http.StatusOK, response.StatusCode, "the JSON API over %s", response.Proto)
+	}
 }
 
 // requestsAreFound finds each kind of request in Jaeger, across the services that it went through.
