@@ -73,6 +73,9 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 		p.Restart(crash)
 		p.clocks.slowest = max(p.clocks.slowest, time.Since(began)) // a restart resets each system's lease timers
 	}
+	if op.Method == methodAdd {
+		avoidEndOfSecond()
+	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var ours Outcome
@@ -96,6 +99,15 @@ func (p *Pair) Do(ctx context.Context, op Op) (etcds Outcome, d *Difference) {
 		return etcds, &Difference{Op: op, Ours: ours, Etcd: etcds}
 	}
 	return etcds, nil
+}
+
+// avoidEndOfSecond lets both systems handle the next request in the same second. A new member's ID is a hash
+// of its URLs and the second, so whether a repeated MemberAdd collides with the earlier ID depends on it.
+func avoidEndOfSecond() {
+	const margin = 250 * time.Millisecond
+	if left := time.Until(time.Now().Truncate(time.Second).Add(time.Second)); left < margin {
+		time.Sleep(left)
+	}
 }
 
 // learn records the lease IDs, member IDs and tokens that the systems generated.
