@@ -52,6 +52,7 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	if err := n.openDisk(); err != nil {
 		return nil, err
 	}
+	n.defragmentAtStart()
 	if err := n.build(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -94,11 +95,13 @@ func (n *Node) openDisk() error {
 		return err
 	}
 	member.Joined = n.cfg.discovered.Joined
+	storage := n.cfg.storage
 	options := datadir.Options{
 		Member: member, Force: n.cfg.ForceNewCluster,
 		Log: wal.Options{ObserveSync: n.metrics.LogSynced, ObserveWrite: n.metrics.LogWritten},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
+			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
 			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.metrics.Defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
 			OnDamage:  func() { offer(n.damaged, struct{}{}) },
 			OnDurable: func(uint64) { offer(n.durable, struct{}{}) },
@@ -116,7 +119,14 @@ func (n *Node) openDisk() error {
 	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
 	n.log = n.deps.Logger.With("member_id", fmt.Sprintf("%x", n.memberID), "cluster_id", fmt.Sprintf("%x", n.clusterID))
 	n.slow = slowlog.New(n.log, "apply request took too long", n.cfg.slowApply()) // etcd's message, which alerts match
-	n.volume = space.NewMonitor(space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated})
+	volumes := space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated}
+	if storage.walDir != "" {
+		volumes.LogVolume = n.cfg.logVolume
+	}
+	n.volume = space.NewMonitor(volumes)
+	if storage.noSync {
+		n.log.Warn("--unsafe-no-fsync is set: a power failure or kernel crash loses acknowledged writes and can corrupt this member")
+	}
 	return nil
 }
 
@@ -233,7 +243,7 @@ func (n *Node) buildAPI() {
 			Buffers: n.deps.Buffers, Observer: n.metrics, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		},
 		Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
-		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward,
+		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, StartedLevel: n.levels.OfStarted,
 		Tokens: n.tokens, Passwords: password.New(n.cfg.Auth.BcryptCost),
 	})
 }

@@ -49,6 +49,8 @@ type Config struct {
 	FeedBufferBytes uint
 	// Consistency schedules the comparison of the members' key spaces.
 	Consistency Consistency
+	storage     storageConfig
+	learnersMax uint32
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
 	// logSegmentBytes is the size of the log's segments; 0 means the default. Tests use small ones.
@@ -129,10 +131,12 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.StringVar(&c.InitialCluster, "initial-cluster", "", "Initial members, name=url,... (default \"${name}=${initial-advertise-peer-urls}\").")
 		f.Var(c.InitialState, "initial-cluster-state", "\"new\" to start a cluster, \"existing\" to join one.")
 		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "Token that keeps the members of different clusters apart.")
+		f.Uint32Var(&c.learnersMax, "max-learners", 1, "Maximum number of learners. The leader's value applies when a learner is added.")
 		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "Reject membership changes that would risk the quorum.")
 		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "Client URLs to advertise to clients.")
 	})
+	c.storage.declare(set)
 	c.Space.declare(set)
 	c.Auth.declare(set)
 	set.Group("Feed", func(f *pflag.FlagSet) {
@@ -192,7 +196,11 @@ func (c *Config) flags() *bootstrap.Flags {
 }
 
 func (c *Config) dir() datadir.Dir {
-	return datadir.Dir{Path: c.DataDir, EtcdDefault: c.etcdDataDir, LogFS: c.logFS, SegmentBytes: c.logSegmentBytes}
+	dir := datadir.Dir{Path: c.DataDir, WALDir: c.storage.walDir, EtcdDefault: c.etcdDataDir, LogFS: c.logFS, SegmentBytes: c.logSegmentBytes}
+	if c.storage.noSync {
+		dir.LogFS = vfs.NoSync{}
+	}
+	return dir
 }
 
 func (c *Config) slowApply() time.Duration { return cmp.Or(c.SlowApply, slowApplyDefault) }
@@ -214,7 +222,7 @@ func (c *Config) limits() backend.Limits {
 		LeaseTTLMinS:   int64((lease + time.Second - 1) / time.Second),
 		RequestTimeout: cmp.Or(c.requestTimeout, requestBase+2*election),
 		StrictReconfig: c.StrictReconfig, HealthInterval: cmp.Or(c.healthInterval, healthIntervalDefault),
-		CatchUpTimeout: cmp.Or(c.catchUpTimeout, catchUpTimeoutDefault),
+		CatchUpTimeout: cmp.Or(c.catchUpTimeout, catchUpTimeoutDefault), LearnersMax: c.learnersMax,
 	}
 }
 

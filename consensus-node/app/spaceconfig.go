@@ -86,11 +86,19 @@ func (c *Config) volume() (vfs.Usage, error) {
 	return vfs.OS{}.Usage(c.DataDir)
 }
 
-// logDiskBytes returns how many bytes of entries the Raft log may keep for lagging members on the data
-// directory's volume, or 0 if that is unknown.
+// logVolume returns the size and free space of the Raft log's volume.
+func (c *Config) logVolume() (vfs.Usage, error) {
+	if c.storage.walDir == "" {
+		return c.volume()
+	}
+	return vfs.OS{}.Usage(c.storage.walDir)
+}
+
+// logDiskBytes returns how many bytes of entries the Raft log may keep for lagging members on its
+// volume, or 0 if that is unknown.
 func (c *Config) logDiskBytes() uint64 {
 	const volumeShare = 8
-	volume, err := c.volume()
+	volume, err := c.logVolume()
 	if err != nil {
 		return 0
 	}

@@ -87,9 +87,9 @@ func TestFlags(t *testing.T) {
 		want          []string // parts of the line
 	}{
 		{"unknown flag", "holdfast", local("--nope"), nil, []string{"unknown flag: --nope", "--help"}},
-		{"etcd's flag", "holdfast", local("--wal-dir", "x"), nil, []string{"does not support yet: --wal-dir"}},
-		{"etcd's flag, one dash", "holdfast", local("-memory-mlock"), nil, []string{"does not support yet: --memory-mlock"}},
-		{"etcd's variable", "holdfast", local(), []string{"ETCD_WAL_DIR=x"}, []string{"ETCD_WAL_DIR", "does not support yet"}},
+		{"etcd's flag", "holdfast", local("--proxy", "on"), nil, []string{"--proxy"}},
+		{"etcd's flag, one dash", "holdfast", local("-proxy=on"), nil, []string{"--proxy"}},
+		{"etcd's variable", "holdfast", local(), []string{"ETCD_PROXY=on"}, []string{"ETCD_PROXY"}},
 		{"number", "holdfast", local("--heartbeat-interval", "soon"), nil, []string{`"soon"`, "--heartbeat-interval"}},
 		{"number in a variable", "holdfast", local(), []string{"ETCD_HEARTBEAT_INTERVAL=soon"}, []string{"ETCD_HEARTBEAT_INTERVAL"}},
 		{"malformed URL", "holdfast", []string{"--listen-client-urls", "127.0.0.1", "--advertise-client-urls", "http://127.0.0.1:1"}, nil, []string{"--listen-client-urls", "127.0.0.1"}},
@@ -135,7 +135,7 @@ func TestFlags(t *testing.T) {
 
 func TestConfigFile(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
-		{"etcd's key", "wal-dir: /w\n", "wal-dir"},
+		{"etcd's key", "proxy: on\n", "proxy"},
 		{"unknown key", "nope: 1\n", "nope"},
 		{"no YAML", "name: [\n", "not valid YAML"},
 		{"value", "heartbeat-interval: soon\n", "heartbeat-interval"},

@@ -44,7 +44,7 @@ func TestRefused(t *testing.T) {
 		"no file":          {[]string{"restore"}, "exactly one argument"},
 		"two files":        {[]string{"restore", good, good}, "exactly one argument"},
 		"unknown flag":     {[]string{"restore", good, "--nope"}, "--nope"},
-		"wal-dir":          {[]string{"restore", good, "--wal-dir", "w"}, "--wal-dir"},
+		"wal-dir":          {[]string{"restore", good, "--wal-dir", "full"}, "--wal-dir full is not empty"},
 		"bump alone":       {[]string{"restore", good, "--bump-revision", "5"}, "--mark-compacted"},
 		"mark alone":       {[]string{"restore", good, "--mark-compacted"}, "--mark-compacted"},
 		"bump, no number":  {[]string{"restore", good, "--bump-revision", "-5", "--mark-compacted"}, "--bump-revision"},

@@ -38,6 +38,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
@@ -59,6 +60,8 @@ type Config struct {
 	ActiveSince func(id uint64) time.Time
 	Silence     func(ctx context.Context, member, term uint64) (time.Duration, error)
 	Forward     func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	// StartedLevel returns the feature level that all started members support.
+	StartedLevel func() feature.Level
 }
 
 // Server implements the Consensus service. It serves Calls itself, and its embedded parts serve the
@@ -79,7 +82,7 @@ type Server struct {
 // New returns a Server. The caller must run RunLeases.
 func New(cfg Config) *Server {
 	b := cfg.Backend
-	members := membership.New(b, cfg.ActiveSince)
+	members := membership.New(b, cfg.ActiveSince, cfg.StartedLevel)
 	return &Server{
 		Dispatcher: request.New(request.Config{
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward,

@@ -133,10 +133,7 @@ func (m *Machine) Apply(index, term uint64, e *journalv1.Entry, vals mvcc.Values
 		return Result{}, err
 	}
 	s := m.begin(index, term, vals)
-	if level := feature.Level(e.GetVersion()); level > m.level {
-		m.level = level
-		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), level.Row())
-	}
+	s.raiseLevel(feature.Level(e.GetVersion()))
 	if n := len(e.GetCommands()); n > 0 {
 		// Most commands write one key each.
 		s.res.Outcomes = make([]Outcome, 0, n)
@@ -220,4 +217,12 @@ func (s *step) finish() Result {
 	}
 	s.res.Revisions = s.feed.Runs()
 	return s.res
+}
+
+// raiseLevel records that the state includes a change of the given feature level.
+func (s *step) raiseLevel(level feature.Level) {
+	if level > s.m.level {
+		s.m.level = level
+		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), level.Row())
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -68,6 +69,7 @@ func (m *Machine) ApplyConf(index, term uint64, cc *raftpb.ConfChangeV2) (ConfRe
 		return ConfResult{}, fmt.Errorf("apply: entry %d: %w", index, err)
 	}
 	s := m.begin(index, term, nil)
+	s.raiseLevel(feature.Level(mc.GetVersion()))
 	res := ConfResult{Change: cc, Outcome: Outcome{ID: mc.GetId()}}
 	if kind != 0 {
 		if err := s.changeMember(&res, kind, mc); err != nil {

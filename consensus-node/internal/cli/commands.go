@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -28,7 +29,7 @@ func Commands(program string) []process.Command {
 	}
 	dump := process.Command{
 		Use: "dump", Summary: "Print the Raft log of a stopped member as JSON lines.",
-		Flags: func(f *pflag.FlagSet) { declareDataDir(f, new(string)) },
+		Flags: func(f *pflag.FlagSet) { declareDataDir(f, &datadir.Dir{}) },
 		Run: func(_ context.Context, src config.Source, stdout, _ io.Writer) error {
 			return runDump(program+" log dump", src, stdout)
 		},

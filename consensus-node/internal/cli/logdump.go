@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,14 +34,15 @@ type DumpLine struct {
 // that a later leader overwrote appears before its replacement.
 func DumpLog(src config.Source, stdout io.Writer) error { return runDump("log dump", src, stdout) }
 
-func declareDataDir(f *pflag.FlagSet, dir *string) {
-	f.StringVar(dir, "data-dir", "", "Data directory of a stopped node.")
+func declareDataDir(f *pflag.FlagSet, dir *datadir.Dir) {
+	f.StringVar(&dir.Path, "data-dir", "", "Data directory of a stopped node.")
+	f.StringVar(&dir.WALDir, "wal-dir", "", "Directory of the node's Raft log, if it was started with --wal-dir.")
 }
 
 // runDump is DumpLog with the command name to show in the help text.
 func runDump(name string, src config.Source, stdout io.Writer) error {
 	set := config.NewSet(name)
-	var dir string
+	var dir datadir.Dir
 	set.Group("Log", func(f *pflag.FlagSet) { declareDataDir(f, &dir) })
 	src.Env = nil // the environment configures the member, not this command
 	outcome, err := set.Parse(src)
@@ -49,18 +51,18 @@ func runDump(name string, src config.Source, stdout io.Writer) error {
 		return err
 	case outcome.Help:
 		return set.WriteHelp(stdout)
-	case dir == "":
+	case dir.Path == "" && dir.WALDir == "":
 		return failure.New(failure.Config, "--data-dir is empty: set it to the data directory of a stopped node")
 	}
 	return dumpLog(dir, stdout)
 }
 
-func dumpLog(dir string, stdout io.Writer) (err error) {
-	logDir := datadir.Dir{Path: dir}.LogDir()
+func dumpLog(location datadir.Dir, stdout io.Writer) (err error) {
+	dir, logDir := cmp.Or(location.WALDir, location.Path), location.LogDir()
 	lock, err := wal.LockStopped(vfs.OS{}, logDir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return failure.New(failure.Config, fmt.Sprintf("%s holds no raft log: fix --data-dir", dir))
+		return failure.New(failure.Config, fmt.Sprintf("%s holds no raft log: fix --data-dir or --wal-dir", dir))
 	case errors.Is(err, vfs.ErrLocked):
 		return failure.New(failure.Config, fmt.Sprintf("%s is in use by a running node: stop it first", dir))
 	case err != nil:

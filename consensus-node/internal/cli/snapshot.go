@@ -68,7 +68,7 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	r.peers = config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)
 	f.StringVar(&r.name, "name", bootstrap.DefaultName, "Human-readable name of this member.")
 	f.StringVar(&r.dataDir, "data-dir", "", "Path to the data directory to create (default \"${name}.holdfast\").")
-	f.StringVar(&r.walDir, "wal-dir", "", "Not supported: the Raft log is always in the data directory.")
+	f.StringVar(&r.walDir, "wal-dir", "", "Directory in which to create the Raft log (default \"${data-dir}/member/log\").")
 	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "Members of the new cluster, name=url,....")
 	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "Token of the new cluster.")
 	f.Var(r.peers, "initial-advertise-peer-urls", "Peer URLs to advertise to the other members.")
@@ -82,8 +82,6 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 // plan validates the flags as etcdutl does, by the rules for a server's first start.
 func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, error) {
 	switch {
-	case r.walDir != "":
-		return restore.Plan{}, failure.New(failure.Config, "flag --wal-dir is an etcd flag that Holdfast does not support yet")
 	case (r.bump > 0) != r.markCompacted:
 		return restore.Plan{}, failure.New(failure.Config, "--mark-compacted is required with --bump-revision, and not allowed without")
 	case r.bump > math.MaxInt64:
@@ -104,7 +102,7 @@ func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, err
 		return restore.Plan{}, err
 	}
 	return restore.Plan{
-		Snapshot: file, Dir: flags.Dir.Path, SkipHash: r.skipHash, Members: m.Initial, Self: self.ID,
+		Snapshot: file, Dir: flags.Dir.Path, LogDir: r.walDir, SkipHash: r.skipHash, Members: m.Initial, Self: self.ID,
 		BumpRevision: r.bump, MapBytes: int(r.mapBytes),
 	}, nil
 }

@@ -7,6 +7,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,6 +25,8 @@ import (
 // Dir is the location of a data directory, which need not exist.
 type Dir struct {
 	Path string
+	// WALDir is --wal-dir, the directory of the Raft log; "" keeps the log under Path.
+	WALDir string
 	// EtcdDefault is the directory that etcd would use with the same flags, or "" if --data-dir is set.
 	EtcdDefault string
 	// LogFS is the file system of the Raft log; nil means the operating system's.
@@ -31,9 +34,6 @@ type Dir struct {
 	// SegmentBytes is the size of the log's segments; 0 means the log's default.
 	SegmentBytes int64
 }
-
-// LogDir returns the directory of the Raft log.
-func (d Dir) LogDir() string { return filepath.Join(d.Path, "member", "log") }
 
 // SnapDir returns the directory of the database and of received snapshots.
 func (d Dir) SnapDir() string { return filepath.Join(d.Path, "member", "snap") }
@@ -43,8 +43,6 @@ func (d Dir) DatabasePath() string { return filepath.Join(d.SnapDir(), "db") }
 
 // ForcedPath returns the path of the file that exists if the last start had --force-new-cluster.
 func (d Dir) ForcedPath() string { return filepath.Join(d.Path, "member", "forced") }
-
-func (d Dir) etcdWALDir() string { return filepath.Join(d.Path, "member", "wal") }
 
 func (d Dir) logFS() vfs.FS {
 	if d.LogFS != nil {
@@ -73,7 +71,10 @@ func (d Dir) Check(name string) error {
 	}
 	// An unreadable log must not be mistaken for a missing one.
 	if _, err := d.logFS().List(d.LogDir()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return failure.Wrap(failure.Config, "the raft log in "+d.Path+remedy, err)
+		return failure.Wrap(failure.Config, "the raft log in "+cmp.Or(d.WALDir, d.Path)+remedy, err)
+	}
+	if err := d.checkWALDir(); err != nil {
+		return err
 	}
 	if err := restore.CheckNotInterrupted(d.Path); err != nil || d.HasLog() {
 		return err
@@ -86,8 +87,8 @@ func (d Dir) Check(name string) error {
 func (d Dir) Create(m Member) error {
 	switch _, err := os.Stat(d.DatabasePath()); {
 	case err == nil:
-		return failure.New(failure.Storage, d.Path+
-			" holds a database but no raft log: put member/log back, or remove this member and add it again with an empty --data-dir")
+		return failure.New(failure.Storage, d.Path+" holds a database but no raft log in "+d.LogDir()+
+			": put the log back, set --wal-dir to where it is, or remove this member and add it again with an empty --data-dir")
 	case !errors.Is(err, fs.ErrNotExist):
 		return failure.Wrap(failure.Config, "the database in "+d.Path+" cannot be read: fix its permissions", err)
 	}
@@ -117,7 +118,12 @@ const rebuildHint = "choices: remove this member from the cluster, empty its dat
 // openError describes why a part of the directory cannot be opened, with the remedy.
 func (d Dir) openError(part string, err error) error {
 	var damage *wal.DamageError
+	separate := part == "raft log" && d.WALDir != ""
 	switch {
+	case separate && errors.Is(err, vfs.ErrLocked):
+		return refuse("--wal-dir %s is in use by another process: stop that process or choose another directory", d.WALDir)
+	case separate && !errors.As(err, &damage):
+		return failure.Wrap(failure.Config, "the raft log in --wal-dir "+d.WALDir+" cannot be opened", err)
 	case errors.Is(err, vfs.ErrLocked), errors.Is(err, store.ErrInUse):
 		return refuse("data directory %s is in use by another process: stop that process or choose another --data-dir", d.Path)
 	case errors.Is(err, fs.ErrPermission):
@@ -134,8 +140,12 @@ func (d Dir) openError(part string, err error) error {
 
 // RemovedError returns the error with which the directory's member exits after its removal.
 func (d Dir) RemovedError(id uint64) error {
+	paths := d.Path
+	if d.WALDir != "" {
+		paths += " and its --wal-dir " + d.WALDir
+	}
 	return failure.New(failure.Removed, fmt.Sprintf(
-		"member %x was removed from the cluster: remove its data directory %s, and add it again under a new ID if it should rejoin", id, d.Path))
+		"member %x was removed from the cluster: remove its data directory %s, and add it again under a new ID if it should rejoin", id, paths))
 }
 
 func refuse(format string, args ...any) error {

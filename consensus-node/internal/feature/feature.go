@@ -28,7 +28,7 @@ type Level uint32
 const (
 	// Base is the level of the first release. It has no authentication.
 	Base Level = 1
-	// Auth adds users, roles and tokens, and commands that name their user.
+	// Auth adds users, roles and tokens, commands that name their user, and more than one learner.
 	Auth Level = 2
 	// Supported is the highest level that this program understands.
 	Supported = Auth

@@ -14,12 +14,23 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// LearnersMax is the maximum number of learners in a cluster, etcd's default. It is not
-// configurable because apply must produce the same result on every node.
+// LearnersMax is the maximum number of learners, unless a change carries a higher limit. Apply never
+// reads a member's own setting, because it must produce the same result on every member.
 const LearnersMax = 1
 
-// ContextVersion is the version of the context that ConfChange writes.
-const ContextVersion = 1
+// The versions of a change's context, which are also its feature levels. A release that does not know
+// the limit on learners stops at a change that carries one, instead of rejecting it and diverging.
+const (
+	ContextVersion  = 1
+	LearnersVersion = 2
+)
+
+func contextVersion(mc *journalv1.MemberContext) uint32 {
+	if mc.GetLearnersMax() != 0 {
+		return LearnersVersion
+	}
+	return ContextVersion
+}
 
 // ErrConfChange is returned, wrapped, for a configuration change that this build would never
 // propose. The log is corrupt or was written by a newer version.
@@ -59,7 +70,7 @@ func (k Kind) String() string {
 // promote flag. The caller sets the proposal ID, the member ID and, for Add and Update, the URLs.
 func ConfChange(kind Kind, mc *journalv1.MemberContext) (*raftpb.ConfChangeV2, error) {
 	mc = proto.CloneOf(mc)
-	mc.Version, mc.Promote = ContextVersion, kind == Promote
+	mc.Version, mc.Promote = contextVersion(mc), kind == Promote
 	var typ raftpb.ConfChangeType
 	switch {
 	case kind == Add && mc.Learner:
@@ -100,7 +111,7 @@ func Parse(cc *raftpb.ConfChangeV2) (Kind, *journalv1.MemberContext, error) {
 		return 0, nil, fmt.Errorf("%w: %w", ErrConfChange, err)
 	}
 	change := cc.GetChanges()[0]
-	if mc.GetVersion() != ContextVersion || mc.GetMemberId() != change.GetNodeId() {
+	if mc.GetVersion() != contextVersion(mc) || mc.GetMemberId() != change.GetNodeId() {
 		return 0, nil, fmt.Errorf("%w: context has version %d and member %x, but the change is for member %x",
 			ErrConfChange, mc.GetVersion(), mc.GetMemberId(), change.GetNodeId())
 	}
@@ -180,8 +191,7 @@ func (l *List) add(mc *journalv1.MemberContext, exists bool) (*List, Member, err
 	case l.urlTaken(mc.GetPeerUrls(), 0):
 		return nil, Member{}, rpctypes.ErrGRPCPeerURLExist
 	}
-	voters, _ := l.Voters()
-	if mc.GetLearner() && len(l.members)-voters >= LearnersMax {
+	if mc.GetLearner() && l.Learners() >= max(mc.GetLearnersMax(), LearnersMax) {
 		return nil, Member{}, rpctypes.ErrGRPCTooManyLearners
 	}
 	m := Member{
@@ -189,6 +199,12 @@ func (l *List) add(mc *journalv1.MemberContext, exists bool) (*List, Member, err
 		PeerURLs: mc.GetPeerUrls(), ClientURLs: mc.GetClientUrls(),
 	}
 	return l.with(m), m, nil
+}
+
+// Learners returns the number of learners.
+func (l *List) Learners() uint32 {
+	voters, _ := l.Voters()
+	return uint32(len(l.members) - voters)
 }
 
 // urlTaken reports whether a member other than except has one of the peer URLs.

@@ -146,14 +146,21 @@ func (l Levels) InUse() feature.Level {
 }
 
 // Usable returns the highest level that may be proposed.
-func (l Levels) Usable() feature.Level {
+func (l Levels) Usable() feature.Level { return l.usable(true) }
+
+// OfStarted is Usable without the members that have never started, and so cannot have reported a level.
+func (l Levels) OfStarted() feature.Level { return l.usable(false) }
+
+func (l Levels) usable(countUnstarted bool) feature.Level {
 	state := l.Views.State()
 	if state == nil {
 		return 0
 	}
 	var supported []feature.Level
 	for _, m := range state.Members.Members() {
-		supported = append(supported, l.Transport.FeatureLevel(m.ID))
+		if countUnstarted || m.Started() {
+			supported = append(supported, l.Transport.FeatureLevel(m.ID))
+		}
 	}
 	return feature.Usable(state.Level, supported)
 }

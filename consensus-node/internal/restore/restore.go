@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ import (
 type Plan struct {
 	// Snapshot is the snapshot file. Dir is the data directory, which must be missing or empty.
 	Snapshot, Dir string
+	// LogDir, if set, receives the Raft log instead of Dir. It must be missing or empty too.
+	LogDir string
 	// SkipHash skips the hash check and accepts a file without a hash.
 	SkipHash bool
 	// Members are the members of the new cluster, sorted by ID. Self is the ID of the member that
@@ -66,7 +69,7 @@ func Run(ctx context.Context, p Plan) (Result, error) {
 	if err := checkPlan(p); err != nil {
 		return Result{}, err
 	}
-	if err := checkDir(p.Dir); err != nil {
+	if err := cmp.Or(checkDir(p.Dir), checkLogDir(p.LogDir)); err != nil {
 		return Result{}, err
 	}
 	if err := checkHash(p.Snapshot, p.SkipHash); err != nil {
@@ -172,7 +175,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 		return Result{}, err
 	}
 	clusterID := member.ClusterID(p.Members)
-	if err := createLog(p, filepath.Join(half, "log"), clusterID, c); err != nil {
+	if err := createLog(p, p.logDir(half), clusterID, c); err != nil {
 		return Result{}, written(p, err)
 	}
 	return Result{

@@ -4,7 +4,8 @@
 //
 // A member is low on space when less than the reserve is free: an eighth of the volume, between
 // 10 and 64 MiB. The reserve is for writes that are already under way, and for the deletions, compactions
-// and defragmentation that free space again.
+// and defragmentation that free space again. A Raft log on a volume of its own needs half of that
+// volume's reserve.
 package space
 
 import (
@@ -53,11 +54,13 @@ type Database interface {
 	Path() string
 }
 
-// Config holds a Monitor's inputs. All are required and must be safe for concurrent use.
+// Config holds a Monitor's inputs, which must be safe for concurrent use. Only LogVolume is optional.
 type Config struct {
 	// Volume returns the size and free space of the volume.
 	Volume   func() (vfs.Usage, error)
 	Database Database
+	// LogVolume measures the volume of a Raft log that is outside the data directory.
+	LogVolume func() (vfs.Usage, error)
 	// LogPreallocated returns how many bytes the Raft log can take without allocating.
 	LogPreallocated func() int64
 }
@@ -70,6 +73,8 @@ type State struct {
 	FreeBytes, ReserveBytes int64
 	// HeadroomBytes is how many bytes of entries the log can safely take.
 	HeadroomBytes int64
+	// ofLog means that FreeBytes and ReserveBytes describe the log's volume, which is low.
+	ofLog bool
 }
 
 // Err returns an error that wraps ErrLow and names the remedy, or nil if space is not low.
@@ -77,8 +82,12 @@ func (s State) Err() error {
 	if !s.Low {
 		return nil
 	}
-	return fmt.Errorf("%w: the data directory's volume has %d bytes free and needs %d; the member recovers by itself when space is freed",
-		ErrLow, s.FreeBytes, s.ReserveBytes+s.ReserveBytes/recoveryShare)
+	volume := "the data directory's volume"
+	if s.ofLog {
+		volume = "the volume of --wal-dir"
+	}
+	return fmt.Errorf("%w: %s has %d bytes free and needs %d; the member recovers by itself when space is freed",
+		ErrLow, volume, s.FreeBytes, s.ReserveBytes+s.ReserveBytes/recoveryShare)
 }
 
 // Monitor tracks one volume. Its methods are safe for concurrent use.
@@ -147,6 +156,9 @@ func (m *Monitor) Admits(cost int64, backlogBytes func() int) bool {
 	if backlog == 0 {
 		return true
 	}
+	if log, ok := m.logVolume(); ok && backlog+cost > log.FreeBytes-Reserve(log)/floorShare {
+		return false
+	}
 	volume, err := m.cfg.Volume()
 	return err != nil || 2*(backlog+cost) <= volume.FreeBytes-m.cfg.Database.Pending()-Reserve(volume)/floorShare
 }
@@ -176,6 +188,34 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	if m.state.Low {
 		needed += reserve / recoveryShare
 	}
-	m.state = State{Low: unclaimed < needed-credit || db.DiskFull(), FreeBytes: volume.FreeBytes, ReserveBytes: reserve}
-	return m.state, unclaimed, nil
+	state := State{Low: unclaimed < needed-credit || db.DiskFull(), FreeBytes: volume.FreeBytes, ReserveBytes: reserve}
+	if log, ok := m.logVolume(); ok {
+		state, unclaimed = m.withLog(state, log), min(unclaimed, log.FreeBytes)
+	}
+	m.state = state
+	return state, unclaimed, nil
+}
+
+// logVolume measures the log's own volume. ok is false if it has none or the measurement fails.
+func (m *Monitor) logVolume() (_ vfs.Usage, ok bool) {
+	if m.cfg.LogVolume == nil {
+		return vfs.Usage{}, false
+	}
+	log, err := m.cfg.LogVolume()
+	return log, err == nil
+}
+
+// withLog adds the log's own volume to the state of the data directory's. The caller holds mu.
+func (m *Monitor) withLog(state State, log vfs.Usage) State {
+	reserve := Reserve(log) / 2
+	m.untilDue.Store(min(state.ReserveBytes, reserve) / checkShare)
+	m.scarce.Store(min(state.FreeBytes, log.FreeBytes) < ampleBytes)
+	needed := reserve
+	if m.state.Low {
+		needed += reserve / recoveryShare
+	}
+	if state.Low || log.FreeBytes >= needed {
+		return state
+	}
+	return State{Low: true, FreeBytes: log.FreeBytes, ReserveBytes: reserve, ofLog: true}
 }

@@ -139,3 +139,23 @@ func TestALowMemberTakesASnapshotThatFits(t *testing.T) {
 	_, err = m.ClaimSnapshot(2 * mib)
 	require.NoError(t, err)
 }
+
+func TestLogOnItsOwnVolume(t *testing.T) {
+	disk, log := fake{volume: usage(tib, tib)}, usage(tib, tib)
+	m := disk.monitor()
+	m.cfg.LogVolume = func() (vfs.Usage, error) { return log, nil }
+	require.False(t, check(t, m).Low)
+
+	log.FreeBytes = 31 * mib
+	state := check(t, m)
+	require.ErrorContains(t, state.Err(), "the volume of --wal-dir has 32505856 bytes free")
+	require.Less(t, state.HeadroomBytes, log.FreeBytes)
+	require.False(t, m.Admits(10*mib, func() int { return 10 * mib }))
+
+	log.FreeBytes = 33 * mib
+	require.True(t, check(t, m).Low, "recovery needs a margin")
+	log.FreeBytes = 41 * mib
+	require.False(t, check(t, m).Low)
+	disk.volume.FreeBytes = mib
+	require.ErrorContains(t, check(t, m).Err(), "the data directory's volume")
+}

@@ -247,6 +247,7 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 		},
 		Timeout: opts.LockTimeout,
 		NoSync:  opts.NoSync,
+		Mlock:   opts.Mlock,
 		// The freelist is rebuilt at Open instead of written with each commit.
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,

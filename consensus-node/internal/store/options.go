@@ -37,6 +37,8 @@ type Options struct {
 	LockTimeout time.Duration
 	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool
+	// Mlock locks the file's pages in memory.
+	Mlock bool
 
 	// CheckRows, if set, is run by DBSnapshot.Verify and Defragment.
 	CheckRows RowCheck

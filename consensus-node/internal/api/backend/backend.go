@@ -35,6 +35,8 @@ type Limits struct {
 	RequestTimeout time.Duration
 	// StrictReconfig rejects member changes that would put the quorum at risk.
 	StrictReconfig bool
+	// LearnersMax limits the learners in the cluster when this member, as the leader, adds one.
+	LearnersMax uint32
 	// HealthInterval is how long a member must have been connected to count in the StrictReconfig check.
 	HealthInterval time.Duration
 	// CatchUpTimeout is how long a request about this member waits for acknowledged writes.

@@ -34,6 +34,26 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 	if change.context.GetMemberId() == 0 { // Raft gives ID 0 a special meaning
 		return rpctypes.ErrGRPCMemberNotFound
 	}
+	if change.kind == member.Add && change.context.GetLearner() {
+		return m.limitLearners(list, change)
+	}
+	return nil
+}
+
+// limitLearners writes this member's limit into a change that adds a learner beyond the first. Apply
+// rejects a second learner without it.
+func (m *Manager) limitLearners(list *member.List, change *Change) error {
+	learners, limit := list.Learners(), m.backend.Limits.LearnersMax
+	switch {
+	case learners >= limit:
+		return rpctypes.ErrGRPCTooManyLearners
+	case learners < member.LearnersMax:
+		return nil
+	case m.level() < member.LearnersVersion:
+		m.backend.Logger.Warn("--max-learners has no effect until every member runs a release that supports it and has connected")
+		return rpctypes.ErrGRPCTooManyLearners
+	}
+	change.context.LearnersMax = limit
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
@@ -23,13 +24,15 @@ import (
 type Manager struct {
 	backend     *backend.Backend
 	activeSince func(id uint64) time.Time
+	level       func() feature.Level
 	changing    chan struct{} // holds a token while a change is in progress
 }
 
 // New returns a Manager. activeSince returns the time since which a member has been connected to this
-// one without interruption, or zero if it is not connected.
-func New(b *backend.Backend, activeSince func(id uint64) time.Time) *Manager {
-	return &Manager{backend: b, activeSince: activeSince, changing: make(chan struct{}, 1)}
+// one without interruption, or zero if it is not connected. level returns the feature level that all
+// started members support.
+func New(b *backend.Backend, activeSince func(id uint64) time.Time, level func() feature.Level) *Manager {
+	return &Manager{backend: b, activeSince: activeSince, level: level, changing: make(chan struct{}, 1)}
 }
 
 // ChangeMembers makes a change and returns the answer to the call. A follower redirects the call: only

@@ -823,13 +823,15 @@ type MemberContext struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// Proposal id, as in Command.
-	Id            uint64   `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	MemberId      uint64   `protobuf:"varint,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	Name          string   `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	PeerUrls      []string `protobuf:"bytes,5,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
-	ClientUrls    []string `protobuf:"bytes,6,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
-	Learner       bool     `protobuf:"varint,7,opt,name=learner,proto3" json:"learner,omitempty"`
-	Promote       bool     `protobuf:"varint,8,opt,name=promote,proto3" json:"promote,omitempty"`
+	Id         uint64   `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	MemberId   uint64   `protobuf:"varint,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	Name       string   `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	PeerUrls   []string `protobuf:"bytes,5,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	ClientUrls []string `protobuf:"bytes,6,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
+	Learner    bool     `protobuf:"varint,7,opt,name=learner,proto3" json:"learner,omitempty"`
+	Promote    bool     `protobuf:"varint,8,opt,name=promote,proto3" json:"promote,omitempty"`
+	// The proposer's limit on learners, if the change needs more than one. Requires version 2.
+	LearnersMax   uint32 `protobuf:"varint,9,opt,name=learners_max,json=learnersMax,proto3" json:"learners_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -920,6 +922,13 @@ func (x *MemberContext) GetPromote() bool {
 	return false
 }
 
+func (x *MemberContext) GetLearnersMax() uint32 {
+	if x != nil {
+		return x.LearnersMax
+	}
+	return 0
+}
+
 var File_holdfast_journal_v1_journal_proto protoreflect.FileDescriptor
 
 const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
@@ -985,7 +994,7 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
 	"\vclient_urls\x18\x03 \x03(\tR\n" +
-	"clientUrls\"\xdc\x01\n" +
+	"clientUrls\"\xff\x01\n" +
 	"\rMemberContext\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
@@ -995,7 +1004,8 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\vclient_urls\x18\x06 \x03(\tR\n" +
 	"clientUrls\x12\x18\n" +
 	"\alearner\x18\a \x01(\bR\alearner\x12\x18\n" +
-	"\apromote\x18\b \x01(\bR\apromoteBDZBgithub.com/holdfastdb/holdfast/proto/holdfast/journal/v1;journalv1b\x06proto3"
+	"\apromote\x18\b \x01(\bR\apromote\x12!\n" +
+	"\flearners_max\x18\t \x01(\rR\vlearnersMaxBDZBgithub.com/holdfastdb/holdfast/proto/holdfast/journal/v1;journalv1b\x06proto3"
 
 var (
 	file_holdfast_journal_v1_journal_proto_rawDescOnce sync.Once

@@ -812,6 +812,11 @@ func (m *MemberContext) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LearnersMax != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LearnersMax))
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.Promote {
 		i--
 		if m.Promote {
@@ -1286,6 +1291,9 @@ func (m *MemberContext) SizeVT() (n int) {
 	}
 	if m.Promote {
 		n += 2
+	}
+	if m.LearnersMax != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LearnersMax))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3244,6 +3252,25 @@ func (m *MemberContext) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Promote = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LearnersMax", wireType)
+			}
+			m.LearnersMax = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LearnersMax |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5240,6 +5267,25 @@ func (m *MemberContext) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Promote = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LearnersMax", wireType)
+			}
+			m.LearnersMax = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LearnersMax |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

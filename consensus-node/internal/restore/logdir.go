@@ -1,0 +1,38 @@
+package restore
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// checkLogDir rejects a Plan.LogDir that holds more than a freshly formatted volume does.
+func checkLogDir(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return failure.Wrap(failure.Config, "--wal-dir "+dir+" cannot be read", err)
+	}
+	for _, entry := range entries {
+		if !slices.Contains(volumeEntries, entry.Name()) {
+			return refuse("--wal-dir %s is not empty (it contains %q): choose another one, or move its contents elsewhere", dir, entry.Name())
+		}
+	}
+	return nil
+}
+
+// logDir returns where to create the log while the member directory has the temporary name half.
+func (p Plan) logDir(half string) string {
+	if p.LogDir == "" {
+		return filepath.Join(half, "log")
+	}
+	member, errMember := filepath.Abs(filepath.Join(p.Dir, "member"))
+	log, errLog := filepath.Abs(p.LogDir)
+	if inside, err := filepath.Rel(member, log); errors.Join(errMember, errLog, err) == nil && filepath.IsLocal(inside) {
+		return filepath.Join(half, inside)
+	}
+	return p.LogDir
+}
