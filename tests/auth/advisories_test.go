@@ -7,6 +7,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 // GHSA-vjg6-93fv-qv64.
@@ -81,4 +83,20 @@ func oneKeyGrantsNoOpenRange(t *testing.T, s *system) {
 	try(c.Range(bounded(t), &pb.RangeRequest{Key: []byte("/single"), RangeEnd: []byte{0}})).fails(t, rpctypes.ErrGRPCPermissionDenied)
 	require.NoError(t, w.stream.Send(createWatch("/single", nil)))
 	require.False(t, w.next(t).GetCanceled())
+}
+
+// The database is larger than all buffers between the node and the client.
+func TestEnablingEndsAnAnonymousSnapshot(t *testing.T) {
+	s := start(t, framework.Standalone, framework.Options{})
+	for i := range 32 {
+		try(s.first.Put(bounded(t), &pb.PutRequest{Key: []byte{byte(i)}, Value: make([]byte, 1<<20)})).ok(t)
+	}
+	stream := try(s.first.Snapshot(bounded(t), &pb.SnapshotRequest{})).ok(t)
+	_, err := stream.Recv()
+	require.NoError(t, err)
+	s.enable(t)
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	require.ErrorIs(t, err, rpctypes.ErrGRPCUserEmpty)
 }

@@ -37,9 +37,6 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	if err != nil {
 		return err
 	}
-	if err := d.stillPermitted(view, call); err != nil {
-		return err
-	}
 	if request.GetSortTarget() != pb.RangeRequest_KEY {
 		return d.sendSorted(view, request, send)
 	}
@@ -61,19 +58,7 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 		if view, err = d.backend.Node.Current(); err != nil {
 			return err
 		}
-		if err := d.stillPermitted(view, call); err != nil {
-			return err
-		}
 	}
-}
-
-// stillPermitted repeats the permission check on a later view, and releases the view if it fails.
-func (d *Dispatcher) stillPermitted(view *node.View, call *consensusv1.Call) error {
-	_, err := d.checker.Check(view.View, call)
-	if err != nil {
-		view.Release()
-	}
-	return err
 }
 
 // sendSorted streams a range that is not in key order, and releases the view. Pages cannot resume

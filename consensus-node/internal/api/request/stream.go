@@ -37,10 +37,21 @@ func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, se
 	}
 	if err == nil {
 		if stream := d.handler(call.GetMethod()).stream; stream != nil {
-			err = stream(ctx, call, send)
+			err = stream(ctx, call, d.whilePermitted(call, send))
 		} else {
 			err = status.Errorf(codes.Unimplemented, "%s is no call with a streamed answer", call.GetMethod())
 		}
 	}
 	return d.backend.MapError(ctx, call.GetMethod().String(), err)
+}
+
+// whilePermitted repeats the permission check before each message. The state that it checks is at least as
+// new as the message's data, which the state that admitted the call may not be.
+func (d *Dispatcher) whilePermitted(call *consensusv1.Call, send backend.SendFunc) backend.SendFunc {
+	return func(message proto.Message, revision int64) error {
+		if _, err := d.checker.Check(d.backend.Node.State(), call); err != nil {
+			return err
+		}
+		return send(message, revision)
+	}
 }
