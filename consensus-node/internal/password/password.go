@@ -24,11 +24,11 @@ const (
 	verifiedMax = 1 << 14
 )
 
-// Hasher runs bcrypt on at most half of the CPUs. It is safe for concurrent use.
+// Hasher verifies passwords on at most half of the CPUs. It hashes new ones in a separate queue, one at a
+// time, so that a flood of logins cannot block a password change. It is safe for concurrent use.
 type Hasher struct {
-	cost    int
-	running chan struct{} // holds a token for each bcrypt in progress
-	waiting atomic.Int64
+	cost            int
+	logins, changes queue
 
 	// verified maps a bcrypt hash to an HMAC of the password that matched it. etcd's Go client logs in for
 	// every new stream. The key exists only in this process's memory.
@@ -46,18 +46,19 @@ func New(cost uint) *Hasher {
 		cost = uint(bcrypt.DefaultCost)
 	}
 	return &Hasher{
-		cost: int(cost), running: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		key: []byte(rand.Text()), verified: map[string][]byte{},
+		cost: int(cost), key: []byte(rand.Text()), verified: map[string][]byte{},
+		logins:  queue{running: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))},
+		changes: queue{running: make(chan struct{}, 1)},
 	}
 }
 
 // Hash returns the bcrypt hash of a password. It fails for one of more than 72 bytes, when ctx ends, and
 // with ErrGRPCRequestTooManyRequests.
 func (h *Hasher) Hash(ctx context.Context, password string) ([]byte, error) {
-	if err := h.acquire(ctx); err != nil {
+	if err := h.changes.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer h.release()
+	defer h.changes.release()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), h.cost)
 	if err != nil {
 		return nil, status.Error(codes.Unknown, err.Error()) // etcd's code
@@ -75,10 +76,10 @@ func (h *Hasher) Verify(ctx context.Context, hash []byte, password string) error
 	if h.known(hash, sum) {
 		return nil
 	}
-	if err := h.acquire(ctx); err != nil {
+	if err := h.logins.acquire(ctx); err != nil {
 		return err
 	}
-	defer h.release()
+	defer h.logins.release()
 	if h.known(hash, sum) { // verified by a call that was ahead in the queue
 		return nil
 	}
@@ -94,23 +95,35 @@ func (h *Hasher) Verify(ctx context.Context, hash []byte, password string) error
 	return nil
 }
 
+// known reports whether sum belongs to the remembered password. A wrong guess makes it forget that password:
+// otherwise a caller who keeps the queue full could test guesses without paying for bcrypt.
 func (h *Hasher) known(hash, sum []byte) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return hmac.Equal(h.verified[string(hash)], sum)
+	if hmac.Equal(h.verified[string(hash)], sum) {
+		return true
+	}
+	delete(h.verified, string(hash))
+	return false
 }
 
-func (h *Hasher) acquire(ctx context.Context) error {
-	defer h.waiting.Add(-1)
-	if h.waiting.Add(1) > waitingMax {
+// queue limits the bcrypt calls that run and that wait.
+type queue struct {
+	running chan struct{} // holds a token for each call in progress
+	waiting atomic.Int64
+}
+
+func (q *queue) acquire(ctx context.Context) error {
+	defer q.waiting.Add(-1)
+	if q.waiting.Add(1) > waitingMax {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	select {
-	case h.running <- struct{}{}:
+	case q.running <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (h *Hasher) release() { <-h.running }
+func (q *queue) release() { <-q.running }

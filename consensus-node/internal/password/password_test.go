@@ -34,18 +34,21 @@ func TestOnlyFewRunAndFewWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := New(4)
 		require.NoError(t, h.Verify(t.Context(), hash, "secret"))
-		for range cap(h.running) {
-			require.NoError(t, h.acquire(t.Context()))
+		for range cap(h.logins.running) {
+			require.NoError(t, h.logins.acquire(t.Context()))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		results := make(chan error, waitingMax)
 		for range waitingMax {
-			go func() { results <- h.Verify(ctx, hash, "wrong") }()
+			go func() { results <- h.Verify(ctx, nil, "wrong") }()
 		}
 		synctest.Wait()
 		require.Empty(t, results)
-		require.Equal(t, rpctypes.ErrGRPCRequestTooManyRequests, h.Verify(ctx, hash, "wrong"))
 		require.NoError(t, h.Verify(ctx, hash, "secret"), "a remembered password does not queue")
+		require.Equal(t, rpctypes.ErrGRPCRequestTooManyRequests, h.Verify(ctx, hash, "wrong"))
+		require.Equal(t, rpctypes.ErrGRPCRequestTooManyRequests, h.Verify(ctx, hash, "secret"), "a second guess cannot bypass bcrypt")
+		_, err := h.Hash(ctx, "new")
+		require.NoError(t, err, "logins do not block a password change")
 		cancel()
 		for range waitingMax {
 			require.ErrorIs(t, <-results, context.Canceled)
