@@ -1,7 +1,10 @@
 package authorize
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
@@ -95,7 +99,7 @@ func TestASimpleTokenLastsWhileItIsUsed(t *testing.T) {
 				request := &journalv1.ExtendTokens{}
 				err := request.UnmarshalVT(call.GetRequest())
 				table.Extend(request, &dbformat.Batch{})
-				state.Store(change(t, table))
+				state.Store(&apply.View{Auth: table.View()})
 				entries.Add(1)
 				return nil, err
 			})
@@ -121,5 +125,31 @@ func TestASimpleTokenLastsWhileItIsUsed(t *testing.T) {
 		state.Store(change(t, table, &pb.InternalRaftRequest{AuthUserChangePassword: &pb.AuthUserChangePasswordRequest{Name: auth.Root}}))
 		_, err = use(0)
 		require.Equal(t, rpctypes.ErrGRPCInvalidAuthToken, err)
+	})
+}
+
+func TestAnOutdatedJWTGetsNoSession(t *testing.T) {
+	_, state := enabled(t)
+	id := Identity{state: state.Auth, caller: state.Auth.Caller(auth.Root), byToken: true}
+	id.caller.Outdated = true
+	checked := &consensusv1.Credentials{Token: []byte("outdated")}
+	require.Same(t, checked, id.Lasting(checked))
+}
+
+func TestRefusedLoginsDoNotFloodTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, state := enabled(t)
+		var log bytes.Buffer
+		s := &Service{Backend: &backend.Backend{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+		refuse := func() {
+			require.Equal(t, rpctypes.ErrGRPCAuthFailed, s.verify(t.Context(), state.Auth, &pb.AuthenticateRequest{Name: "nobody"}))
+		}
+		for range 1000 {
+			refuse()
+		}
+		require.Equal(t, 100, strings.Count(log.String(), "login refused"))
+		time.Sleep(time.Second)
+		refuse()
+		require.Contains(t, log.String(), "skipped_before=900")
 	})
 }

@@ -33,9 +33,10 @@ func (id Identity) Sign(command *journalv1.Command) {
 }
 
 // Lasting returns the credentials to use for the rest of a stream, given those of the call that was
-// checked. A token is replaced with a session, which does not expire.
+// checked. A token is replaced with a session, which does not expire. An outdated JWT stays, because
+// a session would restore its access to keys.
 func (id Identity) Lasting(checked *consensusv1.Credentials) *consensusv1.Credentials {
-	if !id.byToken {
+	if !id.byToken || id.caller.Outdated {
 		return checked
 	}
 	since, _ := id.state.Since(id.caller.Name)

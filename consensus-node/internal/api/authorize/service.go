@@ -35,6 +35,8 @@ type Service struct {
 	Passwords *password.Hasher
 	// UnsafeProxies returns the names of the connected proxies that do not enforce auth.
 	UnsafeProxies func() []string
+
+	refusals refusalLog
 }
 
 // Login serves Authenticate.
@@ -80,12 +82,12 @@ func (s *Service) Login(ctx context.Context, call *consensusv1.Call, request *pb
 // verify checks the password, and logs the cause of a refusal, which the client is not told.
 func (s *Service) verify(ctx context.Context, state *auth.View, request *pb.AuthenticateRequest) error {
 	refuse := func(cause string, err error) error {
-		s.Backend.Logger.Warn("login refused", "user", request.GetName(), "cause", cause)
+		s.refusals.write(s.Backend.Logger, "user", request.GetName(), "cause", cause)
 		return err
 	}
 	user, err := state.User(request.GetName())
 	if err != nil { // the name is not logged: it may be a password in the wrong field
-		s.Backend.Logger.Warn("login refused", "cause", "the user does not exist")
+		s.refusals.write(s.Backend.Logger, "cause", "the user does not exist")
 		return rpctypes.ErrGRPCAuthFailed
 	}
 	hash, ok := user.PasswordHash()
