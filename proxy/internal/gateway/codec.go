@@ -43,7 +43,8 @@ func (c *codec) NewDecoder(body io.Reader) runtime.Decoder {
 		limited.left = c.bytesMax
 		err := decoder.Decode(request)
 		if streamed && err != nil {
-			return io.EOF // as in etcd, the stream goes on without further requests; grpc-gateway would log the error
+			go func() { _, _ = io.Copy(io.Discard, body) }() // only a reader notices that the client has gone
+			return io.EOF                                    // as in etcd, the stream goes on without further requests; grpc-gateway would log the error
 		}
 		return err
 	})

@@ -8,10 +8,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/gateway"
@@ -87,4 +90,42 @@ func FuzzBody(f *testing.F) {
 		}
 		require.Equal(t, want[failure.Code], response.Code, failure.Message)
 	})
+}
+
+// silent opens one stream that never responds, and sends its context.
+type silent struct {
+	accepting
+	opened chan context.Context
+}
+
+func (s silent) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	s.opened <- ctx
+	return silentStream{done: ctx.Done()}, nil
+}
+
+type silentStream struct {
+	grpc.ClientStream
+	done <-chan struct{}
+}
+
+func (silentStream) SendMsg(any) error            { return nil }
+func (silentStream) CloseSend() error             { return nil }
+func (silentStream) Header() (metadata.MD, error) { return nil, nil }
+func (s silentStream) RecvMsg(any) error          { <-s.done; return context.Canceled }
+
+func TestAStreamEndsWithItsWebSocketAfterAMalformedRequest(t *testing.T) {
+	backend := silent{opened: make(chan context.Context, 1)}
+	handler, err := gateway.New(t.Context(), gateway.Config{Conn: backend, RequestBytesMax: requestBytesMax}, http.NotFoundHandler())
+	require.NoError(t, err)
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	conn, response, err := websocket.DefaultDialer.Dial("ws://"+server.Listener.Addr().String()+"/v3/watch", nil)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	for _, frame := range []string{"{}", "malformed", "{}"} {
+		require.NoError(t, conn.WriteMessage(websocket.TextMessage, []byte(frame)))
+	}
+	call := <-backend.opened
+	require.NoError(t, conn.Close())
+	require.Eventually(t, func() bool { return call.Err() != nil }, 5*time.Second, time.Millisecond)
 }
