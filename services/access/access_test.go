@@ -94,3 +94,8 @@ func TestOnlyAVerifiedCertificateHasAName(t *testing.T) {
 	chain[0].Subject.CommonName = ""
 	require.NotNil(t, access.CommonName(verified))
 }
+
+// etcd refuses such a grant, but a restored snapshot could contain one.
+func TestAnEmptyKeyGrantsNothing(t *testing.T) {
+	require.Empty(t, access.Merge([]access.Range{{}}))
+}

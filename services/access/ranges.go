@@ -23,6 +23,9 @@ func Everything() Ranges { return Ranges{{End: open}} }
 // Merge returns the union of the ranges.
 func Merge(ranges []Range) (merged Ranges) {
 	for _, r := range slices.SortedFunc(slices.Values(ranges), func(a, b Range) int { return cmp.Compare(a.Key, b.Key) }) {
+		if r == (Range{}) {
+			continue // its end would be taken for an open one
+		}
 		r.End = cmp.Or(r.End, r.Key+"\x00")
 		last := len(merged) - 1
 		switch {
