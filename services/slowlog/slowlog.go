@@ -35,7 +35,7 @@ func New(logger *slog.Logger, message string, threshold time.Duration) *Log {
 	return &Log{logger: logger, message: message, threshold: threshold, limiter: rate.NewLimiter(linesPerSecond, burst)}
 }
 
-// Slow reports whether a request must be passed to Write.
+// Slow reports whether a duration exceeds the threshold. The caller then logs the request with Write.
 func (l *Log) Slow(took time.Duration) bool { return l != nil && took > l.threshold }
 
 // Write logs a request. name is its method for the reader, and method says how to decode it. The next line

@@ -23,11 +23,11 @@ const pinnedVariable = "HOLDFAST_BENCH_PINNED"
 // execOn implements execOnCommand. It returns only on error.
 func execOn(args []string) error {
 	if len(args) < 2 {
-		return errors.New("exec-on wants a processor and a program")
+		return errors.New("exec-on requires a CPU number and a program")
 	}
 	cpu, err := strconv.Atoi(args[0])
 	if err != nil {
-		return fmt.Errorf("processor: %w", err)
+		return fmt.Errorf("invalid CPU number: %w", err)
 	}
 	path, err := exec.LookPath(args[1])
 	if err != nil {

@@ -108,11 +108,11 @@ func (c *client) stream(path string, body io.Reader) (next func()) {
 	}
 }
 
-func field(t testing.TB, data []byte, name string) json.RawMessage {
-	t.Helper()
+func field(tb testing.TB, data []byte, name string) json.RawMessage {
+	tb.Helper()
 	var fields map[string]json.RawMessage
-	require.NoError(t, json.Unmarshal(data, &fields))
-	require.Contains(t, fields, name, "%s", data)
+	require.NoError(tb, json.Unmarshal(data, &fields))
+	require.Contains(tb, fields, name, "%s", data)
 	return fields[name]
 }
 

@@ -77,7 +77,7 @@ func describe(v *auth.View, tokens int) string {
 		since, _ := v.Since(name)
 		readable, _ := v.Caller(name).Readable()
 		password, _ := user.PasswordHash()
-		fmt.Fprintln(&out, name, since, user.Roles(), readable, password, v.Caller(name).Put(&pb.PutRequest{Key: []byte("b")}, nil))
+		fmt.Fprintln(&out, name, since, user.Roles(), readable, string(password), v.Caller(name).Put(&pb.PutRequest{Key: []byte("b")}, nil))
 	}
 	for n := range tokens {
 		user, expiresMs, _ := v.Token(hash(n))

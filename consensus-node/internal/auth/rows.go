@@ -23,6 +23,8 @@ const (
 )
 
 // Holdfast's buckets, which a restore does not copy.
+//
+//nolint:gosec // these are names, not credentials
 const (
 	// ownBucket holds sinceKey, which is View.since.
 	ownBucket = "holdfast_auth"

@@ -84,7 +84,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err != nil {
 		return err
 	}
-	n.attach(machine)
+	n.attach(machine) //nolint:contextcheck // its hooks outlive this call
 	n.machine, n.compacting = machine, compaction{}
 	if err := n.publish(); err != nil {
 		return err

@@ -21,8 +21,8 @@ const fillPercent = 0.9
 // slowCommit is the duration at which a commit is logged as slow.
 const slowCommit = time.Second
 
-// Limits on the initial capacity of a generation's records and rows. The capacity is estimated from
-// the previous generation to avoid reallocation.
+// The slices that collect one commit's records and rows start with the previous commit's sizes, within
+// these limits, to avoid reallocation.
 const (
 	recordsMin = 64
 	recordsMax = 16 << 10

@@ -158,7 +158,8 @@ func (h *History) Owner(id int64) (owner Identity, ok bool) {
 	return h.newest().owner(id)
 }
 
-// Mine reports whether this instance owns a lease in the newest view.
+// Mine reports whether this instance owns the lease, according to the latest list of
+// lease-service instances.
 func (h *History) Mine(id int64) bool {
 	owner, ok := h.Owner(id)
 	return ok && owner == h.self

@@ -57,7 +57,7 @@ func newGuarded(ctx context.Context, t *testing.T) *guarded {
 		}),
 	})
 	g.guard.rights.Store(&watch.Rights{Readable: access.Everything()})
-	go func() {
+	go func() { //nolint:contextcheck // the stream carries ctx
 		g.ended <- g.server.Serve(g.client, nil, func(revision int64) int64 { return revision }, func(changed func()) Guard {
 			g.guard.changed = changed
 			return &g.guard
