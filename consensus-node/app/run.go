@@ -37,7 +37,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 	}.Main(ctx, src, stdout, stderr)
 }
 
-// Commands returns the offline subcommands, snapshot and log, for the named program.
+// Commands returns the offline subcommands, snapshot, log and migrate, for the named program.
 func Commands(program string) []process.Command { return cli.Commands(program) }
 
 // Snapshot runs "snapshot restore" or "snapshot status" with etcdutl's arguments and flags. Like

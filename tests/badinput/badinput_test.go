@@ -192,7 +192,7 @@ func TestDataDirectory(t *testing.T) {
 		before := files(t, dir)
 		r := refuse(t, dir, "holdfast", nil, local("--data-dir", "data")...)
 		require.Contains(t, r.stderr, "etcd")
-		require.Contains(t, r.stderr, "snapshot restore")
+		require.Contains(t, r.stderr, "holdfast migrate data-dir --from data")
 		require.Equal(t, before, files(t, dir))
 	})
 	t.Run("is a file", func(t *testing.T) {

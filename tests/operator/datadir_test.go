@@ -43,14 +43,13 @@ func TestEtcdsDefaultDirectoryIsNotIgnored(t *testing.T) {
 	flags, client := member(t, "m1")
 	etcd := start(t, dir, nil, "etcd", flags...)
 	put(t, client, "k1")
-	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
 	etcd.kill()
 
 	for _, extra := range [][]string{nil, {"--data-dir", "m1.etcd"}} {
 		p := start(t, dir, nil, "holdfast", append(extra, flags...)...)
 		require.Equal(t, 1, p.exitCode(t))
 		require.Contains(t, p.output(), "m1.etcd")
-		require.Contains(t, p.output(), "holdfast snapshot restore FILE --data-dir m1.holdfast")
+		require.Contains(t, p.output(), "holdfast migrate data-dir --from m1.etcd --data-dir m1.holdfast")
 		require.NotContains(t, p.output(), "--skip-hash-check")
 	}
 	p := start(t, dir, nil, "holdfast", append(flags, "--data-dir", "m1.etcd/member")...)
@@ -59,10 +58,31 @@ func TestEtcdsDefaultDirectoryIsNotIgnored(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
 
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "m1.holdfast", "lost+found"), 0o700))
-	p = start(t, dir, nil, "holdfast", append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-4:]...)...)
+	p = start(t, dir, nil, "holdfast", "migrate", "data-dir", "--from", "m1.etcd", "--data-dir", "m1.holdfast")
 	require.Zero(t, p.exitCode(t), p.output())
 	start(t, dir, nil, "holdfast", flags...)
 	require.Equal(t, 1, countKeys(t, client))
+}
+
+// Without --data-dir, etcdutl and etcd both use NAME.etcd.
+func TestDefaultDirectoryRestoredByEtcdutl(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	flags, client := member(t, "m1")
+	p := start(t, dir, nil, "holdfast", append(flags, "--data-dir", "old")...)
+	put(t, client, "k1")
+	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
+	p.kill()
+	p = start(t, dir, nil, "etcdutl", append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-4:]...)...)
+	require.Zero(t, p.exitCode(t), p.output())
+	for _, key := range []string{"k2", "k3"} { // the first start converts the directory
+		p = start(t, dir, nil, "holdfast", flags...)
+		put(t, client, key)
+		p.kill()
+	}
+	start(t, dir, nil, "holdfast", flags...)
+	require.Equal(t, 3, countKeys(t, client))
+	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
 }
 
 func TestServerStartsOnAFreshVolume(t *testing.T) {

@@ -89,15 +89,13 @@ func TestRefused(t *testing.T) {
 func TestTheWayOutOfEtcd(t *testing.T) {
 	source := framework.Etcd(t, framework.Options{})
 	write(t, source, false)
-	file := save(t, source.Endpoints()[0])
 	source.Stop(t)
-	dir := filepath.Join(source.Data, "s1")
+	dir, place := filepath.Join(source.Data, "s1"), source.Data
 	r := run(t, t.TempDir(), "holdfast", "--data-dir", dir)
 	require.Equal(t, 1, r.code)
-	const hint = "\"holdfast snapshot restore FILE --data-dir default.holdfast\""
-	require.Contains(t, r.stderr, hint)
-	place := t.TempDir()
-	again := run(t, place, "holdfast", strings.Fields(strings.ReplaceAll(strings.Trim(hint, "\""), "FILE", file))[1:]...)
+	hint := "holdfast migrate data-dir --from " + dir + " --data-dir " + filepath.Join(place, "default.holdfast")
+	require.Contains(t, r.stderr, `"`+hint+`"`)
+	again := run(t, place, "holdfast", strings.Fields(hint)[1:]...)
 	require.Zero(t, again.code, again.stderr)
 	require.FileExists(t, filepath.Join(place, "default.holdfast", "member", "snap", "db"))
 

@@ -54,14 +54,14 @@ func (f *Flags) Finish(ctx context.Context) error {
 		return refuse("--name is empty: give this member a name")
 	}
 	if f.Dir.Path == "" {
-		f.Dir.Path, f.Dir.EtcdDefault = f.Name+".holdfast", f.Name+".etcd"
+		f.Dir = f.Dir.Default(f.Name)
 	}
 	if urls := f.PeerURLs.Strings(); f.Cluster == "" && len(urls) > 0 {
 		f.Cluster = f.Name + "=" + strings.Join(urls, ","+f.Name+"=")
 	}
 	cluster, err := config.ParseCluster(f.Cluster)
 	switch {
-	case err != nil || f.Dir.HasLog(): // on a restart the flag only says where others may be found
+	case err != nil || f.Dir.HasMember(): // on a restart the flag only says where others may be found
 		return err
 	case f.Existing:
 		return cluster.CheckExisting(f.Name)
@@ -114,10 +114,13 @@ type discovery struct {
 	log    *slog.Logger
 }
 
-// Discover reads the data directory and queries the other members; it writes nothing. Call it before
-// binding the peer address, so that members that start together refuse each other's queries instead
-// of waiting for each other.
+// Discover reads the data directory and queries the other members. It writes nothing, except to
+// convert a directory that etcdutl restored. Call it before binding the peer address, so that
+// members that start together refuse each other's queries instead of waiting for each other.
 func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.Logger) (Result, error) {
+	if err := flags.Dir.ConvertRestored(ctx, log); err != nil {
+		return Result{}, err
+	}
 	if err := flags.Dir.Check(flags.Name); err != nil {
 		return Result{}, err
 	}

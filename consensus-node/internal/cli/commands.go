@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/etcddir"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -34,8 +35,16 @@ func Commands(program string) []process.Command {
 			return runDump(program+" log dump", src, stdout)
 		},
 	}
+	dataDir := process.Command{
+		Use: "data-dir", Summary: "Convert the data directory of a stopped etcd member into a new directory.",
+		Flags: func(f *pflag.FlagSet) { declareMigration(f, new(etcddir.Migration)) },
+		Run: func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+			return migrateDataDir(ctx, program+" migrate data-dir", src, stdout, stderr)
+		},
+	}
 	return []process.Command{
 		{Use: "snapshot", Summary: "Restore or inspect a snapshot file.", Commands: []process.Command{restore, status}},
 		{Use: "log", Summary: "Inspect the Raft log of a stopped member.", Commands: []process.Command{dump}},
+		{Use: "migrate", Summary: "Move data from etcd to Holdfast.", Commands: []process.Command{dataDir}},
 	}
 }

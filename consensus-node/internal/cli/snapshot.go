@@ -1,7 +1,9 @@
-// Package cli implements the offline commands: snapshot restore, snapshot status and log dump.
+// Package cli implements the offline commands: snapshot restore, snapshot status, log dump and
+// migrate data-dir.
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -89,7 +91,7 @@ func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, err
 	case r.mapBytes > math.MaxInt64:
 		return restore.Plan{}, failure.New(failure.Config, "--initial-memory-map-size is larger than any address space")
 	}
-	flags := bootstrap.Flags{Name: r.name, Dir: datadir.Dir{Path: r.dataDir}, Cluster: r.cluster, Token: r.token, PeerURLs: r.peers}
+	flags := bootstrap.Flags{Name: r.name, Dir: datadir.Dir{Path: cmp.Or(r.dataDir, r.name+".holdfast")}, Cluster: r.cluster, Token: r.token, PeerURLs: r.peers}
 	if err := flags.Finish(ctx); err != nil {
 		return restore.Plan{}, err
 	}

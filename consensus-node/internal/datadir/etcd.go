@@ -1,11 +1,16 @@
 package datadir
 
 import (
+	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/etcddir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
@@ -15,10 +20,39 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// migrateHint goes through a running etcd on purpose: the database file of a stopped member lacks the
-// writes that are only in its WAL.
-const migrateHint = `to migrate, start etcd on it, stop its clients, run "etcdctl snapshot save FILE", ` +
-	`then "holdfast snapshot restore FILE --data-dir %s"`
+const migrateHint = `stop etcd, run "holdfast migrate data-dir --from %s --data-dir %s" ` +
+	`(with --from-wal-dir if etcd has a --wal-dir), and start with that --data-dir`
+
+// Default returns the directory of the named member if --data-dir is not set. That is etcd's default
+// directory if etcdutl restored it and Holdfast's own default holds no member.
+func (d Dir) Default(name string) Dir {
+	d.Path, d.EtcdDefault = name+".holdfast", name+".etcd"
+	if etcd := d.inPlace(d.EtcdDefault); !exists(filepath.Join(d.Path, "member")) && (etcd.Converted() || etcd.Pending()) {
+		d.Path, d.EtcdDefault = d.EtcdDefault, ""
+	}
+	return d
+}
+
+// HasMember reports whether the directory determines the member's identity: it holds a Raft log,
+// or will after ConvertRestored.
+func (d Dir) HasMember() bool { return d.HasLog() || d.inPlace(d.Path).Pending() }
+
+func (d Dir) inPlace(path string) etcddir.InPlace {
+	return etcddir.InPlace{Dir: path, WALDir: d.WALDir}
+}
+
+// ConvertRestored converts a directory that "etcdutl snapshot restore" created, and does nothing
+// to any other. Call it before Check and Open, which refuse such a directory.
+func (d Dir) ConvertRestored(ctx context.Context, log *slog.Logger) error {
+	if d.EtcdDefault != "" && d.inPlace(d.EtcdDefault).Pending() {
+		log.Warn("ignoring a directory that etcdutl restored: set --data-dir to use it", "path", d.EtcdDefault, "data_dir", d.Path)
+	}
+	if !d.inPlace(d.Path).Pending() {
+		return nil
+	}
+	log.Info("converting the data directory that etcdutl restored", "path", d.Path)
+	return d.inPlace(d.Path).Convert(ctx)
+}
 
 // checkUnused refuses to create a new member in the directory if that would hide existing data. The
 // directory must hold no Raft log of ours.
@@ -27,7 +61,7 @@ func (d Dir) checkUnused(name string) error {
 	_, err := store.ReadMeta(d.DatabasePath())
 	switch {
 	case exists(d.etcdWALDir()), errors.Is(err, store.ErrForeign):
-		return refuse("data directory %s was written by etcd: "+migrateHint, dir, name+".holdfast")
+		return refuse("data directory %s was written by etcd: "+migrateHint, dir, dir, d.migrationTarget(name))
 	case exists(filepath.Join(dir, "snap", "db")):
 		return refuse("%s is the member folder of a data directory: set --data-dir to %s", dir, filepath.Join(dir, ".."))
 	case etcdDefault == "":
@@ -37,9 +71,17 @@ func (d Dir) checkUnused(name string) error {
 			etcdDefault, etcdDefault, dir)
 	case exists(etcd.DatabasePath()) || exists(etcd.etcdWALDir()):
 		return refuse("--data-dir is not set and etcd's data directory %s exists, which Holdfast does not read: "+migrateHint+
-			"; to start empty instead, set --data-dir %s", etcdDefault, dir, dir)
+			"; to start empty instead, set --data-dir %s", etcdDefault, etcdDefault, dir, dir)
 	}
 	return nil
+}
+
+// migrationTarget suggests a new directory next to this one.
+func (d Dir) migrationTarget(name string) string {
+	if target := filepath.Join(d.Path, "..", name+".holdfast"); target != filepath.Clean(d.Path) {
+		return target
+	}
+	return filepath.Clean(d.Path) + ".new"
 }
 
 // checkEtcdVisit handles a directory of ours that etcd was started on. Call it with the log locked
@@ -69,6 +111,17 @@ func (d Dir) checkEtcdVisit(logIsWhole bool, log *slog.Logger) error {
 	}
 	log.Warn("etcd was started on this data directory but applied nothing; its WAL is not used and can be deleted", "path", walDir)
 	return nil
+}
+
+// lastEtcdIndex returns the highest Raft index in etcd's WAL, or 0 if it has no entries.
+func lastEtcdIndex(walDir string) (uint64, error) {
+	log, err := etcdwal.Read(walDir, math.MaxUint64)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	return log.HighestIndex, nil
 }
 
 func (d Dir) errMixed(logIsWhole bool) error {

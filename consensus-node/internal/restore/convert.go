@@ -36,20 +36,45 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 	}
 	return store.Import{
 		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows()) },
-		Index: c.index(), Term: firstTerm, ConfState: c.confState(), MapBytes: mapBytes,
+		Index: c.index(), Term: c.term(), ConfState: c.confState(), MapBytes: mapBytes,
 	}, nil
 }
 
 // index returns the index of the log's snapshot record, one more than that of a member bootstrapped
 // without data. A member that was mistakenly not restored therefore lags and needs a database
 // snapshot. With equal indexes, as in etcd, it would appear up to date.
-func (c *conversion) index() uint64 { return uint64(len(c.plan.Members)) + 1 }
+func (c *conversion) index() uint64 {
+	if c.plan.origin != nil {
+		return c.plan.origin.Index
+	}
+	return uint64(len(c.plan.Members)) + 1
+}
+
+func (c *conversion) term() uint64 {
+	if c.plan.origin != nil {
+		return c.plan.origin.Term
+	}
+	return firstTerm
+}
+
+func (c *conversion) clusterID() uint64 {
+	if c.plan.origin != nil {
+		return c.plan.origin.ClusterID
+	}
+	return member.ClusterID(c.plan.Members)
+}
 
 func (c *conversion) confState() *raftpb.ConfState {
 	conf := &raftpb.ConfState{}
 	for _, m := range c.plan.Members {
-		conf.Voters = append(conf.Voters, m.ID)
+		if m.Learner {
+			conf.Learners = append(conf.Learners, m.ID)
+		} else {
+			conf.Voters = append(conf.Voters, m.ID)
+		}
 	}
+	slices.Sort(conf.Voters)
+	slices.Sort(conf.Learners)
 	return conf
 }
 
@@ -76,7 +101,9 @@ func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep 
 		return stored, true, nil
 	case auth.Bucket:
 		return value, true, c.auth.Row(key, value)
-	case member.Bucket, member.RemovedBucket, member.ClusterBucket:
+	case member.RemovedBucket:
+		return value, c.plan.origin != nil, nil
+	case member.Bucket, member.ClusterBucket:
 		return nil, false, nil // the new cluster has its own members and version
 	}
 	return value, true, nil

@@ -1,5 +1,6 @@
 // Package restore creates a node's data directory from a snapshot file saved by etcd (3.4 to 3.7)
-// or Holdfast. It runs offline.
+// or Holdfast. It runs offline. [Continue] does the same for the database of a member that stays in
+// its cluster.
 //
 // # Guarantees
 //

@@ -39,6 +39,8 @@ type Plan struct {
 	MapBytes int
 	// Log holds the options of the new Raft log.
 	Log wal.Options
+
+	origin *Origin // set by Continue
 }
 
 func (p Plan) bump() int64 { return int64(p.BumpRevision) }
@@ -152,10 +154,33 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	if err := (vfs.OS{}).MkdirAll(snap); err != nil {
 		return Result{}, written(p, err)
 	}
+	database := filepath.Join(snap, "db")
+	c, err := importDatabase(ctx, p, source, database)
+	if err != nil {
+		return Result{}, err
+	}
+	state, tail, err := load(ctx, p, database)
+	if err == nil && state.Index != c.index() {
+		c, err = reimport(ctx, p, database, state)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	if err := createLog(p, p.logDir(half), c, tail); err != nil {
+		return Result{}, written(p, err)
+	}
+	return Result{
+		ClusterID: c.clusterID(), MemberID: p.Self, Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
+		Keys: state.KV.Keys(), Leases: state.Leases.Len(),
+	}, written(p, (vfs.OS{}).SyncDir(snap))
+}
+
+// importDatabase converts source into a new database file.
+func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database string) (*conversion, error) {
 	c := &conversion{plan: p}
 	im, err := c.importOf(p.MapBytes)
 	if err != nil {
-		return Result{}, err
+		return nil, err
 	}
 	row := im.Row
 	im.Row = func(bucket string, key, value []byte) ([]byte, bool, error) {
@@ -164,24 +189,12 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 		}
 		return row(bucket, key, value)
 	}
-	database := filepath.Join(snap, "db")
 	if err := source.Import(database, im); ctx.Err() != nil {
-		return Result{}, ctx.Err()
+		return nil, ctx.Err()
 	} else if err != nil {
-		return Result{}, importError(p, err)
+		return nil, importError(p, err)
 	}
-	state, err := read(ctx, p, database)
-	if err != nil {
-		return Result{}, err
-	}
-	clusterID := member.ClusterID(p.Members)
-	if err := createLog(p, p.logDir(half), clusterID, c); err != nil {
-		return Result{}, written(p, err)
-	}
-	return Result{
-		ClusterID: clusterID, MemberID: p.Self, Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
-		Keys: state.KV.Keys(), Leases: state.Leases.Len(),
-	}, nil
+	return c, nil
 }
 
 // importError classifies err as a corrupt snapshot or a disk failure.
@@ -194,32 +207,46 @@ func importError(p Plan, err error) error {
 	if path || call {
 		return written(p, err)
 	}
+	return damaged(p, err)
+}
+
+func damaged(p Plan, err error) error {
+	if p.origin != nil {
+		return failure.Wrap(failure.Config, "database "+p.Snapshot+" is damaged, restore a snapshot instead", err)
+	}
 	return failure.Wrap(failure.Config, "snapshot "+p.Snapshot+" is damaged, save it again", err)
 }
 
-// read loads the database as a node does at startup and returns its state.
-func read(ctx context.Context, p Plan, database string) (view *apply.View, err error) {
+// load loads the database as a node does at startup, replays the origin's log if there is one, and
+// returns the resulting state.
+func load(ctx context.Context, p Plan, database string) (view *apply.View, tail Tail, err error) {
 	s, err := store.Open(database, store.Options{})
 	if err != nil {
-		return nil, written(p, err)
+		return nil, Tail{}, written(p, err)
 	}
 	defer func() { err = errors.Join(err, written(p, s.Close(context.WithoutCancel(ctx)))) }()
 	machine, err := node.RestoreMachine(node.Database(s))
 	if err != nil {
-		return nil, failure.Wrap(failure.Config, "snapshot "+p.Snapshot+" is damaged, save it again", err)
+		return nil, Tail{}, damaged(p, err)
 	}
-	return machine.View(), nil
+	if p.origin != nil {
+		tail, err = p.origin.Replay(ctx, machine, node.Database(s))
+	}
+	return machine.View(), tail, err
 }
 
-// createLog creates a log that starts at the database's consistent index.
-func createLog(p Plan, dir string, clusterID uint64, c *conversion) error {
+// createLog creates a log that starts at the database's consistent index and continues with tail.
+func createLog(p Plan, dir string, c *conversion, tail Tail) error {
 	log, err := wal.Create(vfs.OS{}, dir, wal.Metadata{
-		ClusterID: clusterID, NodeID: p.Self, Incarnation: uint64(time.Now().UnixNano()),
+		ClusterID: c.clusterID(), NodeID: p.Self, Incarnation: uint64(time.Now().UnixNano()),
 	}, p.Log)
 	if err != nil {
 		return err
 	}
-	err = log.RecordSnapshot(wal.SnapshotRecord{Index: c.index(), Term: firstTerm, ConfState: c.confState()})
+	err = log.RecordSnapshot(wal.SnapshotRecord{Index: c.index(), Term: c.term(), ConfState: c.confState()})
+	if err == nil {
+		err = log.Append(tail.Entries, tail.HardState, true)
+	}
 	if err == nil {
 		err = log.Confirm()
 	}

@@ -89,6 +89,17 @@ func (f *Foreign) ForEach(begin func(bucket string) error, row func(bucket strin
 	return f.view(func(tx *bbolt.Tx) error { return forEachRow(tx, begin, row) })
 }
 
+// Rows calls fn for each row of a bucket in key order, until fn returns an error. A missing bucket
+// has no rows. The key and value are valid only during the call.
+func (f *Foreign) Rows(bucket string, fn func(key, value []byte) error) error {
+	return f.view(func(tx *bbolt.Tx) error {
+		if b := tx.Bucket([]byte(bucket)); b != nil {
+			return b.ForEach(fn)
+		}
+		return nil
+	})
+}
+
 // Has reports whether the bucket exists.
 func (f *Foreign) Has(bucket string) (has bool, err error) {
 	err = f.view(func(tx *bbolt.Tx) error { has = tx.Bucket([]byte(bucket)) != nil; return nil })

@@ -1,0 +1,157 @@
+// Package etcdwal reads etcd's write-ahead log. It never writes or locks a file.
+//
+// A WAL is a directory of segments named SEQUENCE-INDEX.wal. A segment is a series of frames,
+// followed by zeros if it is the last one. A frame is a little-endian length of 8 bytes, a record,
+// and padding to a multiple of 8 bytes. A record is a protobuf message with a type, a checksum and a
+// payload. The checksum is a CRC-32C over all payloads so far, across segments.
+package etcdwal
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// ErrDamaged is wrapped by errors for a WAL that is corrupt or incomplete.
+var ErrDamaged = errors.New("the WAL is damaged")
+
+// Log is the content of a WAL.
+type Log struct {
+	ClusterID, MemberID uint64
+	// HardState is the last one written. Its commit index can lag, because etcd does not sync it.
+	HardState *raftpb.HardState
+	// Snapshots are the snapshot records, in the order of writing.
+	Snapshots []Snapshot
+	// Entries are in ascending order, without those that a later leader overwrote. There is a gap
+	// where the member received a snapshot.
+	Entries []*raftpb.Entry
+	// HighestIndex is the highest index of any entry, including overwritten and omitted ones.
+	HighestIndex uint64
+
+	from uint64
+}
+
+// Snapshot records that a database covered the log up to Index.
+type Snapshot struct{ Index, Term uint64 }
+
+// Read returns the WAL in dir, omitting the entries below index from. It ignores a last record that
+// a crash cut short, because etcd never acknowledged it. The error matches fs.ErrNotExist if dir
+// has no segments, and ErrDamaged for any other invalid record.
+func Read(dir string, from uint64) (*Log, error) {
+	names, err := Segments(dir)
+	if err != nil {
+		return nil, err
+	}
+	log := &Log{HardState: &raftpb.HardState{}, from: from}
+	records := decoder{visit: log.add}
+	for i, name := range names {
+		data, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return nil, err
+		}
+		if err := records.segment(data, i == len(names)-1); err != nil {
+			return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, filepath.Join(dir, name), err)
+		}
+	}
+	if log.MemberID == 0 {
+		return nil, fmt.Errorf("%w: %s has no member ID", ErrDamaged, dir)
+	}
+	return log, nil
+}
+
+// Segments returns the names of the segments in dir, oldest first. The error matches fs.ErrNotExist
+// if there are none.
+func Segments(dir string) (names []string, err error) {
+	files, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file.Name(), ".wal") {
+			names = append(names, file.Name())
+		}
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("no WAL segment in %s: %w", dir, fs.ErrNotExist)
+	}
+	return names, nil
+}
+
+// Term returns the term of the entry or snapshot record at index, and whether the log has one.
+func (l *Log) Term(index uint64) (uint64, bool) {
+	for _, snapshot := range l.Snapshots {
+		if snapshot.Index == index {
+			return snapshot.Term, true
+		}
+	}
+	if rest := l.From(index); len(rest) > 0 && rest[0].GetIndex() == index {
+		return rest[0].GetTerm(), true
+	}
+	return 0, false
+}
+
+// From returns the entries at or above index.
+func (l *Log) From(index uint64) []*raftpb.Entry {
+	at := len(l.Entries)
+	for at > 0 && l.Entries[at-1].GetIndex() >= index {
+		at--
+	}
+	return l.Entries[at:]
+}
+
+func (l *Log) truncate(index uint64) { l.Entries = l.Entries[:len(l.Entries)-len(l.From(index))] }
+
+func (l *Log) add(r record) error {
+	switch r.kind {
+	case recordMetadata:
+		metadata := &pb.Metadata{}
+		err := proto.Unmarshal(r.payload, metadata)
+		l.ClusterID, l.MemberID = metadata.GetClusterID(), metadata.GetNodeID()
+		return err
+	case recordEntry:
+		return l.addEntry(r.payload)
+	case recordHardState:
+		return proto.Unmarshal(r.payload, l.HardState)
+	case recordSnapshot:
+		return l.addSnapshot(r.payload)
+	}
+	return fmt.Errorf("unknown record type %d", r.kind)
+}
+
+func (l *Log) addEntry(payload []byte) error {
+	entry := &raftpb.Entry{}
+	if err := proto.Unmarshal(payload, entry); err != nil {
+		return err
+	}
+	l.HighestIndex = max(l.HighestIndex, entry.GetIndex())
+	l.truncate(entry.GetIndex())
+	if entry.GetIndex() >= l.from {
+		l.Entries = append(l.Entries, entry)
+	}
+	return nil
+}
+
+func (l *Log) addSnapshot(payload []byte) error {
+	const indexField, termField = 1, 2
+	values, err := parseFields(payload)
+	if err != nil {
+		return err
+	}
+	snapshot := Snapshot{Index: values[indexField].number, Term: values[termField].number}
+	// A snapshot is committed, so an entry that conflicts with it never will be, nor any after it.
+	if slices.ContainsFunc(l.From(snapshot.Index), func(e *raftpb.Entry) bool {
+		return e.GetIndex() == snapshot.Index && e.GetTerm() != snapshot.Term
+	}) {
+		l.truncate(snapshot.Index)
+	}
+	l.Snapshots = append(l.Snapshots, snapshot)
+	return nil
+}
