@@ -46,7 +46,7 @@ func (c *AuthConfig) load(log *slog.Logger) (tokens authorize.Tokens, err error)
 	if !password.ValidCost(c.BcryptCost) {
 		log.Warn("--bcrypt-cost is not between 4 and 31; using 10", "given", c.BcryptCost)
 	}
-	switch kind, text, _ := strings.Cut(c.Token, ","); kind {
+	switch kind, text, _ := strings.Cut(c.Token, ","); strings.ToLower(kind) {
 	case "":
 	case "simple":
 		tokens.Simple = authorize.NewSimpleTokens(time.Duration(min(cmp.Or(c.TokenTTLS, tokenTTLDefaultS), math.MaxUint32)) * time.Second)

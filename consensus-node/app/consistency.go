@@ -25,8 +25,6 @@ type Consistency struct {
 	// CompactHashCheck gate is enabled.
 	CompactHashCheckTime time.Duration
 	Gates                *config.FeatureGates
-	// initialCheck is etcd 3.5's flag for the InitialCorruptCheck gate.
-	initialCheck bool
 }
 
 func newConsistency() Consistency {
@@ -38,13 +36,12 @@ func (c *Consistency) declare(set *config.Set) {
 		f.DurationVar(&c.CheckTime, "corrupt-check-time", 0, "Interval between comparisons of all members' key spaces (0: off).")
 		f.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", time.Minute, "Interval between checks that compare members' compaction hashes.")
 		f.Var(c.Gates, "feature-gates", "Corruption checks to enable: InitialCorruptCheck at start, CompactHashCheck after compactions.")
-		f.BoolVar(&c.initialCheck, "experimental-initial-corrupt-check", false, "Same as --feature-gates=InitialCorruptCheck=true, for etcd 3.5's command lines.")
 	})
 }
 
 // checksAtStart reports whether the node compares its key space with the others' before it serves.
 func (c *Consistency) checksAtStart() bool {
-	return c.initialCheck || c.Gates.Enabled(gateInitialCheck)
+	return c.Gates.Enabled(gateInitialCheck)
 }
 
 func (c *Consistency) check() error {

@@ -58,6 +58,7 @@ type Config struct {
 	// ConnectionAgeMax is the connection age at which a client is asked to reconnect; 0 means
 	// never. ConnectionGrace is how long its streams may then continue; 0 means no limit.
 	ConnectionAgeMax, ConnectionGrace time.Duration
+	keepalive                         keepaliveConfig
 
 	// The remaining fields are declared by DeclareProcess, for a proxy that runs as a separate
 	// process.
@@ -119,8 +120,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 		f.DurationVar(&c.SlowRequest, "warning-unary-request-duration", slowRequestDefault, "Log unary requests that take longer than this.")
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Interval between progress notifications for idle watches that request them.")
-		f.DurationVar(&c.WatchNotifyInterval, "experimental-watch-progress-notify-interval", fanout.NotifyIntervalDefault,
-			"Same as --watch-progress-notify-interval, for etcd 3.5's command lines.")
+		c.keepalive.declare(f)
 	})
 	c.HTTP.declare(set)
 }

@@ -36,7 +36,7 @@ func TestBadInputIsOneLine(t *testing.T) {
 		{[]string{endpoints, "--election-timeout=60000"}, "must be at most 50000"},
 		{[]string{endpoints, "--max-request-bytes=0"}, "must be at least 1"},
 		{[]string{endpoints, "--max-request-bytes=67108864"}, "must be at most 65011712"},
-		{[]string{endpoints, "--memory-mlock"}, "does not support yet"},
+		{[]string{endpoints, "--proxy=on"}, "--proxy is refused"},
 		{[]string{endpoints, "--listen-client-urls=https://127.0.0.1:0"}, "without a certificate"},
 		{[]string{endpoints, "--listen-client-urls=http://" + taken.Addr().String()}, "the port is in use"},
 		{[]string{endpoints, "--listen-client-urls=http://127.0.0.1:0", "--otlp-endpoint=nonsense"}, "must be host:port"},

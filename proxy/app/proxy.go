@@ -131,6 +131,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		Logger: deps.Logger, HTTP: handler,
 		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
+		KeepaliveMinTime: config.keepalive.minTime, KeepaliveInterval: config.keepalive.pingInterval(), KeepaliveTimeout: config.keepalive.timeout,
 		Options: []grpc.ServerOption{
 			grpc.ForceServerCodecV2(codec),
 			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth())),

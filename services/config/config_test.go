@@ -124,19 +124,11 @@ client-transport-security:
 	check(v, err)
 }
 
-// What etcd does by default may be asked for.
-func TestEtcdsDefaults(t *testing.T) {
-	_, _, err := parse([]string{
-		"--initial-election-tick-advance=true", "--cors=*", "--raft-read-timeout=5s", "--raft-write-timeout=5s", "--warning-apply-duration=100ms",
-		"--warning-unary-request-duration=300ms",
-	}, nil, nil)
-	require.NoError(t, err)
-}
-
 func TestBadInput(t *testing.T) {
 	file := func(text string) map[string]string { return map[string]string{"c.yml": text} }
 	withFile := []string{"--config-file", "c.yml"}
-	const refused = "these etcd settings need features that Holdfast does not support yet: "
+	const refused = " is refused: holdfast has no TLS settings, and ignoring this one would leave connections unprotected"
+	const noProxy = " is refused: there is no v2 proxy, and this process would start as a server with its own data; run Holdfast's proxy program instead"
 	cases := []struct {
 		name  string
 		args  []string
@@ -144,8 +136,8 @@ func TestBadInput(t *testing.T) {
 		files map[string]string
 		want  string
 	}{
-		{"etcd's flag", []string{"--cert-file=x"}, nil, nil, refused + "--cert-file"},
-		{"etcd's flag, one dash", []string{"-auto-tls"}, nil, nil, refused + "--auto-tls (only false)"},
+		{"etcd's flag", []string{"--cert-file=x"}, nil, nil, "--cert-file" + refused},
+		{"etcd's flag, one dash", []string{"-auto-tls"}, nil, nil, "--auto-tls" + refused},
 		{"unknown flag", []string{"--nope", "1"}, nil, nil, "unknown flag: --nope (see --help)"},
 		{"unknown short flag", []string{"-x"}, nil, nil, "unknown flag: -x (see --help)"},
 		{"no value", []string{"--name"}, nil, nil, "flag --name needs a value (see --help)"},
@@ -155,21 +147,23 @@ func TestBadInput(t *testing.T) {
 		{"choice", []string{"--metrics=all"}, nil, nil, `invalid value "all" for --metrics: it must be one of basic, extensive`},
 		{"level", []string{"--log-level=loud"}, nil, nil, `invalid value "loud" for --log-level: it must be one of info, debug, warn, error, panic, fatal`},
 		{"variable", nil, []string{"ETCD_METRICS=all"}, nil, `invalid value "all" for environment variable ETCD_METRICS: it must be one of basic, extensive`},
-		{"etcd's variable", nil, []string{"ETCD_TRUSTED_CA_FILE=x"}, nil, refused + "environment variable ETCD_TRUSTED_CA_FILE"},
+		{"etcd's variable", nil, []string{"ETCD_TRUSTED_CA_FILE=x"}, nil, "environment variable ETCD_TRUSTED_CA_FILE" + refused},
 		{
 			"all at once",
-			[]string{"--heartbeat-interval=soon", "--pre-vote=false", "--cert-file", "x", "--max-learners=2", "--log-outputs=/var/log/etcd"},
+			[]string{"--heartbeat-interval=soon", "--nope", "1", "--proxy", "readonly", "--max-learners=2", "--other"},
 			[]string{"ETCD_CLIENT_CERT_AUTH=true"},
 			nil,
-			`invalid value "soon" for --heartbeat-interval: must be a non-negative integer; ` + refused +
-				"environment variable ETCD_CLIENT_CERT_AUTH (only false), --cert-file, --max-learners (only 1), --log-outputs",
+			"unknown flag: --nope (see --help); unknown flag: --other (see --help); environment variable ETCD_CLIENT_CERT_AUTH" + refused +
+				`; invalid value "soon" for --heartbeat-interval: must be a non-negative integer; --proxy` + noProxy,
 		},
 		{"no file", withFile, nil, nil, "cannot read the configuration file c.yml: file does not exist"},
-		{"etcd's key", withFile, nil, file("wal-dir: /w"), refused + "key wal-dir in c.yml"},
-		{"etcd's group", withFile, nil, file("peer-transport-security: {auto-tls: true}"), refused + "key peer-transport-security.auto-tls in c.yml"},
+		{"etcd's key", withFile, nil, file("proxy: on"), "key proxy in c.yml" + noProxy},
+		{"etcd's group", withFile, nil, file("peer-transport-security: {auto-tls: true}"), "key peer-transport-security.auto-tls in c.yml" + refused},
 		{"unknown key", withFile, nil, file("nope:"), "unknown key nope in the configuration file c.yml (keys are flag names; see --help)"},
 		{"a list", withFile, nil, file("name: [a, b]"), "key name in c.yml must be one value, not a list or a mapping"},
 		{"bad key", withFile, nil, file("heartbeat-interval: soon"), `invalid value "soon" for key heartbeat-interval in c.yml: must be a non-negative integer`},
+		{"twice", withFile, nil, file("name: a\nName: b"), "key name is in c.yml twice, on lines 1 and 2: remove one"},
+		{"a tag", withFile, nil, file("name: !a"), "key name in c.yml starts with a YAML tag: put the value in quotes"},
 		{"no mapping", withFile, nil, file("- a"), "the configuration file c.yml is not valid YAML: the top level must be a mapping from keys to values"},
 	}
 	for _, c := range cases {
@@ -179,32 +173,13 @@ func TestBadInput(t *testing.T) {
 			require.True(t, failure.Is(err, failure.Config))
 		})
 	}
-	for name, text := range map[string]string{"twice": "name: a\nname: b", "no YAML": "name: [\nx"} {
+	for name, text := range map[string]string{"two documents": "name: a\n---\nname: b", "a cycle": "&a {<<: *a}", "no YAML": "name: [\nx"} {
 		t.Run(name, func(t *testing.T) {
 			_, _, err := parse(withFile, nil, file(text))
 			require.ErrorContains(t, err, "the configuration file c.yml is not valid YAML: ")
 			require.NotContains(t, err.Error(), "\n")
 		})
 	}
-}
-
-// TestWhatStandsIsTaken: etcd's settings that ask for what Holdfast always does are no reason to refuse a start.
-func TestWhatStandsIsTaken(t *testing.T) {
-	_, out, err := parse([]string{
-		"--logger=zap", "--log-outputs=stderr", "--log-format", "json", "-client-cert-auth=false", "--auto-tls=FALSE", "--cert-file=", "--cipher-suites", "",
-		"--max-wals=7", "--max-snapshots", "0", "--grpc-keepalive-interval=120m", "--enable-grpc-gateway=false", "--strict-reconfig-check",
-	}, []string{"ETCD_LOG_OUTPUTS=default", "ETCD_PEER_AUTO_TLS=false", "ETCD_TLS_MIN_VERSION=TLS1.3", "ETCD_MAX_CONCURRENT_STREAMS=4294967295"}, nil)
-	require.NoError(t, err)
-	require.Equal(t, []string{"ETCD_LOG_OUTPUTS is ignored because --log-outputs is given"}, out.Warnings)
-	require.Empty(t, out.Given)
-
-	_, _, err = parse([]string{"--config-file=c.yml"}, nil, map[string]string{"c.yml": `
-log-outputs: [stderr]
-grpc-keepalive-timeout: 20000000000
-socket-options: {reuse-port: false}
-peer-transport-security: {cert-file: "", client-cert-auth: false, allowed-cn: []}
-`})
-	require.NoError(t, err)
 }
 
 func TestUnknownVariablesAreWarnedOf(t *testing.T) {

@@ -8,10 +8,11 @@
 // ETCD_CONFIG_FILE) makes the file the only source: variables are ignored, and flags are ignored
 // with a warning.
 //
-// No etcd setting is reinterpreted or silently dropped. A flag, variable or file key that etcd 3.7
-// has but the Set does not declare is accepted if its value matches Holdfast's fixed behavior, such
-// as --pre-vote=true, and is an error otherwise. Every error is of kind failure.Config, with a
-// one-line message that states the problem and the fix. Parse prints nothing.
+// No etcd setting is reinterpreted or silently dropped. An old name maps to its successor, with a
+// warning. A flag, variable or file key that etcd has or had, and that the Set does not declare, is
+// accepted with a warning that says why it has no effect, unless ignoring it would be unsafe. Every
+// error is of kind failure.Config, with a one-line message that states each problem and its fix.
+// Parse prints nothing.
 //
 // The package also provides the value types of etcd's flags (URL lists, the initial cluster,
 // choices and log levels), its TLS flags and etcd's checks across flags.

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -22,7 +21,7 @@ func environment(env []string) map[string]string {
 
 // fromEnv returns the settings from environment variables. It warns about variables that are
 // unknown or overridden by args.
-func (s *Set) fromEnv(vars map[string]string, args []setting, out *Outcome) []setting {
+func (p *parser) fromEnv(vars map[string]string, args []setting) []setting {
 	names := make([]string, 0, len(vars))
 	for name := range vars {
 		if strings.HasPrefix(name, etcdPrefix) || strings.HasPrefix(name, oursPrefix) {
@@ -32,16 +31,16 @@ func (s *Set) fromEnv(vars map[string]string, args []setting, out *Outcome) []se
 	slices.Sort(names)
 	var settings []setting
 	for _, name := range names {
-		flag := s.all.Lookup(flagName(name))
+		flag := p.all.Lookup(flagName(name))
 		switch {
 		case flag != nil && EnvName(flag.Name) == name && !askedFor(flag.Name):
 			if given(args, flag) {
-				out.Warnings = append(out.Warnings, fmt.Sprintf("%s is ignored because --%s is given", name, flag.Name))
+				p.warn("%s is ignored because --%s is given", name, flag.Name)
 				continue
 			}
 			settings = append(settings, setting{flag, vars[name], "environment variable " + name})
 		default:
-			out.Warnings = append(out.Warnings, fmt.Sprintf("environment variable %s is unknown and ignored", name))
+			p.warn("environment variable %s is unknown and ignored", name)
 		}
 	}
 	return settings

@@ -2,160 +2,183 @@ package config
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
-	"sigs.k8s.io/yaml"
+	"go.yaml.in/yaml/v3"
 )
+
+// fileReader converts a configuration file to settings. It takes the text of each value as written and
+// lets the flag interpret it, so YAML's implicit types never change a string.
+type fileReader struct {
+	*parser
+	name     string
+	nested   map[string]string
+	settings []setting
+}
 
 // fromFile reads the configuration file, a YAML mapping from flag names to values. A key without a
 // value is ignored, because etcd's sample file lists every key.
-func (s *Set) fromFile(name string, read func(string) ([]byte, error)) ([]setting, error) {
+func (p *parser) fromFile(name string, read func(string) ([]byte, error)) []setting {
 	data, err := read(name)
 	if err != nil {
 		if path, ok := errors.AsType[*fs.PathError](err); ok {
 			err = path.Err
 		}
-		return nil, bad("cannot read the configuration file %s: %s", name, err)
+		p.problem("cannot read the configuration file %s: %s", name, err)
+		return nil
 	}
-	values, err := decode(data)
-	if err != nil {
-		return nil, bad("the configuration file %s is not valid YAML: %s", name, flatten(err.Error()))
+	r := &fileReader{parser: p, name: name, nested: nestedKeys()}
+	if root, err := decode(data); err != nil {
+		r.malformed(err)
+	} else if root != nil {
+		r.mapping("", root)
 	}
-	var settings []setting
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		flag := s.all.Lookup(key)
-		if flag == nil || key == flagConfigFile || askedFor(key) {
-			return nil, bad("unknown key %s in the configuration file %s (keys are flag names; see --help)", key, name)
+	return r.settings
+}
+
+// decode returns the top-level mapping of a YAML file, or nil if the file has no content.
+func decode(data []byte) (root *yaml.Node, _ error) {
+	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
+		var document yaml.Node
+		switch err := decoder.Decode(&document); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return nil, err
+		case len(document.Content) == 0 || isNull(document.Content[0]):
+		case root != nil:
+			return nil, errors.New("it has more than one document: remove the --- between them")
+		case document.Content[0].Kind != yaml.MappingNode:
+			return nil, errors.New("the top level must be a mapping from keys to values")
+		default:
+			root = document.Content[0]
 		}
-		if values[key] == nil {
+	}
+}
+
+func (r *fileReader) malformed(err error) {
+	r.problem("the configuration file %s is not valid YAML: %s", r.name, flatten(err.Error()))
+}
+
+// mapping reads the keys of the top level or of a section. As in etcd, their letter case does not matter.
+func (r *fileReader) mapping(prefix string, node *yaml.Node) {
+	lines, unique := map[string]int{}, *node
+	unique.Content = nil
+	for pair := range slices.Chunk(node.Content, 2) {
+		key := pair[0]
+		key.Value = strings.ToLower(key.Value)
+		if first, ok := lines[key.Value]; ok {
+			r.problem("key %s%s is in %s twice, on lines %d and %d: remove one", prefix, key.Value, r.name, first, key.Line)
 			continue
 		}
-		var more []setting
-		if section := tlsSections()[key]; section != nil && !s.isEtcds(s.all.Lookup(section["cert-file"])) {
-			more, err = s.fromSection(section, values[key], key, name)
+		lines[key.Value], unique.Content = key.Line, append(unique.Content, pair...)
+	}
+	var values map[string]yaml.Node
+	if err := unique.Decode(&values); err != nil { // also resolves merge keys
+		r.malformed(err)
+		return
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		value := values[key]
+		r.key(prefix+key, cmp.Or(value.Alias, &value))
+	}
+}
+
+// key reads one key, whose path has a dot after each section.
+func (r *fileReader) key(path string, value *yaml.Node) {
+	from := "key " + path + " in " + r.name
+	name, isNested := r.nested[path]
+	flag, isSection := r.all.Lookup(cmp.Or(name, path)), len(r.keysOf(path)) > 0
+	switch {
+	case !isSection && !isNested && (flag == nil || path == flagConfigFile || askedFor(path)):
+		r.unknown(path)
+	case isNull(value):
+	case isSection && value.Kind == yaml.MappingNode:
+		r.mapping(path+".", value)
+	case isSection:
+		r.problem("%s must be a mapping", from)
+	case flag == nil:
+		r.warn("%s is ignored: it has no flag, in etcd or in %s", from, r.program)
+	default:
+		current := cmp.Or(r.all.Lookup(renamedFlags()[flag.Name]), flag)
+		if text, err := flagText(current, value, r.isEtcds(current)); err != nil {
+			r.problem("%s %s", from, err)
 		} else {
-			more, err = s.fromKey(flag, values[key], key, name)
+			r.settings = append(r.settings, setting{flag, text, from})
 		}
-		if err != nil {
-			return nil, err
-		}
-		settings = append(settings, more...)
 	}
-	return settings, nil
 }
 
-// fromKey returns the settings for one key of a file.
-func (s *Set) fromKey(flag *pflag.Flag, value any, key, file string) ([]setting, error) {
-	if s.isEtcds(flag) {
-		return etcdKey(flag, value, "key "+key, " in "+file), nil
+func (r *fileReader) unknown(path string) {
+	hint := "keys are flag names; see --help"
+	if dot := strings.LastIndexByte(path, '.'); dot > 0 && len(r.keysOf(path[:dot])) > 0 {
+		hint = "the keys are " + strings.Join(r.keysOf(path[:dot]), ", ")
 	}
-	text, ok := scalar(value, flag.Value.Type() == "duration")
-	if entries, isList := value.([]any); isList && flag.Value.Type() == listType {
-		text, ok = joinScalars(entries)
-	}
-	if !ok {
-		return nil, bad("key %s in %s must be one value, not a list or a mapping", key, file)
-	}
-	return []setting{{flag, text, "key " + key + " in " + file}}, nil
+	r.problem("unknown key %s in the configuration file %s (%s)", path, r.name, hint)
 }
 
-// fromSection returns the settings for a nested mapping. flags maps its keys to flag names.
-func (s *Set) fromSection(flags map[string]string, value any, section, file string) ([]setting, error) {
-	values, ok := value.(map[string]any)
-	if !ok {
-		return nil, bad("key %s in %s must be a mapping", section, file)
+// keysOf returns the sorted keys of a section, or nil if there is no such section.
+func (r *fileReader) keysOf(section string) (keys []string) {
+	for path := range r.nested {
+		if key, ok := strings.CutPrefix(path, section+"."); ok {
+			keys = append(keys, key)
+		}
 	}
-	var settings []setting
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		flag := s.all.Lookup(flags[key])
-		if flag == nil {
-			return nil, bad("unknown key %s.%s in the configuration file %s: the keys are %s",
-				section, key, file, strings.Join(slices.Sorted(maps.Keys(flags)), ", "))
-		}
-		if values[key] == nil {
-			continue
-		}
-		more, err := s.fromKey(flag, values[key], section+"."+key, file)
-		if err != nil {
-			return nil, err
-		}
-		settings = append(settings, more...)
-	}
-	return settings, nil
+	slices.Sort(keys)
+	return keys
 }
 
-// joinScalars converts a YAML list to flag syntax and reports whether all entries are scalars.
-func joinScalars(entries []any) (text string, ok bool) {
-	texts, ok := make([]string, len(entries)), true
+func isNull(node *yaml.Node) bool { return node.ShortTag() == "!!null" }
+
+// flagText converts a value to the syntax of flag. An ignored flag takes any list.
+func flagText(flag *pflag.Flag, value *yaml.Node, ignored bool) (string, error) {
+	kind, entries := flag.Value.Type(), []*yaml.Node{value}
+	if value.Kind == yaml.SequenceNode && (ignored || kind == listType || kind == "urls" || hasWord(listFlags, flag.Name)) {
+		entries = value.Content
+	}
+	texts := make([]string, len(entries))
 	for i, entry := range entries {
-		var isScalar bool
-		texts[i], isScalar = scalar(entry, false)
-		ok = ok && isScalar
+		entry = cmp.Or(entry.Alias, entry)
+		switch tag := entry.ShortTag(); {
+		case entry.Kind != yaml.ScalarNode:
+			return "", errors.New("must be one value, not a list or a mapping")
+		case !strings.HasPrefix(tag, "!!") || tag == "!!binary":
+			return "", errors.New("starts with a YAML tag: put the value in quotes")
+		}
+		texts[i] = scalarText(kind, entry)
 	}
-	return strings.Join(texts, ","), ok
+	return strings.Join(texts, ","), nil
 }
 
-// decode parses YAML, keeping numbers as json.Number. A duplicate key is an error.
-func decode(data []byte) (map[string]any, error) {
-	asJSON, err := yaml.YAMLToJSONStrict(data)
-	if err != nil {
-		return nil, err
-	}
-	decoder := json.NewDecoder(bytes.NewReader(asJSON))
-	decoder.UseNumber()
-	var values map[string]any
-	if err := decoder.Decode(&values); err != nil {
-		return nil, errors.New("the top level must be a mapping from keys to values")
-	}
-	return values, nil
-}
-
-// scalar converts a YAML value to flag syntax and reports whether it is a scalar. As in etcd, a
-// duration without a unit is in nanoseconds.
-func scalar(value any, duration bool) (string, bool) {
-	switch v := value.(type) {
-	case string:
-		return v, true
-	case bool:
-		if v {
-			return "true", true
+// scalarText converts the spellings that etcd's files allow and its flags do not.
+func scalarText(kind string, node *yaml.Node) string {
+	text, isDuration := node.Value, kind == "duration"
+	if kind == "bool" {
+		switch strings.ToLower(text) {
+		case "yes", "y", "on":
+			return "true"
+		case "no", "n", "off":
+			return "false"
 		}
-		return "false", true
-	case json.Number:
-		if duration {
-			return v.String() + "ns", true
-		}
-		return v.String(), true
 	}
-	return "", false
-}
-
-// etcdKey returns the settings for a key that only etcd has. Its value may also be a list, or a
-// mapping of options that are disabled when zero.
-func etcdKey(flag *pflag.Flag, value any, key, in string) []setting {
-	switch v := value.(type) {
-	case []any:
-		text, _ := joinScalars(v)
-		return []setting{{flag, text, key + in}}
-	case map[string]any:
-		var settings []setting
-		for _, name := range slices.Sorted(maps.Keys(v)) {
-			switch v[name] {
-			case nil, false, "", json.Number("0"):
-			default:
-				settings = append(settings, etcdKey(flag, v[name], key+"."+name, in)...)
-			}
-		}
-		return settings
+	if !isDuration && !strings.HasPrefix(kind, "int") && !strings.HasPrefix(kind, "uint") {
+		return text
 	}
-	text, _ := scalar(value, flag.Value.Type() == "duration")
-	return []setting{{flag, text, key + in}}
+	if number, err := strconv.ParseFloat(text, 64); err == nil && node.ShortTag() == "!!float" { // Helm writes 8.589934592e+09
+		text = strconv.FormatFloat(number, 'f', -1, 64)
+	}
+	if nanoseconds, err := strconv.ParseInt(text, 0, 64); err == nil && isDuration {
+		return strconv.FormatInt(nanoseconds, 10) + "ns"
+	}
+	return text
 }
 
 // flatten joins text into one line.

@@ -7,13 +7,32 @@ import (
 	"strings"
 )
 
-// etcdGates returns the feature gates of etcd 3.7, each with the value that matches Holdfast's
-// fixed behavior in a service that does not support the gate.
-func etcdGates() map[string]bool {
-	return map[string]bool{
-		"AllAlpha": false, "AllBeta": false, "CompactHashCheck": false, "InitialCorruptCheck": false,
-		"FastLeaseKeepAlive": true, "LeaseCheckpoint": true, "LeaseCheckpointPersist": true, "PriorityRequest": true,
-		"SetMemberLocalAddr": false, "StopGRPCServiceOnDefrag": false, "TxnModeWriteWithSharedBuffer": true,
+// gate is a feature gate of etcd 3.7.
+type gate struct {
+	name string
+	// fixed is the value that describes Holdfast's behaviour, and reason explains why the other value
+	// has no effect. Neither applies to a gate that the program supports.
+	fixed  bool
+	reason string
+}
+
+// gateAllAlpha sets every supported gate that is not named itself, as all of them are alpha in etcd.
+const gateAllAlpha = "AllAlpha"
+
+func etcdGates() []gate {
+	const unsupported, checkpoints = "this program runs no corruption checks", "the remaining TTLs of leases are always checkpointed"
+	return []gate{
+		{gateAllAlpha, false, ""},
+		{"AllBeta", true, "etcd's beta gates select optimizations of its own code"},
+		{"CompactHashCheck", false, unsupported},
+		{"FastLeaseKeepAlive", true, "it tunes etcd's own keepalive path"},
+		{"InitialCorruptCheck", false, unsupported},
+		{"LeaseCheckpoint", true, checkpoints},
+		{"LeaseCheckpointPersist", true, checkpoints},
+		{"PriorityRequest", true, "it tunes etcd's own overload control"},
+		{"SetMemberLocalAddr", false, "the operating system's routes select the source address of peer connections"},
+		{"StopGRPCServiceOnDefrag", false, "a member keeps serving while it defragments"},
+		{"TxnModeWriteWithSharedBuffer", true, "it tunes a buffer that only etcd has"},
 	}
 }
 
@@ -22,6 +41,7 @@ func etcdGates() map[string]bool {
 type FeatureGates struct {
 	supported []string
 	on        map[string]bool
+	notes     []string // about the gates that have no effect
 }
 
 // NewFeatureGates returns a FeatureGates that supports the named gates.
@@ -32,31 +52,37 @@ func NewFeatureGates(supported ...string) *FeatureGates {
 // Enabled reports whether the named gate is enabled.
 func (g *FeatureGates) Enabled(name string) bool { return g.on[name] }
 
-// Set replaces the state of the gates. It returns an error for an unknown gate, a malformed entry,
-// or an unsupported etcd gate whose value differs from Holdfast's fixed behavior.
+// Set replaces the state of the gates. It accepts every gate of etcd 3.7, in any letter case, and
+// returns an error that lists the unknown gates and malformed entries.
 func (g *FeatureGates) Set(text string) error {
-	on := map[string]bool{}
+	gates, given := etcdGates(), map[string]bool{}
+	var problems []error
 	for entry := range strings.SplitSeq(text, ",") {
-		entry = strings.TrimSpace(entry)
-		if entry == "" {
-			continue
-		}
 		name, value, _ := strings.Cut(entry, "=")
-		open, err := strconv.ParseBool(strings.TrimSpace(value))
 		name = strings.TrimSpace(name)
-		stands, known := etcdGates()[name]
-		switch {
-		case !known:
-			return fmt.Errorf("unknown feature gate %q: the supported gates are %s", name, strings.Join(g.supported, ", "))
+		on, err := strconv.ParseBool(strings.ToLower(strings.TrimSpace(value)))
+		switch i := slices.IndexFunc(gates, func(known gate) bool { return strings.EqualFold(known.name, name) }); {
+		case strings.TrimSpace(entry) == "":
+		case i < 0:
+			problems = append(problems, fmt.Errorf("unknown feature gate %q: the supported gates are %s", name, strings.Join(g.supported, ", ")))
 		case err != nil:
-			return fmt.Errorf("%q must be %s=true or %s=false", entry, name, name)
-		case slices.Contains(g.supported, name):
-			on[name] = open
-		case open != stands:
-			return fmt.Errorf("the etcd feature gate %s is always %t in Holdfast", name, stands)
+			problems = append(problems, fmt.Errorf("%q must be %s=true or %s=false", strings.TrimSpace(entry), name, name))
+		default:
+			given[gates[i].name] = on
 		}
 	}
-	g.on = on
+	if len(problems) > 0 {
+		return Join(problems...)
+	}
+	g.on, g.notes = map[string]bool{}, nil
+	for _, known := range gates {
+		switch on, named := given[known.name]; {
+		case slices.Contains(g.supported, known.name):
+			g.on[known.name] = on || !named && given[gateAllAlpha]
+		case named && on != known.fixed && known.name != gateAllAlpha:
+			g.notes = append(g.notes, fmt.Sprintf("feature gate %s=%t is ignored: %s", known.name, on, known.reason))
+		}
+	}
 	return nil
 }
 

@@ -17,8 +17,6 @@ func TestFeatureGates(t *testing.T) {
 	for text, want := range map[string]string{
 		"InitialCorruptCheck":       `"InitialCorruptCheck" must be InitialCorruptCheck=true or InitialCorruptCheck=false`,
 		"InitialCorruptCheck=maybe": `"InitialCorruptCheck=maybe" must be InitialCorruptCheck=true or InitialCorruptCheck=false`,
-		"LeaseCheckpoint=false":     "the etcd feature gate LeaseCheckpoint is always true in Holdfast",
-		"SetMemberLocalAddr=true":   "the etcd feature gate SetMemberLocalAddr is always false in Holdfast",
 		"Nope=true":                 `unknown feature gate "Nope": the supported gates are InitialCorruptCheck, CompactHashCheck`,
 	} {
 		require.EqualError(t, gates.Set(text), want)
@@ -26,6 +24,8 @@ func TestFeatureGates(t *testing.T) {
 	}
 	require.NoError(t, gates.Set("InitialCorruptCheck=true,FastLeaseKeepAlive=true,LeaseCheckpoint=true,StopGRPCServiceOnDefrag=false"))
 	require.Equal(t, "InitialCorruptCheck=true", gates.String())
+	require.NoError(t, gates.Set("initialcorruptcheck=FALSE,AllAlpha=true,LeaseCheckpoint=false,SetMemberLocalAddr=true"))
+	require.Equal(t, "CompactHashCheck=true", gates.String())
 	require.NoError(t, gates.Set(""))
 	require.False(t, gates.Enabled("InitialCorruptCheck"))
 }

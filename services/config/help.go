@@ -48,8 +48,8 @@ func (s *Set) WriteHelp(w io.Writer) error {
 const sourcesHelp = `
 Each flag can also be set by an environment variable: ETCD_NAME if etcd has the flag, and HOLDFAST_NAME otherwise,
 where NAME is the flag's name in upper case with _ for -. A flag overrides its variable. With --config-file, all other
-flags and variables are ignored. Other etcd flags are accepted if their value matches Holdfast's fixed behaviour, such
-as --pre-vote=true.
+flags and variables are ignored. Other flags of etcd 3.5 to 3.7 are accepted with a warning that names their successor
+or explains why they have no effect.
 `
 
 // helpColumns is the width of the help text.

@@ -58,14 +58,28 @@ func redactValue(value string) string {
 	return Redact(value[:start] + redacted + value[at:])
 }
 
-// RedactArgs returns a copy of a command line with everything masked that could be the credentials
-// of an address.
+// isSecret reports whether the named flag can hold a password.
+func isSecret(name string) bool { return name == "discovery-password" || name == "discovery-user" }
+
+// redactFlag is redactValue for the value of the named flag.
+func redactFlag(name, value string) string {
+	if isSecret(name) && value != "" {
+		return redacted
+	}
+	return redactValue(value)
+}
+
+// RedactArgs returns a copy of a command line with passwords masked, and everything that could be the
+// credentials of an address.
 func RedactArgs(args []string) []string {
 	masked := make([]string, len(args))
 	for i, arg := range args {
 		masked[i] = redactValue(arg)
 		if name, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(name, "-") {
-			masked[i] = name + "=" + redactValue(value)
+			masked[i] = name + "=" + redactFlag(strings.TrimLeft(name, "-"), value)
+		}
+		if i > 0 && isSecret(strings.TrimLeft(args[i-1], "-")) {
+			masked[i] = redacted
 		}
 	}
 	return masked
@@ -78,8 +92,8 @@ func (s *Set) Effective() map[string]string {
 	s.all.VisitAll(func(flag *pflag.Flag) {
 		switch value := flag.Value.String(); {
 		case s.isEtcds(flag) || askedFor(flag.Name):
-		case strings.HasSuffix(flag.Name, "-url") || strings.HasSuffix(flag.Name, "-endpoint"):
-			values[flag.Name] = redactValue(value)
+		case isSecret(flag.Name) || strings.HasSuffix(flag.Name, "-url") || strings.HasSuffix(flag.Name, "-endpoint"):
+			values[flag.Name] = redactFlag(flag.Name, value)
 		default:
 			values[flag.Name] = Redact(value)
 		}

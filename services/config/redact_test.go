@@ -27,3 +27,8 @@ func TestRedactArgs(t *testing.T) {
 		[]string{"proxy", "--nats-url=xxxxx@host", "--nats-url", "nats://xxxxx@a,nats://xxxxx@b", "--name=p1"},
 		RedactArgs([]string{"proxy", "--nats-url=SECRET@host", "--nats-url", `nats://u:SE CR"ET@a,nats://SECRET@b`, "--name=p1"}))
 }
+
+func TestRedactPasswords(t *testing.T) {
+	require.Equal(t, []string{"--discovery-password=xxxxx", "-discovery-user", "xxxxx", "--name=a"},
+		RedactArgs([]string{"--discovery-password=SECRET", "-discovery-user", "u:SECRET", "--name=a"}))
+}

@@ -109,22 +109,6 @@ func (r *TLSRole) check(prefix, listPrefix string) error {
 	return nil
 }
 
-// tlsSections maps the keys of the two TLS sections of etcd's configuration file to flags.
-func tlsSections() map[string]map[string]string {
-	client := map[string]string{
-		"allowed-cn": "client-cert-allowed-cn", "allowed-hostname": "client-cert-allowed-hostname",
-		"skip-client-san-verification": "metrics-skip-client-san-verification",
-	}
-	peer := map[string]string{
-		"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname",
-		"skip-client-san-verification": "peer-skip-client-san-verification",
-	}
-	for key := range strings.FieldsSeq("cert-file key-file client-cert-file client-key-file trusted-ca-file client-cert-auth auto-tls") {
-		client[key], peer[key] = key, "peer-"+key
-	}
-	return map[string]map[string]string{"client-transport-security": client, "peer-transport-security": peer}
-}
-
 // listType is the Type of the flags that take a comma-separated list, or a YAML list in a file.
 const listType = "name,..."
 
@@ -158,6 +142,7 @@ func (c *cipherSuites) Set(text string) error {
 	known := slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites())
 	*c = nil
 	for _, name := range names {
+		name = strings.ToUpper(name)
 		if strings.HasSuffix(name, "_CHACHA20_POLY1305") { // the spelling of older Go versions
 			name += "_SHA256"
 		}
@@ -184,7 +169,7 @@ func (*cipherSuites) Type() string { return listType }
 type tlsVersion uint16
 
 func (v *tlsVersion) Set(text string) error {
-	version, ok := map[string]tlsVersion{"": 0, "TLS1.2": tls.VersionTLS12, "TLS1.3": tls.VersionTLS13}[text]
+	version, ok := map[string]tlsVersion{"": 0, "TLS1.2": tls.VersionTLS12, "TLS1.3": tls.VersionTLS13}[strings.ToUpper(text)]
 	if !ok {
 		return errors.New("it must be TLS1.2 or TLS1.3")
 	}

@@ -16,12 +16,13 @@ type Choice struct {
 // NewChoice returns a Choice among the given strings. The first is the default.
 func NewChoice(of ...string) *Choice { return &Choice{value: of[0], of: of} }
 
-// Set selects text, or returns an error if it is not one of the choices.
+// Set selects text, in any letter case, or returns an error if it is not one of the choices.
 func (c *Choice) Set(text string) error {
-	if !slices.Contains(c.of, text) {
+	i := slices.IndexFunc(c.of, func(choice string) bool { return strings.EqualFold(choice, text) })
+	if i < 0 {
 		return fmt.Errorf("it must be one of %s", strings.Join(c.of, ", "))
 	}
-	c.value = text
+	c.value = c.of[i]
 	return nil
 }
 

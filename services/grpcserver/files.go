@@ -27,6 +27,9 @@ const (
 // Files limits accepted connections to a share of the process's file descriptors. Connections over
 // the limit wait until others close. Create one Files per process.
 type Files struct {
+	// ReusePort sets SO_REUSEPORT on the TCP listeners that are bound from now on.
+	ReusePort bool
+
 	logger         *slog.Logger
 	clients, peers places
 	perAddress     int
@@ -62,13 +65,13 @@ func newFiles(logger *slog.Logger, limit uint64) *Files {
 // connection limit. Port 0 selects a free port. If an address cannot be bound, Listen closes the others
 // and returns an error of kind failure.Config.
 func (f *Files) Listen(ctx context.Context, addresses ...string) ([]net.Listener, error) {
-	return listen(ctx, addresses, f.forClients)
+	return f.listen(ctx, addresses, f.forClients)
 }
 
 // ListenPeers is like Listen, for connections from members and services. These have reserved slots
 // that clients cannot take.
 func (f *Files) ListenPeers(ctx context.Context, addresses ...string) ([]net.Listener, error) {
-	return listen(ctx, addresses, f.forPeers)
+	return f.listen(ctx, addresses, f.forPeers)
 }
 
 func (f *Files) forClients(under net.Listener) net.Listener {

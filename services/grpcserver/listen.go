@@ -10,14 +10,16 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // listen binds each address and wraps its listener with bound. On error it closes all of them.
-func listen(ctx context.Context, addresses []string, bound func(net.Listener) net.Listener) ([]net.Listener, error) {
+func (f *Files) listen(ctx context.Context, addresses []string, bound func(net.Listener) net.Listener) ([]net.Listener, error) {
 	var listeners []net.Listener
 	for _, address := range addresses {
-		l, err := bind(ctx, address)
+		l, err := f.bind(ctx, address)
 		if err != nil {
 			for _, l := range listeners {
 				_ = l.Close()
@@ -31,13 +33,23 @@ func listen(ctx context.Context, addresses []string, bound func(net.Listener) ne
 
 const unixScheme = "unix://"
 
-func bind(ctx context.Context, address string) (net.Listener, error) {
+func (f *Files) bind(ctx context.Context, address string) (net.Listener, error) {
 	path, isUnix := strings.CutPrefix(address, unixScheme)
 	if !isUnix {
-		return new(net.ListenConfig).Listen(ctx, "tcp", address)
+		var config net.ListenConfig
+		if f.ReusePort {
+			config.Control = reusePort
+		}
+		return config.Listen(ctx, "tcp", address)
 	}
 	removeStaleSocket(ctx, path)
 	return new(net.ListenConfig).Listen(ctx, "unix", path)
+}
+
+func reusePort(_, _ string, conn syscall.RawConn) error {
+	var err error
+	control := conn.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+	return errors.Join(control, err)
 }
 
 // removeStaleSocket removes the socket file of a process that was killed. It leaves other files and

@@ -57,6 +57,9 @@ func (n *Network) ConfigureTLS(settings config.TLS, dataDir string) (err error) 
 	return err
 }
 
+// SetReusePort selects whether TCP listeners set SO_REUSEPORT. Call it before listening.
+func (n *Network) SetReusePort(reuse bool) { n.files.ReusePort = reuse }
+
 // ClientCertAuth reports whether --client-cert-auth is in effect, so that the common name of a
 // verified client certificate may identify a user.
 func (n *Network) ClientCertAuth() bool { return n != nil && n.client.settings.ClientCertAuth }

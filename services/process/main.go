@@ -17,6 +17,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/spf13/pflag"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -77,6 +78,10 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	logs, tracing := &logSettings{}, &etcdTracing{}
 	logs.declare(set)
 	tracing.declare(set)
+	var reusePort bool
+	set.Group("Sockets", func(f *pflag.FlagSet) {
+		f.BoolVar(&reusePort, "socket-reuse-port", false, "Set SO_REUSEPORT on listeners, so that another process can bind the same ports.")
+	})
 	root := prog.commandTree(set, security, src) //nolint:contextcheck // commands get ctx from ExecuteContext
 	// Cobra never sees the server's arguments: it would take "health" in "-name health" for a command.
 	if len(src.Args) > 0 && !strings.HasPrefix(src.Args[0], "-") {
@@ -95,7 +100,7 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 		_, err := fmt.Fprint(stdout, version.Text(prog.Name))
 		return err
 	}
-	if err := prog.Finish(outcome); err != nil {
+	if err := config.Join(prog.Finish(outcome), security.Check()); err != nil {
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
@@ -106,6 +111,7 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	for _, warning := range outcome.Warnings {
 		p.Logger.Warn(warning)
 	}
+	p.Network.SetReusePort(reusePort)
 	if err := p.Network.ConfigureTLS(*security, dataDir(set)); err != nil {
 		return p.close(ctx, err)
 	}
