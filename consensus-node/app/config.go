@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/initialcluster"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
@@ -51,6 +52,7 @@ type Config struct {
 	Consistency Consistency
 	storage     storageConfig
 	learnersMax uint32
+	discovery   initialcluster.Config
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
 	// logSegmentBytes is the size of the log's segments; 0 means the default. Tests use small ones.
@@ -136,6 +138,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "Client URLs to advertise to clients.")
 	})
+	set.Group("Discovery", c.discovery.Declare)
 	c.storage.declare(set)
 	c.Space.declare(set)
 	c.Auth.declare(set)
@@ -165,33 +168,32 @@ func (c *Config) processFlags() process.Flags {
 func (c *Config) Finish() error { return c.finish(context.Background()) }
 
 func (c *Config) finish(ctx context.Context) error {
+	flags := c.flags()
+	err := flags.Finish(ctx)
+	c.DataDir, c.etcdDataDir, c.InitialCluster = flags.Dir.Path, flags.Dir.EtcdDefault, flags.Cluster
+	return config.Join(c.checkRate(), c.checkRequestSize(), config.CheckElection(c.HeartbeatMs, c.ElectionMs), c.Consistency.check(), c.Space.finish(), err)
+}
+
+func (c *Config) checkRate() error {
 	if rate := c.SnapshotBytesPerSecond; rate > 0 && rate < snapshotRateLeast {
 		return failure.New(failure.Config, fmt.Sprintf(
 			"--snapshot-send-bytes-per-second=%d is too little: use at least %d, or 0 for no limit", rate, snapshotRateLeast))
 	}
+	return nil
+}
+
+func (c *Config) checkRequestSize() error {
 	if most := uint(PeerBytesMax - transport.ServerMessageBytes(0)); c.RequestBytesMax > most {
 		return failure.New(failure.Config, fmt.Sprintf(
 			"--max-request-bytes=%d is more than members can send each other: give at most %d", c.RequestBytesMax, most))
 	}
-	if err := config.CheckElection(c.HeartbeatMs, c.ElectionMs); err != nil {
-		return err
-	}
-	if err := c.Consistency.check(); err != nil {
-		return err
-	}
-	if err := c.Space.finish(); err != nil {
-		return err
-	}
-	flags := c.flags()
-	err := flags.Finish(ctx)
-	c.DataDir, c.etcdDataDir, c.InitialCluster = flags.Dir.Path, flags.Dir.EtcdDefault, flags.Cluster
-	return err
+	return nil
 }
 
 func (c *Config) flags() *bootstrap.Flags {
 	return &bootstrap.Flags{
 		Name: c.Name, Dir: c.dir(), PeerURLs: c.AdvertisePeerURLs, Cluster: c.InitialCluster, Token: c.InitialToken,
-		Existing: c.InitialState.String() == "existing", Force: c.ForceNewCluster, Election: c.election(),
+		Existing: c.InitialState.String() == "existing", Force: c.ForceNewCluster, Election: c.election(), Discovery: c.discovery,
 	}
 }
 

@@ -56,12 +56,15 @@ func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 
 // JoinWith determines this member's identity and peer URLs from its data directory and the other
 // members, and records them in cfg. It uses the Logger and Network of deps. It takes up to 10 s for a
-// member that joins a running cluster, and up to 2 s on the first start of a new cluster.
+// member that joins a running cluster, and up to 2 s on the first start of a new cluster. With a
+// discovery service it waits until all initial members have registered.
 //
 // Call it before Open and before binding the peer address, so that members that start together do
 // not wait for each other. Errors are one line each, of kind failure.Config.
 func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
-	cfg.discovered, err = bootstrap.Discover(ctx, cfg.flags(), peers.Client{Network: deps.Network}, deps.Logger)
+	flags := cfg.flags()
+	cfg.discovered, err = bootstrap.Discover(ctx, flags, peers.Client{Network: deps.Network}, deps.Logger)
+	cfg.InitialCluster = flags.Cluster
 	if urls := cfg.discovered.PeerURLs; err == nil && len(urls) > 0 {
 		return cfg.AdvertisePeerURLs.Set(strings.Join(urls, ","))
 	}

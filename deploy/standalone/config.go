@@ -50,13 +50,11 @@ func (s *settings) declare(set *config.Set) {
 
 // finish propagates shared settings between the services' configurations and validates them.
 func (s *settings) finish(outcome config.Outcome) error {
+	var unadvertised error
 	if !outcome.File && outcome.Has("listen-client-urls") && !outcome.Has("advertise-client-urls") { // as in etcd, a file is exempt
-		return failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: set it to the URLs that clients use")
+		unadvertised = failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: set it to the URLs that clients use")
 	}
-	if err := s.bus.validate(); err != nil {
-		return err
-	}
-	if err := s.node.Finish(); err != nil {
+	if err := config.Join(unadvertised, s.bus.validate(), s.node.Finish()); err != nil {
 		return err
 	}
 	if err := s.introduce(); err != nil {
@@ -65,11 +63,8 @@ func (s *settings) finish(outcome config.Outcome) error {
 	p := s.proxy
 	p.Name, p.AdvertiseClientURLs = s.node.Name, s.node.AdvertiseClientURLs
 	p.ElectionMs, p.RequestBytesMax = s.node.ElectionMs, s.node.RequestBytesMax
-	if err := p.Finish(); err != nil {
-		return err
-	}
 	s.lease.Name, s.lease.AdvertisePeerURLs = s.node.Name, s.node.AdvertisePeerURLs
-	return s.lease.Finish()
+	return config.Join(p.Finish(), s.lease.Finish())
 }
 
 // introduce gives the other services the addresses of the node and its peers.

@@ -111,16 +111,20 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	for _, warning := range outcome.Warnings {
 		p.Logger.Warn(warning)
 	}
+	if security.PeerServerName == "" && security.Peer.TrustedCAFile == "" {
+		// As in etcd: a forged SRV record must not lead to any host that has a publicly trusted certificate.
+		security.PeerServerName = flagValue(set, "discovery-srv")
+	}
 	p.Network.SetReusePort(reusePort)
-	if err := p.Network.ConfigureTLS(*security, dataDir(set)); err != nil {
+	if err := p.Network.ConfigureTLS(*security, flagValue(set, "data-dir")); err != nil {
 		return p.close(ctx, err)
 	}
 	return p.close(ctx, prog.Run(ctx, p))
 }
 
-// dataDir returns the value of --data-dir, or "" for a program that stores nothing.
-func dataDir(set *config.Set) string {
-	if flag := set.Flags().Lookup("data-dir"); flag != nil {
+// flagValue returns the value of a flag, or "" if the program does not declare it.
+func flagValue(set *config.Set, name string) string {
+	if flag := set.Flags().Lookup(name); flag != nil {
 		return flag.Value.String()
 	}
 	return ""

@@ -126,9 +126,9 @@ func TestLibraries(t *testing.T) {
 			only([]string{"consensus-node"}, deptest.Rule{
 				Import: "go.etcd.io/bbolt", TestsMay: true, Because: "the consensus node alone is durable; tests damage what it stored",
 			})
-			only([]string{"tests", "proxy/internal/locks"}, deptest.Rule{
+			only([]string{"tests", "proxy/internal/locks", "consensus-node/internal/initialcluster"}, deptest.Rule{
 				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
-				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election",
+				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election and to register with a discovery service",
 			})
 			deptest.Check(t, dir, rules...)
 		})

@@ -7,10 +7,13 @@
 //     10 s, for its member list, which must match the flags.
 //   - Restart: the stored member list takes precedence over the flags.
 //
+// Until the member has applied an entry, DNS or a discovery service may supply --initial-cluster.
+//
 // Errors are one line each, of kind failure.Config.
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +24,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/initialcluster"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
@@ -45,6 +49,8 @@ type Flags struct {
 	Existing bool         // --initial-cluster-state existing
 	Force    bool         // --force-new-cluster
 	Election time.Duration
+	// Discovery selects a source of the initial members other than Cluster.
+	Discovery initialcluster.Config
 }
 
 // Finish fills in the default data directory and cluster, and checks that the flags agree. It may
@@ -56,14 +62,22 @@ func (f *Flags) Finish(ctx context.Context) error {
 	if f.Dir.Path == "" {
 		f.Dir = f.Dir.Default(f.Name)
 	}
+	if err := f.checkDiscovery(); err != nil {
+		return err
+	}
 	if urls := f.PeerURLs.Strings(); f.Cluster == "" && len(urls) > 0 {
 		f.Cluster = f.Name + "=" + strings.Join(urls, ","+f.Name+"=")
 	}
 	cluster, err := config.ParseCluster(f.Cluster)
-	switch {
-	case err != nil || f.Dir.HasMember(): // on a restart the flag only says where others may be found
+	if err != nil || f.Dir.HasMember() || f.Discovery.Enabled() { // on a restart the flag only says where others may be found
 		return err
-	case f.Existing:
+	}
+	return f.checkListed(ctx, cluster)
+}
+
+// checkListed checks this member's entry in the initial cluster.
+func (f *Flags) checkListed(ctx context.Context, cluster config.Cluster) error {
+	if f.Existing {
 		return cluster.CheckExisting(f.Name)
 	}
 	if err := cluster.CheckNewContext(ctx, f.Name, f.PeerURLs); err != nil {
@@ -87,11 +101,11 @@ func (f *Flags) member(cluster config.Cluster) (datadir.Member, error) {
 	for name := range cluster {
 		urls[name] = cluster.Strings(name)
 	}
-	initial, err := member.Initial(f.Token, urls)
+	initial, err := member.Initial(cmp.Or(f.Discovery.Token, f.Token), urls)
 	if err != nil {
 		return datadir.Member{}, failure.Wrap(failure.Config, "--initial-cluster is not a valid cluster", err)
 	}
-	return datadir.Member{Name: f.Name, Initial: initial, Existing: f.Existing}, nil
+	return datadir.Member{Name: f.Name, Initial: initial, Existing: f.Existing, Unnamed: f.Discovery.Domain != ""}, nil
 }
 
 // Result is what Discover learned. With the zero value the member goes by its flags alone.
@@ -115,8 +129,9 @@ type discovery struct {
 }
 
 // Discover reads the data directory and queries the other members. It writes nothing, except to
-// convert a directory that etcdutl restored. Call it before binding the peer address, so that
-// members that start together refuse each other's queries instead of waiting for each other.
+// convert a directory that etcdutl restored. With discovery it sets flags.Cluster. Call it before
+// binding the peer address, so that members that start together refuse each other's queries instead
+// of waiting for each other.
 func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.Logger) (Result, error) {
 	if err := flags.Dir.ConvertRestored(ctx, log); err != nil {
 		return Result{}, err
@@ -126,6 +141,14 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 	}
 	warnIfShared(flags.Dir.Path, log)
 	d, fresh := discovery{flags, client, log}, !flags.Dir.HasLog()
+	if flags.Discovery.V2URL != "" {
+		log.Warn("--discovery is ignored: there is no v2 discovery, and this member does not need it")
+	}
+	if flags.Discovery.Enabled() && (fresh || d.databaseEmpty()) {
+		if err := d.findCluster(ctx); err != nil {
+			return Result{}, err
+		}
+	}
 	if !fresh && (!flags.Existing || !d.databaseEmpty()) {
 		return d.restart(ctx)
 	}

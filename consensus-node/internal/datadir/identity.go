@@ -15,6 +15,9 @@ type Member struct {
 	Name string
 	// Initial are the members of --initial-cluster, with the IDs that etcd would give them.
 	Initial []member.Member
+	// Unnamed means that the names of the other Initial members are placeholders. No name is stored then
+	// until its member publishes it.
+	Unnamed bool
 	// Existing is true for --initial-cluster-state existing.
 	Existing bool
 	// Joined is the reply of the cluster to join, or nil if there was none.
@@ -66,7 +69,7 @@ func (d *Disk) identify(m Member) error {
 		if bootstrapped {
 			return nil
 		}
-		d.Bootstrap, err = bootstrapPeers(m.Initial)
+		d.Bootstrap, err = bootstrapPeers(m.Initial, m.Unnamed)
 		return err
 	}
 	if err := d.checkListed(m); err != nil || m.Joined == nil {
@@ -122,9 +125,12 @@ func (d *Disk) checkListed(m Member) error {
 }
 
 // bootstrapPeers returns the membership changes that start a cluster.
-func bootstrapPeers(initial []member.Member) ([]raft.Peer, error) {
+func bootstrapPeers(initial []member.Member, unnamed bool) ([]raft.Peer, error) {
 	peers := make([]raft.Peer, len(initial))
 	for i, m := range initial {
+		if unnamed {
+			m.Name = ""
+		}
 		context := &journalv1.MemberContext{Version: member.ContextVersion, MemberId: m.ID, Name: m.Name, PeerUrls: m.PeerURLs}
 		data, err := context.MarshalVT()
 		if err != nil {
