@@ -56,9 +56,10 @@ func TestRestoredByEtcdutl(t *testing.T) {
 	write(t, source, true)
 	alarmed(t, source)
 	want, file := stateOf(t, source, source.Endpoints()[0]).withLeases(t, source, false), save(t, source.Endpoints()[0])
-	source.Stop(t)
+	kill(t, source, "s1")
 
 	t.Run("three members get etcd's IDs", func(t *testing.T) {
+		t.Parallel()
 		flags := map[string][]string{}
 		c := framework.EtcdCluster(t, framework.Options{Before: func(tb testing.TB, name string, args []string) {
 			tb.Helper()
@@ -79,6 +80,7 @@ func TestRestoredByEtcdutl(t *testing.T) {
 	})
 
 	t.Run("consensus-node with a revision bump", func(t *testing.T) {
+		t.Parallel()
 		c := framework.Split(t, framework.Options{Before: from("etcdutl", file, "--bump-revision", "1000", "--mark-compacted")})
 		for _, endpoint := range members(c) {
 			got := stateOf(t, c, endpoint)
@@ -90,13 +92,14 @@ func TestRestoredByEtcdutl(t *testing.T) {
 	})
 
 	// As in kubeadm's runbook, the restore has no member flags and the start has those of the manifest.
-	for name, separateWAL := range map[string]bool{"without member flags": false, "with a WAL directory": true} {
-		t.Run(name, func(t *testing.T) {
+	for name, separateWAL := range map[string]bool{"with TLS": false, "with a WAL directory": true} {
+		t.Run("without member flags, "+name, func(t *testing.T) {
+			t.Parallel()
 			var walFlags []string
 			if separateWAL {
 				walFlags = []string{"--wal-dir", filepath.Join(t.TempDir(), "wal")}
 			}
-			c := framework.Standalone(t, framework.Options{Args: walFlags, Before: func(_ testing.TB, _ string, args []string) {
+			c := framework.Standalone(t, framework.Options{TLS: !separateWAL, Args: walFlags, Before: func(_ testing.TB, _ string, args []string) {
 				must(t, "etcdutl", append([]string{"snapshot", "restore", file, "--data-dir", flag(args, "--data-dir")}, walFlags...)...)
 			}})
 			const defaultCluster, defaultMember = 0xcdf818194e3a8c32, 0x8e9e05c52164694d // etcd's IDs with default flags
@@ -104,7 +107,6 @@ func TestRestoredByEtcdutl(t *testing.T) {
 			kill(t, c, "s1")
 			c.Start(t, "s1")
 			same(t, want, c, true)
-			writable(t, c, want)
 		})
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/restore"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -40,13 +42,10 @@ func (r *replay) run(ctx context.Context, machine *apply.Machine, database node.
 		r.applied++
 	}
 	state := machine.View()
-	if _, listed := state.Members.Get(r.log.MemberID); !listed {
-		return restore.Tail{}, refuse("member %x of %s was removed from its cluster, or has not finished joining it: "+
-			"convert the other members, then add this one with an empty data directory", r.log.MemberID, r.dir)
+	if err := r.checkMembers(state.Members); err != nil {
+		return restore.Tail{}, err
 	}
-	tail := restore.Tail{HardState: &raftpb.HardState{
-		Term: new(r.log.HardState.GetTerm()), Vote: new(r.log.HardState.GetVote()), Commit: new(state.Index),
-	}}
+	tail := restore.Tail{HardState: r.hardState(state.Index)}
 	for _, entry := range r.entries[r.applied:] {
 		converted, err := r.uncommitted(entry, state)
 		if err != nil {
@@ -55,6 +54,46 @@ func (r *replay) run(ctx context.Context, machine *apply.Machine, database node.
 		tail.Entries = append(tail.Entries, converted)
 	}
 	return tail, nil
+}
+
+// hardState returns etcd's term and vote. etcd writes entries before their hard state, so after a
+// crash the last entry can have a later term, in which the member has not voted.
+func (r *replay) hardState(commit uint64) *raftpb.HardState {
+	term, vote, last := r.log.HardState.GetTerm(), r.log.HardState.GetVote(), r.term
+	if len(r.entries) > 0 {
+		last = r.entries[len(r.entries)-1].GetTerm()
+	}
+	if last > term {
+		term, vote = last, 0
+	}
+	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
+}
+
+// checkMembers verifies that the database's member list has this member and agrees with the WAL.
+// etcd before 3.6 takes its members from another store, and the database's copy can be stale.
+func (r *replay) checkMembers(list *member.List) error {
+	if _, listed := list.Get(r.log.MemberID); !listed {
+		return refuse("member %x of %s was removed from its cluster, or has not finished joining it: "+
+			"convert the other members, then add this one with an empty data directory", r.log.MemberID, r.dir)
+	}
+	snapshot := r.log.LastSnapshot()
+	if snapshot.Index > 0 && len(snapshot.Members) == 0 {
+		return nil
+	}
+	disagree := func(id uint64) error {
+		return refuse("the database and the WAL of %s disagree about member %x: %s", r.dir, id, snapshotHint)
+	}
+	for _, m := range list.Members() {
+		if !slices.Contains(snapshot.Members, m.ID) && !slices.Contains(r.log.Reconfigured, m.ID) {
+			return disagree(m.ID)
+		}
+	}
+	for _, id := range snapshot.Members {
+		if _, listed := list.Get(id); !listed && !list.IsRemoved(id) {
+			return disagree(id)
+		}
+	}
+	return nil
 }
 
 func (r *replay) soleVoter() bool {

@@ -50,14 +50,13 @@ func (p InPlace) Pending() bool {
 	if len(segments) == 0 {
 		return exists(p.stagedData()) && (exists(p.retired()) || p.Converted())
 	}
-	if len(segments) > 1 || !exists(snapDirOf(p.Dir)) || wal.Exists(vfs.OS{}, p.logDir()) || wal.Exists(vfs.OS{}, logDirOf(p.Dir)) {
+	if !slices.Equal(segments, []string{firstSegment}) || !exists(snapDirOf(p.Dir)) || wal.Exists(vfs.OS{}, p.logDir()) || wal.Exists(vfs.OS{}, logDirOf(p.Dir)) {
 		return false
 	}
 	// etcdutl writes one entry of term 1 for each member, and a snapshot record that covers them. An
 	// election raises the term.
 	log, err := etcdwal.Read(p.etcdWAL(), math.MaxUint64)
-	return err == nil && log.HighestIndex > 0 && log.HardState.GetTerm() == 1 &&
-		slices.Contains(log.Snapshots, etcdwal.Snapshot{Index: log.HighestIndex, Term: 1})
+	return err == nil && log.HighestIndex > 0 && log.HardState.GetTerm() == 1 && log.LastSnapshot().Index == log.HighestIndex
 }
 
 // Convert turns a Pending directory into a Holdfast data directory. It changes none of etcd's files

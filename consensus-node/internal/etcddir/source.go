@@ -105,14 +105,9 @@ func (s *source) readLog(walDir string) (err error) {
 }
 
 // useReceivedSnapshot switches to a snapshot that etcd received from its leader and had not yet
-// installed. A snapshot record counts only once the commit index has reached it.
+// installed.
 func (s *source) useReceivedSnapshot() error {
-	var newest uint64
-	for _, snapshot := range s.log.Snapshots {
-		if snapshot.Index <= s.log.HardState.GetCommit() {
-			newest = max(newest, snapshot.Index)
-		}
-	}
+	newest := s.log.LastSnapshot().Index
 	if newest <= s.index {
 		return nil
 	}

@@ -59,7 +59,7 @@ func (d *decoder) segment(data []byte, last bool) error {
 		if err != nil && last && d.torn(data, start, end) {
 			return nil
 		}
-		if err == nil && r.kind != recordChecksum {
+		if err == nil && (r.kind != recordChecksum || len(r.payload) > 0) {
 			err = d.visit(r)
 		}
 		if err != nil {

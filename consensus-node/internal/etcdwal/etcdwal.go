@@ -33,6 +33,8 @@ type Log struct {
 	// Entries are in ascending order, without those that a later leader overwrote. There is a gap
 	// where the member received a snapshot.
 	Entries []*raftpb.Entry
+	// Reconfigured are the IDs in all membership changes, including overwritten and omitted ones.
+	Reconfigured []uint64
 	// HighestIndex is the highest index of any entry, including overwritten and omitted ones.
 	HighestIndex uint64
 
@@ -40,7 +42,11 @@ type Log struct {
 }
 
 // Snapshot records that a database covered the log up to Index.
-type Snapshot struct{ Index, Term uint64 }
+type Snapshot struct {
+	Index, Term uint64
+	// Members are the IDs of the voters and learners at Index. etcd before 3.5 records none.
+	Members []uint64
+}
 
 // Read returns the WAL in dir, omitting the entries below index from. It ignores a last record that
 // a crash cut short, because etcd never acknowledged it. The error matches fs.ErrNotExist if dir
@@ -98,6 +104,17 @@ func (l *Log) Term(index uint64) (uint64, bool) {
 	return 0, false
 }
 
+// LastSnapshot returns the newest snapshot record that the commit index has reached. etcd ignores a
+// later one, which a crash left before the snapshot took effect.
+func (l *Log) LastSnapshot() (last Snapshot) {
+	for _, snapshot := range l.Snapshots {
+		if snapshot.Index > last.Index && snapshot.Index <= l.HardState.GetCommit() {
+			last = snapshot
+		}
+	}
+	return last
+}
+
 // From returns the entries at or above index.
 func (l *Log) From(index uint64) []*raftpb.Entry {
 	at := len(l.Entries)
@@ -109,21 +126,43 @@ func (l *Log) From(index uint64) []*raftpb.Entry {
 
 func (l *Log) truncate(index uint64) { l.Entries = l.Entries[:len(l.Entries)-len(l.From(index))] }
 
+// errWrongType reports a corrupt record type, which the checksum does not cover.
+var errWrongType = errors.New("the payload does not match the record's type")
+
 func (l *Log) add(r record) error {
 	switch r.kind {
 	case recordMetadata:
-		metadata := &pb.Metadata{}
-		err := proto.Unmarshal(r.payload, metadata)
-		l.ClusterID, l.MemberID = metadata.GetClusterID(), metadata.GetNodeID()
-		return err
+		return l.addMetadata(r.payload)
 	case recordEntry:
 		return l.addEntry(r.payload)
 	case recordHardState:
-		return proto.Unmarshal(r.payload, l.HardState)
+		return l.addHardState(r.payload)
 	case recordSnapshot:
 		return l.addSnapshot(r.payload)
 	}
 	return fmt.Errorf("unknown record type %d", r.kind)
+}
+
+func (l *Log) addMetadata(payload []byte) error {
+	metadata := &pb.Metadata{}
+	if err := proto.Unmarshal(payload, metadata); err != nil {
+		return err
+	}
+	if l.MemberID != 0 && (metadata.GetNodeID() != l.MemberID || metadata.GetClusterID() != l.ClusterID) {
+		return errors.New("the member or cluster ID changes")
+	}
+	l.ClusterID, l.MemberID = metadata.GetClusterID(), metadata.GetNodeID()
+	return nil
+}
+
+func (l *Log) addHardState(payload []byte) error {
+	if err := proto.Unmarshal(payload, l.HardState); err != nil {
+		return err
+	}
+	if l.HardState.GetTerm() == 0 || len(l.HardState.ProtoReflect().GetUnknown()) > 0 {
+		return errWrongType
+	}
+	return nil
 }
 
 func (l *Log) addEntry(payload []byte) error {
@@ -131,7 +170,16 @@ func (l *Log) addEntry(payload []byte) error {
 	if err := proto.Unmarshal(payload, entry); err != nil {
 		return err
 	}
+	if entry.GetType() != raftpb.EntryNormal && len(entry.GetData()) == 0 || len(entry.ProtoReflect().GetUnknown()) > 0 {
+		return errWrongType
+	}
 	l.HighestIndex = max(l.HighestIndex, entry.GetIndex())
+	if change := (&raftpb.ConfChange{}); entry.GetType() == raftpb.EntryConfChange {
+		if err := proto.Unmarshal(entry.GetData(), change); err != nil {
+			return err
+		}
+		l.Reconfigured = append(l.Reconfigured, change.GetNodeId())
+	}
 	l.truncate(entry.GetIndex())
 	if entry.GetIndex() >= l.from {
 		l.Entries = append(l.Entries, entry)
@@ -140,12 +188,16 @@ func (l *Log) addEntry(payload []byte) error {
 }
 
 func (l *Log) addSnapshot(payload []byte) error {
-	const indexField, termField = 1, 2
+	const indexField, termField, membersField = 1, 2, 3
 	values, err := parseFields(payload)
 	if err != nil {
 		return err
 	}
-	snapshot := Snapshot{Index: values[indexField].number, Term: values[termField].number}
+	conf := &raftpb.ConfState{}
+	if err := proto.Unmarshal(values[membersField].bytes, conf); err != nil {
+		return err
+	}
+	snapshot := Snapshot{Index: values[indexField].number, Term: values[termField].number, Members: slices.Concat(conf.GetVoters(), conf.GetLearners())}
 	// A snapshot is committed, so an entry that conflicts with it never will be, nor any after it.
 	if slices.ContainsFunc(l.From(snapshot.Index), func(e *raftpb.Entry) bool {
 		return e.GetIndex() == snapshot.Index && e.GetTerm() != snapshot.Term
