@@ -70,10 +70,14 @@ func roles(t *testing.T, c *framework.Cluster) (leader string, followers []strin
 	return leader, followers
 }
 
-// propose sends a request to a leader without a quorum, and waits until its WAL has the given bytes.
-func propose(t *testing.T, c *framework.Cluster, leader, logged string, request func(*clientv3.Client)) {
+// propose kills the followers, sends a request to the leader, and kills it once its WAL has the given
+// bytes.
+func propose(t *testing.T, c *framework.Cluster, leader string, followers []string, logged string, request func(*clientv3.Client)) {
 	t.Helper()
 	leaderClient, done := client(t, c, c.ClientURL(leader)), make(chan struct{})
+	_, err := leaderClient.MemberList(bounded(t)) // connect first: without a quorum the leader soon steps down
+	require.NoError(t, err)
+	kill(t, c, followers...)
 	go func() { defer close(done); request(leaderClient) }()
 	require.Eventually(t, func() bool {
 		data, err := os.ReadFile(segmentOf(filepath.Join(c.Data, leader)))
@@ -162,8 +166,7 @@ func TestMigrateMembersAtDifferentIndexes(t *testing.T) {
 	put("on two members")
 	put("acknowledged last")
 	want, term := stateOf(t, c, c.ClientURL(leader)), statusOf(t, c, leader).RaftTerm
-	kill(t, c, followers[1])
-	propose(t, c, leader, "never acknowledged", func(client *clientv3.Client) { _, _ = client.Put(bounded(t), "never acknowledged", "v") })
+	propose(t, c, leader, followers[1:], "never acknowledged", func(client *clientv3.Client) { _, _ = client.Put(bounded(t), "never acknowledged", "v") })
 
 	migrate(t, c, followers[0])
 	require.NotContains(t, migrate(t, c, followers[1]), `"uncommitted_wal_entries":0`)
@@ -184,9 +187,8 @@ func TestMigrateRefusesAnUndecidedLease(t *testing.T) {
 	t.Parallel()
 	c := framework.EtcdCluster(t, framework.Options{})
 	leader, followers := roles(t, c)
-	kill(t, c, followers...)
 	const ttl, encodedTTL = 1<<28 - 1, "\x08\xff\xff\xff\x7f"
-	propose(t, c, leader, encodedTTL, func(client *clientv3.Client) { _, _ = client.Grant(bounded(t), ttl) })
+	propose(t, c, leader, followers, encodedTTL, func(client *clientv3.Client) { _, _ = client.Grant(bounded(t), ttl) })
 	target := filepath.Join(t.TempDir(), "new")
 	r := run(t, t.TempDir(), "holdfast", "migrate", "data-dir", "--from", filepath.Join(c.Data, leader), "--data-dir", target)
 	require.Equal(t, 1, r.code)
