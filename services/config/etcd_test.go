@@ -38,6 +38,11 @@ func TestUnusedSettingsAreNoted(t *testing.T) {
 	require.Contains(t, out.Warnings[1], "key enable-v2 in c.yml is ignored")
 }
 
+func TestEmptyFileIsNoted(t *testing.T) {
+	_, out := parseFile(t, "# nothing\n")
+	require.Equal(t, []string{"the configuration file c.yml is empty, so every setting has its default"}, out.Warnings)
+}
+
 func TestExperimentalNames(t *testing.T) {
 	parse := func(src config.Source) (interval time.Duration, gates string, warnings []string) {
 		set, g := config.NewSet("test"), config.NewFeatureGates("InitialCorruptCheck", "CompactHashCheck")
@@ -106,14 +111,14 @@ listen-client-urls:
 
 func TestEveryProblemOfAFileIsReported(t *testing.T) {
 	_, _, err := parse([]string{"--config-file=c.yml"}, nil, map[string]string{"c.yml": `
-nmae: a
+label: a
 name: [a]
 metrics: all
 metrics: basic
 quota-backend-bytes: 1.5
 socket-options: {reuse: true}
 `})
-	for _, part := range []string{"unknown key nmae", "key name in", `"all"`, "on lines 4 and 5", `"1.5"`, "the keys are reuse-address, reuse-port"} {
+	for _, part := range []string{"unknown key label", "key name in", `"all"`, "on lines 4 and 5", `"1.5"`, "the keys are reuse-address, reuse-port"} {
 		require.ErrorContains(t, err, part)
 	}
 }

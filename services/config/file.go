@@ -36,9 +36,12 @@ func (p *parser) fromFile(name string, read func(string) ([]byte, error)) []sett
 		return nil
 	}
 	r := &fileReader{parser: p, name: name, nested: nestedKeys()}
-	if root, err := decode(data); err != nil {
+	switch root, err := decode(data); {
+	case err != nil:
 		r.malformed(err)
-	} else if root != nil {
+	case root == nil:
+		p.warn("the configuration file %s is empty, so every setting has its default", name)
+	default:
 		r.mapping("", root)
 	}
 	return r.settings

@@ -72,15 +72,16 @@ func redactFlag(name, value string) string {
 // RedactArgs returns a copy of a command line with passwords masked, and everything that could be the
 // credentials of an address.
 func RedactArgs(args []string) []string {
-	masked := make([]string, len(args))
+	masked, previous := make([]string, len(args)), ""
 	for i, arg := range args {
 		masked[i] = redactValue(arg)
 		if name, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(name, "-") {
 			masked[i] = name + "=" + redactFlag(strings.TrimLeft(name, "-"), value)
 		}
-		if i > 0 && isSecret(strings.TrimLeft(args[i-1], "-")) {
+		if isSecret(strings.TrimLeft(previous, "-")) {
 			masked[i] = redacted
 		}
+		previous = arg
 	}
 	return masked
 }
