@@ -98,11 +98,13 @@ func TestDefragmentAtStart(t *testing.T) {
 func TestStorageFlags(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cfg := testConfig(t, dir, "--unsafe-no-fsync", "--backend-batch-interval=1h", "--backend-batch-limit=20")
+	cfg := testConfig(t, dir, "--unsafe-no-fsync", "--memory-mlock", "--backend-batch-interval=1h", "--backend-batch-limit=20")
 	require.IsType(t, vfs.NoSync{}, cfg.dir().LogFS)
 	var commits atomic.Int64
 	cfg.tuneStore = func(o *store.Options) {
 		require.True(t, o.NoSync)
+		require.True(t, o.Mlock)
+		o.MapBytes = 2 << 20 // keeps the file within the usual limit on locked memory
 		require.Equal(t, time.Hour, o.CommitInterval)
 		o.ObserveCommit = func(store.CommitTimes) { commits.Add(1) }
 	}
@@ -113,7 +115,7 @@ func TestStorageFlags(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return commits.Load() > before }, 10*time.Second, 5*time.Millisecond)
 	n.stop()
-	requireKey(t, dir, "--memory-mlock")
+	requireKey(t, dir)
 }
 
 func TestMaxLearners(t *testing.T) {

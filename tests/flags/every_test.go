@@ -128,14 +128,14 @@ discovery-config:
 	require.Equal(t, "holdfast: unknown flag: --end (see --help)\n", s.refusal("holdfast", file, "--end"))
 }
 
-// A server starts with all flags at once, except those that exclude another or need certificate files.
-// Each is then either one of its settings or the subject of a note.
+// A server starts with all flags at once, except those that exclude another or need certificate files
+// or privileges. Each flag is then either one of its settings or the subject of a note.
 func TestEveryFlagWorksOrIsNoted(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := everyFlag(t, s)
 	given := maps.Clone(all)
-	exclusive := regexp.MustCompile(`-file$|-allowed-hostname$|^(tls-min-version|initial-cluster-state|discovery-(srv|token|endpoints))$`)
+	exclusive := regexp.MustCompile(`-file$|-allowed-hostname$|^(memory-mlock|tls-min-version|initial-cluster-state|discovery-(srv|token|endpoints))$`)
 	maps.DeleteFunc(given, func(name, _ string) bool { return exclusive.MatchString(name) })
 	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "secret"), []byte(strings.Repeat("s", 64)), 0o600))
 	s.start(asFlags(given)...)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -256,6 +257,9 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 		// comment.
 		MaxSize: mapBytes - 1,
 	})
+	if err != nil && opts.Mlock && strings.Contains(err.Error(), "mlock") { // bbolt has no error value for it
+		return nil, fmt.Errorf("%w; raise the locked memory limit (ulimit -l) or remove --memory-mlock", err)
+	}
 	if err != nil {
 		return nil, openError(path, err)
 	}
