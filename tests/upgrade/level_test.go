@@ -1,13 +1,16 @@
 package upgrade
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
@@ -79,4 +82,41 @@ func TestMixedClusterStaysAtTheBaseLevel(t *testing.T) {
 	_, metrics := framework.Get(t, c.ClientURL("s1")+"/metrics")
 	require.Contains(t, metrics, "\nholdfast_feature_level 1\n")
 	require.Contains(t, metrics, "\nholdfast_feature_level_usable 1\n")
+}
+
+// The released build rejects a second learner when it applies the change, so a leader must not add one.
+func TestMixedClusterKeepsOneLearner(t *testing.T) {
+	t.Parallel()
+	c := framework.StandaloneCluster(t, framework.Options{Released: true})
+	upgrade := func(name string) {
+		c.Kill(t, name, syscall.SIGTERM)
+		c.Wait(t, name)
+		c.UseBuild(t, name, framework.Program)
+		c.Restart(t, name, "--max-learners", "2", "--strict-reconfig-check=false")
+	}
+	upgrade("s1")
+	upgrade("s2")
+	client := c.ClientAt(t, c.ClientURL("s1"))
+	require.Eventually(t, func() bool {
+		own, err := client.Status(t.Context(), c.ClientURL("s1"))
+		if err != nil || own.Leader == own.Header.MemberId {
+			return err == nil
+		}
+		for _, name := range []string{"s2", "s3"} {
+			_, _ = c.ClientAt(t, c.ClientURL(name)).MoveLeader(t.Context(), own.Header.MemberId) // only the leader accepts
+		}
+		return false
+	}, 30*time.Second, 50*time.Millisecond)
+
+	_, err := client.MemberAddAsLearner(t.Context(), []string{c.Reserve(t, "s4")})
+	require.NoError(t, err)
+	second := []string{c.Reserve(t, "s5")}
+	_, err = client.MemberAddAsLearner(t.Context(), second)
+	require.ErrorIs(t, err, rpctypes.ErrTooManyLearners)
+
+	upgrade("s3")
+	require.Eventually(t, func() bool {
+		_, err := client.MemberAddAsLearner(t.Context(), second)
+		return err == nil || errors.Is(err, rpctypes.ErrPeerURLExist)
+	}, 30*time.Second, 50*time.Millisecond)
 }
