@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 
 	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/credentials"
@@ -22,6 +23,8 @@ type socketKey struct{}
 func (c Config) resolve(endpoint string) (resolver.Address, error) {
 	socket, err := config.ParseSocket(endpoint)
 	switch {
+	case err != nil && !strings.Contains(endpoint, "://"): // the caller's own dialer may need no port
+		socket = config.Socket{Network: "tcp", Address: endpoint}
 	case err != nil:
 		return resolver.Address{}, fmt.Errorf("cannot connect: %w", err)
 	case socket.TLS && c.TLS == nil:
