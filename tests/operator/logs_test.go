@@ -122,7 +122,7 @@ func TestRefusedSettingsDoNotShowCredentials(t *testing.T) {
 		{"--advertise-client-urls", "http://u:" + secret + ",x@127.0.0.1:1"},
 		{"--initial-cluster", "default=http://u:" + secret + "@127.0.0.1:1"},
 		{"--initial-cluster", "http://u:" + secret + "@127.0.0.1:1"},
-		{"--discovery-password", secret},
+		{"--discovery-password", secret, "--discovery-token", "without-endpoints"},
 	} {
 		p := start(t, t.TempDir(), nil, "consensus-node", slices.Concat(base, args)...)
 		require.Equal(t, 1, p.exitCode(t), args)

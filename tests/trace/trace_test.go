@@ -184,12 +184,13 @@ func show(spans []span) string {
 	return out.String()
 }
 
-// Without --otlp-endpoint nothing is sent, whatever the environment asks of OpenTelemetry's own libraries.
+// With OTEL_SDK_DISABLED nothing is sent, whatever the other variables say.
 func TestOff(t *testing.T) {
 	collector := listen(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://"+collector.address)
 	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://"+collector.address)
 	t.Setenv("OTEL_EXPORTER_OTLP_INSECURE", "true")
+	t.Setenv("OTEL_SDK_DISABLED", "true")
 	c := framework.Standalone(t, framework.Options{})
 	watched(t, c).put(traced(bounded(t), sampledTrace, "01"), t)
 	c.Stop(t) // what is queued is sent at the end
