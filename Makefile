@@ -74,6 +74,7 @@ $(eval $(call tool,nats-server,nats-server,github.com/nats-io/nats-server/v2))
 $(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
 $(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
 $(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
+$(eval $(call tool,nfpm,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
 $(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
 $(eval $(call tool,protoc-gen-go,protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
 $(eval $(call tool,protoc-gen-go-grpc,protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
@@ -124,6 +125,25 @@ docs: build
 .PHONY: man
 man: build
 	go run ./tests/docs/docgen -man bin/man/man1
+
+# ---- Packages -----------------------------------------------------------------------------------
+
+PREFIX ?= /usr/local
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+
+.PHONY: bin/share
+bin/share: build
+	@deploy/packaging/share.sh
+
+## install: Install the programs, man pages, completions and systemd unit under PREFIX (/usr/local)
+.PHONY: install
+install: bin/share
+	deploy/packaging/stage.sh bin "$$(go env GOOS)" '$(DESTDIR)$(PREFIX)' '$(PREFIX)'
+
+## dist: Write tarballs, .deb and .rpm packages and checksums to dist/; PLATFORMS=linux/amd64 selects one
+.PHONY: dist
+dist: bin/share bin/nfpm
+	@GO_LDFLAGS='$(LDFLAGS)' deploy/packaging/dist.sh $(PLATFORMS)
 
 # ---- Containers ---------------------------------------------------------------------------------
 
@@ -226,6 +246,12 @@ test-patroni: build bin/cluster bin/etcdctl bin/nats-server
 	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql; }
 	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
 
+## test-packages: Build the packages for this Linux host, unpack them and test the programs in them; needs dpkg-deb
+.PHONY: test-packages
+test-packages:
+	$(MAKE) --no-print-directory dist PLATFORMS="linux/$$(go env GOARCH)"
+	cd tests && go test -count=1 ./packages -packages
+
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
 rules-check:
@@ -260,6 +286,7 @@ ci:
 	$(MAKE) --no-print-directory lint
 	$(MAKE) --no-print-directory compat-check
 	$(MAKE) --no-print-directory build
+	$(MAKE) --no-print-directory test-packages
 	$(MAKE) --no-print-directory compose-ci
 	$(MAKE) --no-print-directory test
 

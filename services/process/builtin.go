@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,11 +19,20 @@ import (
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
+// commandName returns the name for help and completion. Packages install the services with a prefix, because
+// names such as "proxy" would collide in /usr/bin.
+func (prog Program) commandName() string {
+	if installed := "holdfast-" + prog.Name; filepath.Base(os.Args[0]) == installed {
+		return installed
+	}
+	return prog.Name
+}
+
 // commandTree returns the program's commands and those that every program has, and lists them in
 // the help text of set.
 func (prog Program) commandTree(set *config.Set, security *config.TLS, src config.Source) *cobra.Command {
 	root := Command{
-		Use: prog.Name, Summary: prog.Summary, Commands: prog.Commands,
+		Use: prog.commandName(), Summary: prog.Summary, Commands: prog.Commands,
 		Flags: func(f *pflag.FlagSet) { f.AddFlagSet(set.Flags()) },
 	}.cobra(src)
 	root.RunE = func(cmd *cobra.Command, args []string) error {
@@ -33,7 +44,7 @@ func (prog Program) commandTree(set *config.Set, security *config.TLS, src confi
 	root.SilenceErrors, root.SilenceUsage = true, true
 	help := helpCommand()
 	root.SetHelpCommand(help)
-	root.AddCommand(help, prog.healthCommand(set, security, src), versionCommand(), completionCommand(prog.Name), describeCommand())
+	root.AddCommand(help, prog.healthCommand(set, security, src), versionCommand(), completionCommand(root.Name()), describeCommand())
 	set.Summary(prog.Summary)
 	listCommands(set, root, "")
 	return root

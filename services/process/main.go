@@ -71,7 +71,7 @@ type Program struct {
 // Main runs the subcommand that the first argument names. If that argument is a flag or missing, it
 // parses src and runs the server, or answers --help or --version.
 func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	set := config.NewSet(prog.Name)
+	set := config.NewSet(prog.commandName())
 	prog.Declare(set)
 	security := &config.TLS{}
 	security.Declare(set)

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-func TestMain(m *testing.M) { os.Exit(framework.Main(m, programNames()...)) }
+func TestMain(m *testing.M) { os.Exit(framework.Main(m, programNames("")...)) }
 
 func built(t *testing.T) []command {
 	t.Helper()
-	programs, err := describe(t.Context(), filepath.Dir(framework.Program(t, "holdfast")))
+	programs, err := describe(t.Context(), filepath.Dir(framework.Program(t, "holdfast")), programNames(""))
 	require.NoError(t, err)
 	return programs
 }

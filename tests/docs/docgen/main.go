@@ -20,26 +20,27 @@ type command struct {
 	Commands           []command
 }
 
-func programNames() []string {
-	return []string{"holdfast", "consensus-node", "proxy", "watch-hub", "lease-service"}
+func programNames(prefix string) []string {
+	return []string{"holdfast", prefix + "consensus-node", prefix + "proxy", prefix + "watch-hub", prefix + "lease-service"}
 }
 
 func main() {
 	bin := flag.String("bin", "bin", "Directory that contains the programs.")
+	prefix := flag.String("prefix", "", "Prefix of the services' file names.")
 	page := flag.String("reference", "", "Markdown file whose flag reference is replaced.")
 	man := flag.String("man", "", "Directory to write man pages to.")
 	flag.Parse()
-	if err := run(context.Background(), *bin, *page, *man); err != nil {
+	if err := run(context.Background(), *bin, *prefix, *page, *man); err != nil {
 		fmt.Fprintln(os.Stderr, "docgen:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, bin, page, man string) error {
+func run(ctx context.Context, bin, prefix, page, man string) error {
 	if page == "" && man == "" {
 		return errors.New("-reference or -man is required")
 	}
-	programs, err := describe(ctx, bin)
+	programs, err := describe(ctx, bin, programNames(prefix))
 	if err == nil && page != "" {
 		err = updateReference(page, programs)
 	}
@@ -50,9 +51,9 @@ func run(ctx context.Context, bin, page, man string) error {
 }
 
 // describe asks each program in the directory bin for its commands and flags.
-func describe(ctx context.Context, bin string) ([]command, error) {
-	programs := make([]command, len(programNames()))
-	for i, name := range programNames() {
+func describe(ctx context.Context, bin string, names []string) ([]command, error) {
+	programs := make([]command, len(names))
+	for i, name := range names {
 		out, err := exec.CommandContext(ctx, filepath.Join(bin, name), "__describe").Output()
 		if err == nil {
 			err = json.Unmarshal(out, &programs[i])

@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# Usage: dist.sh OS/ARCH...
+# Replaces dist/ with a tarball for each platform, a .deb and an .rpm for each Linux platform, and their
+# checksums. `make dist` builds what it needs and sets GO_LDFLAGS.
+set -euo pipefail
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+version=$(bin/holdfast --version | awk 'NR == 1 {sub(/^v/, "", $NF); print $NF}')
+rm -rf dist
+mkdir dist
+
+for platform in "$@"; do
+	os=${platform%/*} arch=${platform#*/}
+	name=holdfast_${version}_${os}_$arch
+	programs=$work/programs-$os-$arch
+	CGO_ENABLED=0 GOOS=$os GOARCH=$arch go build -buildvcs=false -trimpath -ldflags "$GO_LDFLAGS" -o "$programs/" \
+		./deploy/standalone ./consensus-node/cmd/consensus-node ./proxy/cmd/proxy ./watch-hub/cmd/watch-hub ./lease-service/cmd/lease-service
+	mv "$programs/standalone" "$programs/holdfast"
+	deploy/packaging/stage.sh "$programs" "$os" "$work/$name" /usr/local
+	tar -C "$work" --owner=0 --group=0 -czf "dist/$name.tar.gz" "$name"
+	if [ "$os" = linux ]; then
+		deploy/packaging/stage.sh "$programs" "$os" "$work/usr-$arch" /usr
+		for format in deb rpm; do
+			VERSION=$version ARCH=$arch STAGE=$work/usr-$arch bin/nfpm package -f deploy/packaging/nfpm.yaml -p $format -t dist
+		done
+	fi
+done
+(cd dist && sha256sum holdfast* >SHA256SUMS)
