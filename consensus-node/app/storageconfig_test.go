@@ -133,6 +133,10 @@ func TestMaxLearners(t *testing.T) {
 			require.EqualValues(t, min(i+1, 2), n.levels.InUse(), "only a second learner needs the newer release")
 		}
 		require.Contains(t, add(limit).GetMessage(), "too many learner members")
+		if limit > 0 {
+			taken := &pb.MemberAddRequest{PeerURLs: []string{"unix://" + dir + "/learner0", "unix://" + dir + "/other"}, IsLearner: true}
+			require.Contains(t, c.one(consensusv1.Method_METHOD_MEMBER_ADD, taken).GetMessage(), "Peer URLs already exists", "etcd checks this first")
+		}
 		n.stop()
 
 		// Replaying the log gives the same members whatever the flag is now.

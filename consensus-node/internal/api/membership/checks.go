@@ -41,17 +41,17 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 }
 
 // limitLearners writes this member's limit into a change that adds a learner beyond the first. Apply
-// rejects a second learner without it.
+// rejects a second learner without it, after the checks that etcd makes first.
 func (m *Manager) limitLearners(list *member.List, change *Change) error {
 	learners, limit := list.Learners(), m.backend.Limits.LearnersMax
 	switch {
-	case learners >= limit:
+	case limit == 0:
 		return rpctypes.ErrGRPCTooManyLearners
-	case learners < member.LearnersMax:
+	case learners < member.LearnersMax, learners >= limit:
 		return nil
 	case m.level() < member.LearnersVersion:
 		m.backend.Logger.Warn("--max-learners has no effect until every member runs a release that supports it and has connected")
-		return rpctypes.ErrGRPCTooManyLearners
+		return nil
 	}
 	change.context.LearnersMax = limit
 	return nil
