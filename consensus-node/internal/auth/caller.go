@@ -77,10 +77,13 @@ func (c Caller) Root() error {
 
 // UserGet checks that the caller is root or the named user.
 func (c Caller) UserGet(name string) error {
-	if name != "" && name == c.Name {
-		return nil
+	switch {
+	case name != c.Name:
+		return c.Root()
+	case name == "": // etcd takes an anonymous caller for the user without a name
+		return rpctypes.ErrGRPCUserNotFound
 	}
-	return c.Root()
+	return nil
 }
 
 // RoleGet checks that the caller is root or has the role.

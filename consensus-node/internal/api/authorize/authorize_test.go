@@ -57,9 +57,12 @@ func TestAnonymousCallsAreRefused(t *testing.T) {
 	var admitted []consensusv1.Method
 	for number := range len(consensusv1.Method_name) + 1 {
 		call := &consensusv1.Call{Method: consensusv1.Method(number)}
-		if _, err := (Checker{}).Check(state, call); err == nil {
+		switch _, err := (Checker{}).Check(state, call); {
+		case err == nil:
 			admitted = append(admitted, call.GetMethod())
-		} else {
+		case call.GetMethod() == consensusv1.Method_METHOD_USER_GET: // of the empty name
+			require.Equal(t, rpctypes.ErrGRPCUserNotFound, err)
+		default:
 			require.Equal(t, rpctypes.ErrGRPCUserEmpty, err, call.GetMethod())
 		}
 	}
