@@ -41,7 +41,7 @@ build: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service
 # These targets are phony because go build decides what is out of date.
 .PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs bin/enable-auth
 bin/holdfast:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/standalone
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/holdfast
 bin/proxy:
 	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./proxy/cmd/proxy
 bin/consensus-node:

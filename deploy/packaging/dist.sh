@@ -14,8 +14,7 @@ for platform in "$@"; do
 	name=holdfast_${version}_${os}_$arch
 	programs=$work/programs-$os-$arch
 	CGO_ENABLED=0 GOOS=$os GOARCH=$arch go build -buildvcs=false -trimpath -ldflags "$GO_LDFLAGS" -o "$programs/" \
-		./deploy/standalone ./consensus-node/cmd/consensus-node ./proxy/cmd/proxy ./watch-hub/cmd/watch-hub ./lease-service/cmd/lease-service
-	mv "$programs/standalone" "$programs/holdfast"
+		./deploy/holdfast ./consensus-node/cmd/consensus-node ./proxy/cmd/proxy ./watch-hub/cmd/watch-hub ./lease-service/cmd/lease-service
 	deploy/packaging/stage.sh "$programs" "$os" "$work/$name" /usr/local
 	tar -C "$work" --owner=0 --group=0 -czf "dist/$name.tar.gz" "$name"
 	if [ "$os" = linux ]; then
