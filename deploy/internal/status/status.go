@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -42,15 +44,15 @@ const (
 func Command() process.Command {
 	return process.Command{
 		Use: "status", Summary: "List the members and service instances of a cluster with their health.",
-		Flags: func(f *pflag.FlagSet) { declare(f); declareTLS(f); declareLogin(f) },
+		Flags: func(f *pflag.FlagSet) { declare(f) },
 		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 			return Run(ctx, src.Args, stdout)
 		},
 	}
 }
 
-func declare(f *pflag.FlagSet) (endpoints *[]string, format *string, timeout *time.Duration) {
-	return f.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "Comma-separated client URLs or host:port addresses. At least one must respond."),
+func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeout *time.Duration) {
+	return connect.Declare(f, "", "127.0.0.1:2379"),
 		f.StringP("write-out", "w", "table", "Output format: table or json."),
 		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response.")
 }
@@ -60,8 +62,7 @@ func declare(f *pflag.FlagSet) (endpoints *[]string, format *string, timeout *ti
 func Run(ctx context.Context, args []string, stdout io.Writer) error {
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	endpoints, format, timeout := declare(flags)
-	security, user := declareTLS(flags), declareLogin(flags)
+	connection, format, timeout := declare(flags)
 	err := flags.Parse(args)
 	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": writeTable, "json": writeJSON}[*format]
 	switch {
@@ -74,19 +75,18 @@ func Run(ctx context.Context, args []string, stdout io.Writer) error {
 		return badInput("status takes no arguments; name endpoints with --endpoints")
 	case write == nil:
 		return badInput("--write-out is %q: must be table or json", *format)
-	case len(*endpoints) == 0:
+	case len(connection.Endpoints) == 0:
 		return badInput("--endpoints is empty")
 	case *timeout <= 0:
 		return badInput("--command-timeout is %v: must be positive", *timeout)
 	}
-	via, err := newDialer(security)
+	via, err := connection.Dialer(slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}
-	via.login = user
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()
-	overview, err := fetchBest(ctx, via, *endpoints)
+	overview, err := fetchBest(ctx, via, connection.Endpoints)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func badInput(format string, args ...any) error {
 
 // fetchBest asks all endpoints concurrently and returns the first overview that shows a leader. An
 // endpoint may be cut off from the majority, so one without a leader is used only if none has one.
-func fetchBest(ctx context.Context, via dialer, endpoints []string) (*statusv1.OverviewResponse, error) {
+func fetchBest(ctx context.Context, via *connect.Dialer, endpoints []string) (*statusv1.OverviewResponse, error) {
 	type result struct {
 		overview *statusv1.OverviewResponse
 		problem  string
@@ -137,13 +137,13 @@ func fetchBest(ctx context.Context, via dialer, endpoints []string) (*statusv1.O
 	return best, nil
 }
 
-func fetch(ctx context.Context, via dialer, endpoint string) (*statusv1.OverviewResponse, error) {
-	conn, err := via.dial(endpoint)
+func fetch(ctx context.Context, via *connect.Dialer, endpoint string) (*statusv1.OverviewResponse, error) {
+	conn, err := via.Dial(endpoint)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // the result is already known
-	if ctx, err = via.login.authenticate(ctx, conn); err != nil {
+	if ctx, err = via.Login(ctx, conn); err != nil {
 		return nil, fmt.Errorf("cannot log in: %w", cluster.Cause(err))
 	}
 	for range attemptsMax {

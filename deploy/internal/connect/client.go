@@ -1,0 +1,168 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// Client is a connection to a cluster, for etcd's generated gRPC clients. It is safe for concurrent
+// use.
+//
+// It sends all calls to one endpoint, and moves to the next after a call finds that one unavailable
+// or times out. It does not repeat such a call, because a write may have taken effect; see [Retry].
+// It logs in when needed, and repeats a unary call that was refused for an outdated token.
+type Client struct {
+	dialer *Dialer
+	conns  []*grpc.ClientConn
+	// login admits one login at a time.
+	login chan struct{}
+
+	mu      sync.Mutex
+	current session
+}
+
+// session is the endpoint and the token that calls use.
+type session struct {
+	endpoint int
+	loggedIn bool
+	token    string
+}
+
+// Connect returns a client that connects in the background. Errors are of kind failure.Config.
+func (c *Flags) Connect(logger *slog.Logger) (*Client, error) {
+	if len(c.Endpoints) == 0 {
+		return nil, failure.New(failure.Config, "--"+c.endpointsFlag()+" is required (see --help)")
+	}
+	dialer, err := c.Dialer(logger)
+	if err != nil {
+		return nil, err
+	}
+	client := &Client{dialer: dialer, login: make(chan struct{}, 1)}
+	for _, endpoint := range c.Endpoints {
+		conn, err := dialer.Dial(endpoint)
+		if err != nil {
+			return nil, errors.Join(failure.Wrap(failure.Config, "--"+c.endpointsFlag(), err), client.Close())
+		}
+		client.conns = append(client.conns, conn)
+	}
+	return client, nil
+}
+
+// Close closes the connections.
+func (c *Client) Close() error {
+	var errs []error
+	for _, conn := range c.conns {
+		errs = append(errs, conn.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// Endpoints returns the number of endpoints.
+func (c *Client) Endpoints() int { return len(c.conns) }
+
+// Invoke implements grpc.ClientConnInterface.
+func (c *Client) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	const loginsMax = 3 // every change of a user or role outdates a JWT
+	for attempt := 1; ; attempt++ {
+		s, err := c.session(ctx)
+		if err != nil {
+			return err
+		}
+		err = c.conns[s.endpoint].Invoke(withToken(ctx, s.token), method, request, response, options...)
+		if err = c.observe(s, err); !needsLogin(err) || attempt == loginsMax {
+			return err
+		}
+	}
+}
+
+// NewStream implements grpc.ClientConnInterface. After a stream fails for an outdated token, the next
+// call logs in again.
+func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, err := c.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inner, err := c.conns[s.endpoint].NewStream(withToken(ctx, s.token), desc, method, options...)
+	if err != nil {
+		return nil, c.observe(s, err)
+	}
+	return &stream{ClientStream: inner, client: c, session: s}, nil
+}
+
+type stream struct {
+	grpc.ClientStream
+	client  *Client
+	session session
+}
+
+func (s *stream) RecvMsg(message any) error {
+	return s.client.observe(s.session, s.ClientStream.RecvMsg(message))
+}
+
+// Reset moves to the next endpoint and discards the token. It is for failures that are not gRPC
+// errors, such as a stalled or cancelled watch.
+func (c *Client) Reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current = session{endpoint: (c.current.endpoint + 1) % len(c.conns)}
+}
+
+// observe updates the session after a call that used s, and returns the error for the caller.
+func (c *Client) observe(s session, err error) error {
+	if err == nil {
+		return nil
+	}
+	if c.dialer.user == "" && errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+		return status.Error(codes.PermissionDenied, "auth is enabled: name a user, or a client certificate and its key")
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch code := status.Code(err); {
+	case c.current != s: // another call has already reacted
+	case needsLogin(err):
+		c.current = session{endpoint: s.endpoint}
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner):
+		c.current.endpoint = (s.endpoint + 1) % len(c.conns)
+	}
+	return err
+}
+
+// session returns the current session, after logging in if necessary.
+func (c *Client) session(ctx context.Context) (session, error) {
+	if s := c.load(); s.loggedIn {
+		return s, nil
+	}
+	select {
+	case c.login <- struct{}{}:
+		defer func() { <-c.login }()
+	case <-ctx.Done():
+		return session{}, status.FromContextError(ctx.Err()).Err()
+	}
+	s := c.load()
+	if s.loggedIn {
+		return s, nil
+	}
+	token, err := c.dialer.token(ctx, c.conns[s.endpoint])
+	if err != nil {
+		return s, c.observe(s, err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current.loggedIn, c.current.token = true, token
+	return c.current, nil
+}
+
+func (c *Client) load() session {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.current
+}

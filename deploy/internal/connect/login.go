@@ -1,0 +1,42 @@
+package connect
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+)
+
+// Login returns a context that carries the user's token, if there is a user and auth is enabled.
+func (d *Dialer) Login(ctx context.Context, conn grpc.ClientConnInterface) (context.Context, error) {
+	token, err := d.token(ctx, conn)
+	return withToken(ctx, token), err
+}
+
+// token logs in. It returns an empty token if there is no user or auth is disabled.
+func (d *Dialer) token(ctx context.Context, conn grpc.ClientConnInterface) (string, error) {
+	if d.user == "" {
+		return "", nil
+	}
+	response, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: d.user, Password: d.password})
+	if errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled) {
+		return "", nil
+	}
+	return response.GetToken(), err
+}
+
+func withToken(ctx context.Context, token string) context.Context {
+	if token == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
+}
+
+// needsLogin reports whether a call was refused, without any effect, for lack of a current token.
+func needsLogin(err error) bool {
+	return errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) ||
+		errors.Is(err, rpctypes.ErrGRPCUserEmpty)
+}

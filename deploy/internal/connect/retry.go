@@ -1,0 +1,77 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
+)
+
+// Transient reports whether err is a gRPC error that a later attempt may not get.
+func Transient(err error) bool {
+	s, ok := status.FromError(err)
+	if !ok || err == nil {
+		return false
+	}
+	switch s.Code() {
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Internal, codes.Unknown, codes.ResourceExhausted:
+		return !errors.Is(err, rpctypes.ErrGRPCNoSpace)
+	default:
+		return needsLogin(err) || errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner)
+	}
+}
+
+const (
+	pauseFirst = 20 * time.Millisecond
+	pauseMax   = 500 * time.Millisecond
+	warnEvery  = 10 * time.Second
+)
+
+// Retry calls attempt until it succeeds, fails with an error that is not [Transient], or ctx ends.
+// It logs failures at most every 10 s, as "cannot ACTION". attempt must be safe to repeat.
+func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func() error) error {
+	var warned time.Time
+	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
+		began := time.Now()
+		err := attempt()
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if !Transient(err) {
+			return err
+		}
+		if time.Since(warned) >= warnEvery {
+			logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", cluster.Cause(err))
+			warned = time.Now()
+		}
+		if time.Since(began) > warnEvery { // a stream that worked for a while
+			pause = pauseFirst
+		}
+		if err := clock.Pause(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// CallTimeout limits each attempt of [Call].
+const CallTimeout = 10 * time.Second
+
+// Call makes a unary call that is safe to repeat, with [Retry] and [CallTimeout].
+func Call[Request, Response, Option any](ctx context.Context, logger *slog.Logger, action string,
+	method func(context.Context, Request, ...Option) (Response, error), request Request,
+) (response Response, err error) {
+	err = Retry(ctx, logger, action, func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+		defer cancel()
+		response, err = method(ctx, request)
+		return err
+	})
+	return response, err
+}
