@@ -36,6 +36,15 @@ func asOutput(w io.Writer) *output {
 	return &output{w: w}
 }
 
+// Fd returns the file descriptor that the output writes to, or an invalid one, so that a command can
+// detect a terminal.
+func (o *output) Fd() uintptr {
+	if file, ok := o.w.(interface{ Fd() uintptr }); ok {
+		return file.Fd()
+	}
+	return ^uintptr(0)
+}
+
 // Write queues one line. It never blocks and never fails.
 func (o *output) Write(line []byte) (int, error) {
 	o.mu.Lock()
