@@ -1,0 +1,153 @@
+package follow
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+)
+
+// Row is a key and a value in a database bucket.
+type Row struct{ Key, Value []byte }
+
+// Auth holds the rows of etcd's three auth buckets, each sorted by key. It is immutable.
+type Auth struct {
+	// Settings is the bucket "auth". Users and Roles map names to encoded authpb.User and authpb.Role.
+	Settings, Users, Roles []Row
+}
+
+func (a *Auth) setting(key string) []byte {
+	for _, row := range a.Settings {
+		if string(row.Key) == key {
+			return row.Value
+		}
+	}
+	return nil
+}
+
+// Enabled reports whether auth is enabled.
+func (a *Auth) Enabled() bool { return string(a.setting("authEnabled")) == "\x01" }
+
+// Revision returns the auth revision, which starts at 1.
+func (a *Auth) Revision() uint64 {
+	if value := a.setting("authRevision"); len(value) == 8 {
+		return max(binary.BigEndian.Uint64(value), 1)
+	}
+	return 1
+}
+
+// Equal reports whether both have the same rows. Either may be nil.
+func (a *Auth) Equal(b *Auth) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	same := func(x, y Row) bool { return bytes.Equal(x.Key, y.Key) && bytes.Equal(x.Value, y.Value) }
+	return slices.EqualFunc(a.Settings, b.Settings, same) && slices.EqualFunc(a.Users, b.Users, same) && slices.EqualFunc(a.Roles, b.Roles, same)
+}
+
+// pollAuth delivers the source's auth state if it has changed. With thorough set, it downloads a
+// snapshot from a source that has no auth revision even if it sees no change.
+func (f *Follower) pollAuth(ctx context.Context, thorough bool) error {
+	f.authPoll.Lock()
+	defer f.authPoll.Unlock()
+	known := f.auth()
+	current, err := f.source.authIsCurrent(ctx, known, thorough)
+	if err != nil || current {
+		return err
+	}
+	// A snapshot is not linearizable. A read first brings the member up to date.
+	if _, err := f.head(ctx); err != nil {
+		return err
+	}
+	snapshot, err := f.source.Download(ctx, "", nil)
+	if err != nil {
+		return err
+	}
+	if err := os.Remove(snapshot.Path); err != nil {
+		return err
+	}
+	if err := f.checkCluster(snapshot.ClusterID); err != nil {
+		return err
+	}
+	if known.Equal(snapshot.Auth) || known != nil && snapshot.Auth.Revision() < known.Revision() {
+		return nil
+	}
+	return f.submit(ctx, snapshot.Revision, func() error { return f.emit(Record{Kind: KindAuth, Auth: snapshot.Auth}) })
+}
+
+// authIsCurrent reports whether the source appears to have the auth state known.
+func (s *Source) authIsCurrent(ctx context.Context, known *Auth, thorough bool) (bool, error) {
+	if known == nil {
+		return false, nil
+	}
+	now, err := connect.Call(ctx, s.Logger, "read the auth status", pb.NewAuthClient(s.Client).AuthStatus, &pb.AuthStatusRequest{})
+	switch {
+	case status.Code(err) != codes.Unimplemented:
+		return now.GetEnabled() == known.Enabled() && max(now.GetAuthRevision(), 1) == known.Revision(), err
+	case thorough:
+		return false, nil
+	}
+	same, err := s.sameUsers(ctx, known.Users)
+	if same {
+		same, err = s.sameRoles(ctx, known.Roles)
+	}
+	if status.Code(err) == codes.FailedPrecondition { // deleted since it was listed
+		return false, nil
+	}
+	return same, err
+}
+
+func sameNames(names []string, rows []Row) bool {
+	return slices.EqualFunc(slices.Sorted(slices.Values(names)), rows, func(name string, row Row) bool { return name == string(row.Key) })
+}
+
+func (s *Source) sameUsers(ctx context.Context, rows []Row) (bool, error) {
+	client := pb.NewAuthClient(s.Client)
+	list, err := connect.Call(ctx, s.Logger, "list the users", client.UserList, &pb.AuthUserListRequest{})
+	if err != nil || !sameNames(list.GetUsers(), rows) {
+		return false, err
+	}
+	for _, row := range rows {
+		var known authpb.User
+		if err := proto.Unmarshal(row.Value, &known); err != nil {
+			return false, fmt.Errorf("user %q: %w", row.Key, err)
+		}
+		now, err := connect.Call(ctx, s.Logger, "read a user", client.UserGet, &pb.AuthUserGetRequest{Name: string(row.Key)})
+		if err != nil || !slices.Equal(now.GetRoles(), known.GetRoles()) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (s *Source) sameRoles(ctx context.Context, rows []Row) (bool, error) {
+	client := pb.NewAuthClient(s.Client)
+	list, err := connect.Call(ctx, s.Logger, "list the roles", client.RoleList, &pb.AuthRoleListRequest{})
+	if err != nil || !sameNames(list.GetRoles(), rows) {
+		return false, err
+	}
+	for _, row := range rows {
+		if string(row.Key) == "root" { // RoleGet may report a permission that is not stored
+			continue
+		}
+		var known authpb.Role
+		if err := proto.Unmarshal(row.Value, &known); err != nil {
+			return false, fmt.Errorf("role %q: %w", row.Key, err)
+		}
+		now, err := connect.Call(ctx, s.Logger, "read a role", client.RoleGet, &pb.AuthRoleGetRequest{Role: string(row.Key)})
+		if err != nil || !slices.EqualFunc(now.GetPerm(), known.GetKeyPermission(), func(a, b *authpb.Permission) bool { return proto.Equal(a, b) }) {
+			return false, err
+		}
+	}
+	return true, nil
+}

@@ -1,0 +1,34 @@
+// Package follow follows the history of a cluster over etcd's public gRPC API. The source may be
+// Holdfast or etcd 3.4 to 3.7. Backup and live migration are its two consumers.
+//
+// [Source.Download] saves a snapshot and returns its [State]. A [Follower] continues from a State and
+// delivers a [Record] for each later change. A consumer that applies the records to its own copy of the
+// State, and stores that, can resume from it.
+//
+// # Guarantees
+//
+//   - Revisions are delivered whole, in order, exactly once and without gaps, across reconnects. If the
+//     source can no longer supply the next one, Run returns [ErrCompacted]. If the source is another
+//     cluster or its history differs from the delivered one, Run returns [ErrDiverged].
+//   - A lease is granted before the first revision that uses it, and revoked only after the revision
+//     that deleted its last key. A lease that exists is never reported as revoked.
+//   - Memory is limited to a few watch responses, the largest revision, and the State. A slow consumer
+//     slows the watch.
+//
+// # Limits of polling
+//
+// A watch shows neither leases nor users, so the follower polls them.
+//
+//   - Revocations, grants of leases without keys, and auth changes are delivered up to one poll late,
+//     and so possibly after revisions that followed them. [Follower.Sync] delivers all of them.
+//   - A change that is undone between two polls is missed. That includes a lease ID that is revoked and
+//     granted again with another TTL.
+//   - If a lease ends before the follower has looked it up, its TTL is [EstimatedTTL].
+//   - Only a snapshot has password hashes, so each auth change costs a download.
+//   - etcd 3.4 has no auth revision. The follower compares users, roles and permissions instead, and
+//     notices a changed password or auth setting only with another change, or in Sync.
+//
+// # Caller requirements
+//
+// With auth enabled, the user needs the root role.
+package follow

@@ -1,0 +1,258 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+var (
+	// ErrCompacted is returned, wrapped, if the source has compacted revisions that were not delivered.
+	ErrCompacted = errors.New("the source has compacted revisions that were not copied yet")
+	// ErrDiverged is returned, wrapped, if the source is another cluster, or was restored to an earlier
+	// state.
+	ErrDiverged = errors.New("the source's history is not the one that was copied")
+	// errStopped is returned by Sync after Run has returned.
+	errStopped = errors.New("the follower has stopped")
+)
+
+// Options holds the minimum times between polls. A poll that takes long is followed by a longer
+// pause. Zero values select the defaults.
+type Options struct {
+	// LeaseInterval defaults to 200 ms.
+	LeaseInterval time.Duration
+	// AuthInterval defaults to 1 s. In etcd, each poll is a Raft entry.
+	AuthInterval time.Duration
+}
+
+// Follower delivers the changes of a source.
+type Follower struct {
+	source  *Source
+	options Options
+	deliver func(Record) error
+
+	batches  chan []Record // revisions from the watch
+	findings chan finding
+	stopped  chan struct{}
+	// received is the last revision that the watch has assembled, and newest the highest that a poll
+	// has seen.
+	received, newest atomic.Int64
+	// leasePoll and authPoll admit one poll of each kind at a time.
+	leasePoll, authPoll sync.Mutex
+
+	// lastUse maps a lease to the last revision that attached a key to it. Only dispatch uses it.
+	lastUse map[int64]int64
+	// mu guards state. Only dispatch writes it, and so reads it without the lock.
+	mu    sync.Mutex
+	state State
+}
+
+// finding is the result of a poll. It is delivered after the revision at which it was made.
+type finding struct {
+	revision int64
+	deliver  func() error
+	done     chan struct{}
+}
+
+// batchesMax is how many watch responses wait for the consumer. The watch is not read beyond that.
+const batchesMax = 4
+
+// New returns a follower that continues after from. If from has no cluster ID, any is accepted.
+func New(source *Source, from State, options Options) *Follower {
+	f := &Follower{
+		source: source, options: options, state: from.Clone(), lastUse: map[int64]int64{},
+		batches: make(chan []Record, batchesMax), findings: make(chan finding), stopped: make(chan struct{}),
+	}
+	f.received.Store(from.Revision)
+	return f
+}
+
+// Run calls deliver for each record, one at a time, until ctx ends or an error occurs. It retries
+// while the source is unavailable. It always returns an error: the context's, deliver's, ErrCompacted,
+// ErrDiverged, or one that retrying cannot fix, such as a wrong password. Call it once.
+func (f *Follower) Run(ctx context.Context, deliver func(Record) error) error {
+	defer close(f.stopped)
+	f.deliver = deliver
+	if _, err := f.head(ctx); err != nil {
+		return err
+	}
+	w := &watcher{follower: f, revision: f.state.Revision, digest: f.state.Digest}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return w.run(ctx) })
+	group.Go(func() error { return f.dispatch(ctx) })
+	group.Go(func() error {
+		return repeat(ctx, cmp.Or(f.options.LeaseInterval, 200*time.Millisecond), func() error { return f.pollLeases(ctx) })
+	})
+	group.Go(func() error {
+		return repeat(ctx, cmp.Or(f.options.AuthInterval, time.Second), func() error { return f.pollAuth(ctx, false) })
+	})
+	return group.Wait()
+}
+
+// Sync returns once every change that the source made before the call has been delivered: revisions,
+// leases and auth. It returns the last revision delivered. It needs a concurrent Run, and must not be
+// called from deliver.
+func (f *Follower) Sync(ctx context.Context) (int64, error) {
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return f.pollAuth(ctx, true) })
+	group.Go(func() error { return f.pollLeases(ctx) })
+	err := group.Wait()
+	return f.Revision(), err
+}
+
+// Revision returns the last revision delivered.
+func (f *Follower) Revision() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.state.Revision
+}
+
+// SourceRevision returns the highest revision that the source is known to have.
+func (f *Follower) SourceRevision() int64 { return max(f.newest.Load(), f.received.Load()) }
+
+func (f *Follower) auth() *Auth {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.state.Auth
+}
+
+// repeat polls until an error occurs. It pauses for longer after a slow poll, such as a long list of
+// leases, to limit the load on the source.
+func repeat(ctx context.Context, interval time.Duration, poll func() error) error {
+	const slowFactor, intervalsMax = 4, 10
+	for {
+		began := time.Now()
+		if err := poll(); err != nil {
+			return err
+		}
+		if err := clock.Pause(ctx, min(max(interval, slowFactor*time.Since(began)), intervalsMax*interval)); err != nil {
+			return err
+		}
+	}
+}
+
+// head returns the source's revision, or ErrDiverged.
+func (f *Follower) head(ctx context.Context) (int64, error) {
+	seen := f.received.Load()
+	header, err := f.source.Head(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return header.GetRevision(), f.checkHead(header.GetClusterId(), header.GetRevision(), seen)
+}
+
+// checkHead checks the result of a linearizable read that began after revision seen was received.
+func (f *Follower) checkHead(clusterID uint64, revision, seen int64) error {
+	if err := f.checkCluster(clusterID); err != nil {
+		return err
+	}
+	if revision < seen {
+		return fmt.Errorf("%w: its revision went back from %d to %d", ErrDiverged, seen, revision)
+	}
+	for known := f.newest.Load(); revision > known && !f.newest.CompareAndSwap(known, revision); {
+		known = f.newest.Load()
+	}
+	return nil
+}
+
+func (f *Follower) checkCluster(id uint64) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.state.ClusterID = cmp.Or(f.state.ClusterID, id); id != f.state.ClusterID {
+		return fmt.Errorf("%w: its cluster ID changed from %x to %x", ErrDiverged, f.state.ClusterID, id)
+	}
+	return nil
+}
+
+// submit has dispatch call deliver once revision has been delivered, and waits for that.
+func (f *Follower) submit(ctx context.Context, revision int64, deliver func() error) error {
+	found := finding{revision: revision, deliver: deliver, done: make(chan struct{})}
+	for findings := f.findings; ; {
+		select {
+		case findings <- found:
+			findings = nil
+		case <-found.done:
+			return nil
+		case <-f.stopped:
+			return errStopped
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// dispatch merges the revisions and the findings of polls into one sequence of records.
+func (f *Follower) dispatch(ctx context.Context) error {
+	var waiting []finding
+	for {
+		var err error
+		select {
+		case found := <-f.findings:
+			waiting, err = f.release(append(waiting, found))
+		case batch := <-f.batches:
+			waiting, err = f.dispatchBatch(ctx, batch, waiting)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (f *Follower) dispatchBatch(ctx context.Context, batch []Record, waiting []finding) ([]finding, error) {
+	leases, err := f.source.lookUpLeases(ctx, f.unknownLeases(batch))
+	if err != nil {
+		return nil, err
+	}
+	for _, revision := range batch {
+		if err := f.grantUsed(revision, leases); err != nil {
+			return nil, err
+		}
+		if err := f.emit(revision); err != nil {
+			return nil, err
+		}
+		if waiting, err = f.release(waiting); err != nil {
+			return nil, err
+		}
+	}
+	return waiting, nil
+}
+
+// release delivers the findings that are due and returns the others.
+func (f *Follower) release(waiting []finding) (_ []finding, err error) {
+	waiting = slices.DeleteFunc(waiting, func(found finding) bool {
+		if err != nil || found.revision > f.state.Revision {
+			return false
+		}
+		if err = found.deliver(); err == nil {
+			close(found.done)
+		}
+		return true
+	})
+	return waiting, err
+}
+
+// emit completes a record, delivers it and applies it to the state.
+func (f *Follower) emit(r Record) error {
+	r.Revision = cmp.Or(r.Revision, f.state.Revision)
+	if r.Time.IsZero() {
+		r.Time = time.Now()
+	}
+	if err := f.deliver(r); err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.state.Apply(r)
+	return nil
+}

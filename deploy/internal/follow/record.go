@@ -1,0 +1,109 @@
+package follow
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"maps"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// Kind is the kind of a Record. Backups store these values.
+type Kind uint8
+
+const (
+	// KindRevision is one whole revision, in Events.
+	KindRevision Kind = 1
+	// KindGrant is the grant of Lease.
+	KindGrant Kind = 2
+	// KindRevoke is the end of Lease, of which only the ID is set. Earlier records deleted its keys.
+	KindRevoke Kind = 3
+	// KindAuth replaces all users, roles and the auth setting with Auth.
+	KindAuth Kind = 4
+	// KindProgress changes nothing. It says that every revision committed before Time has been
+	// delivered. One follows each poll.
+	KindProgress Kind = 5
+)
+
+// Record is one change of the source. The consumer may retain it but must not modify it.
+type Record struct {
+	Kind Kind
+	// Revision is the last revision delivered, including this record.
+	Revision int64
+	// Time is when the follower learned of the change, by its own clock. It is never before the change.
+	Time time.Time
+	// Events are in the order of their sub-revisions. They have no previous values.
+	Events []*mvccpb.Event
+	Lease  Lease
+	Auth   *Auth
+}
+
+// Lease is a lease with its granted TTL in seconds.
+type Lease struct {
+	ID, TTL int64
+	// Estimated is true if the lease ended before its TTL could be read.
+	Estimated bool
+}
+
+// EstimatedTTL is the TTL in seconds of a lease whose real TTL is unknown.
+const EstimatedTTL = 60
+
+// State is the position of a follower, with the leases and users at that position.
+type State struct {
+	ClusterID uint64
+	Revision  int64
+	// Digest is the [Digest] of Revision. If it is 0, a follower does not compare it with the source.
+	Digest uint32
+	// Leases maps the ID of each lease to its granted TTL in seconds.
+	Leases map[int64]int64
+	// Auth may be nil, in which case a follower delivers the source's.
+	Auth *Auth
+}
+
+// Clone returns a copy that shares only the immutable Auth.
+func (s State) Clone() State {
+	s.Leases = maps.Clone(s.Leases)
+	return s
+}
+
+// Apply advances the state by one record.
+func (s *State) Apply(r Record) {
+	switch r.Kind {
+	case KindRevision:
+		s.Revision, s.Digest = r.Revision, Digest(r.Events)
+	case KindGrant:
+		if s.Leases == nil {
+			s.Leases = map[int64]int64{}
+		}
+		s.Leases[r.Lease.ID] = r.Lease.TTL
+	case KindRevoke:
+		delete(s.Leases, r.Lease.ID)
+	case KindAuth:
+		s.Auth = r.Auth
+	case KindProgress:
+	}
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Digest returns a checksum of a revision's puts, which is never 0. It omits deletions, because a
+// compaction at that revision may remove them.
+func Digest(events []*mvccpb.Event) uint32 {
+	var sum uint32
+	var numbers []byte
+	for _, e := range events {
+		kv := e.GetKv()
+		if e.GetType() != mvccpb.Event_PUT || len(kv.GetKey()) == 0 {
+			continue
+		}
+		numbers = numbers[:0]
+		for _, n := range [...]int64{int64(len(kv.GetKey())), kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()} {
+			numbers = binary.AppendVarint(numbers, n)
+		}
+		for _, part := range [...][]byte{numbers, kv.GetKey(), kv.GetValue()} {
+			sum = crc32.Update(sum, castagnoli, part)
+		}
+	}
+	return max(sum, 1)
+}

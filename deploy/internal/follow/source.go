@@ -1,0 +1,131 @@
+package follow
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+)
+
+// Source is a cluster to follow. Its methods retry until they succeed, fail for good, or their
+// context ends.
+type Source struct {
+	Client *connect.Client
+	Logger *slog.Logger
+	// TempDir holds downloaded snapshots. Empty means the system's directory for temporary files.
+	TempDir string
+}
+
+// Head returns the source's cluster ID and revision, from a linearizable read.
+func (s *Source) Head(ctx context.Context) (*pb.ResponseHeader, error) {
+	request := &pb.RangeRequest{Key: []byte{0}, CountOnly: true}
+	response, err := connect.Call(ctx, s.Logger, "read the source's revision", pb.NewKVClient(s.Client).Range, request)
+	return response.GetHeader(), err
+}
+
+// Snapshot is a verified snapshot file, as "etcdctl snapshot save" writes it.
+type Snapshot struct {
+	State
+	Path string
+	// Size is the size of the file in bytes.
+	Size int64
+	// Time is when the first bytes arrived. Every change in the snapshot is older.
+	Time time.Time
+}
+
+// Download saves a snapshot at path, or in a new file in TempDir if path is empty. The caller removes
+// the file; after an error there is none. reporter may be nil.
+func (s *Source) Download(ctx context.Context, path string, reporter *progress.Reporter) (_ *Snapshot, err error) {
+	var file *os.File
+	if path == "" {
+		file, err = os.CreateTemp(s.TempDir, "holdfast-snapshot-*.tmp")
+	} else {
+		file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot save a snapshot: %w", err)
+	}
+	defer func() {
+		if err = errors.Join(err, file.Close()); err != nil {
+			_ = os.Remove(file.Name()) // the first error matters
+		}
+	}()
+	task := reporter.Start("downloading a snapshot", progress.Bytes, 0)
+	defer task.End()
+	snapshot := &Snapshot{Path: file.Name()}
+	var clusterID uint64
+	err = connect.Retry(ctx, s.Logger, "download a snapshot", func() error {
+		before, err := s.Head(ctx)
+		if err != nil {
+			return err
+		}
+		if err := s.receive(ctx, file, snapshot, task); err != nil {
+			return err
+		}
+		after, err := s.Head(ctx)
+		if clusterID = before.GetClusterId(); err == nil && after.GetClusterId() != clusterID {
+			return status.Error(codes.Aborted, "the endpoints answered with different cluster IDs")
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	snapshot.State, err = ReadState(snapshot.Path)
+	snapshot.ClusterID = clusterID
+	return snapshot, err
+}
+
+// silenceMax is how long a stream may send nothing although data is due.
+const silenceMax = 30 * time.Second
+
+// receive overwrites file with a snapshot and checks its hash, which is the stream's last message.
+func (s *Source) receive(ctx context.Context, file *os.File, snapshot *Snapshot, task *progress.Task) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(silenceMax, func() { s.Client.Reset(); cancel() })
+	defer silence.Stop()
+	if err := file.Truncate(0); err != nil {
+		return err
+	}
+	stream, err := pb.NewMaintenanceClient(s.Client).Snapshot(ctx, &pb.SnapshotRequest{})
+	if err != nil {
+		return err
+	}
+	sum := sha256.New()
+	var last []byte
+	for snapshot.Size = 0; ; {
+		response, err := stream.Recv()
+		switch {
+		case errors.Is(err, io.EOF) && bytes.Equal(sum.Sum(nil), last):
+			return nil
+		case errors.Is(err, io.EOF):
+			s.Client.Reset()
+			return status.Error(codes.Aborted, "the snapshot does not match its SHA-256")
+		case err != nil:
+			return err
+		case snapshot.Size == 0:
+			snapshot.Time = time.Now()
+		}
+		silence.Reset(silenceMax)
+		_, _ = sum.Write(last) // a hash never fails
+		last = response.GetBlob()
+		if _, err := file.WriteAt(last, snapshot.Size); err != nil {
+			return err
+		}
+		snapshot.Size += int64(len(last))
+		task.Set(snapshot.Size, snapshot.Size+int64(response.GetRemainingBytes()))
+	}
+}
