@@ -59,7 +59,11 @@ func TestServedWithoutQuorum(t *testing.T) {
 			require.Equal(t, "1", w.value(after), "history")
 			asking.Wait()
 
-			// By now the leader is known to be lost.
+			// A surviving leader serves leases until it notices that it has lost its quorum.
+			require.Eventually(t, func() bool {
+				status, err := pb.NewMaintenanceClient(conn).Status(bounded(t), &pb.StatusRequest{})
+				return err == nil && status.Leader == 0
+			}, timeout, 50*time.Millisecond, "the survivor still reports a leader")
 			asking.Go(func() { askLeaseOwner(t, conn, int64(lease.ID)) })
 			askLocalState(t, conn, int64(lease.ID))
 			fromNow, canceled := w.create(0), w.create(0)
