@@ -2,10 +2,8 @@ package differential_test
 
 import (
 	"flag"
-	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -24,7 +22,7 @@ import (
 )
 
 var (
-	seedFlag     = flag.Uint64("seed", 0, "seed of the requests; 0 takes HOLDFAST_SEED or a new one")
+	seedFlag     = flag.Uint64("seed", 0, "seed of the requests; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
 	durationFlag = flag.Duration("duration", 4*time.Second, "how long each comparison goes on")
 	systemFlag   = flag.String("system", "standalone", "what is compared with etcd: standalone, split, or etcd to check the comparison itself")
 	shrinkFlag   = flag.Int("shrink", 60, "most attempts to make a failing sequence shorter; each starts both systems anew")
@@ -40,17 +38,7 @@ func TestMain(m *testing.M) {
 // seed is the seed of this run.
 func seed(t *testing.T) uint64 {
 	t.Helper()
-	s := *seedFlag
-	if text := os.Getenv("HOLDFAST_SEED"); s == 0 && text != "" {
-		var err error
-		s, err = strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err)
-	}
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	t.Logf("seed %d (run again with -seed=%d)", s, s)
-	return s
+	return framework.Seed(t, *seedFlag)
 }
 
 // systems starts the system of ours that is tested, and an etcd.
