@@ -133,7 +133,7 @@ linters:
               desc: no package imports the test suites
         bus:
           list-mode: lax
-          files: ["**/*.go", "!${config-path}/services/bus/**", "!${config-path}/tests/**"]
+          files: ["**/*.go", "!${config-path}/services/bus/**", "!${config-path}/deploy/embed/example_*", "!${config-path}/tests/**"]
           deny:
             - pkg: github.com/nats-io/nats.go
               desc: the bus is services/bus, so that its settings that lie are off in one place

@@ -64,6 +64,9 @@ type Program struct {
 	HealthHTTPURLs *config.URLs
 	// Composite marks a program of several services, each of which logs under its own component.
 	Composite bool
+	// Embedded marks a program that runs inside another one, whose signal handling and OpenTelemetry
+	// error handler it must leave alone.
+	Embedded bool
 	// Run builds the program's parts and passes them to Process.Run.
 	Run func(ctx context.Context, p *Process) error
 }
@@ -103,7 +106,9 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	if err := config.Join(prog.Finish(outcome), security.Check()); err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
+	if !prog.Embedded {
+		signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
+	}
 	p := &Process{program: prog, flags: set, tracing: tracing}
 	if err := p.open(logs, stdout, stderr); err != nil {
 		return p.close(ctx, err)

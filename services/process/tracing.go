@@ -54,6 +54,9 @@ func (p *Process) Tracers(ctx context.Context, component string) (trace.TracerPr
 		ServiceName: p.program.Name, Component: component, InstanceID: *flags.Name,
 		OTLPEndpoint: *flags.OTLPEndpoint, SampleRatio: 1, Logger: p.Logger,
 	}
+	if p.program.Embedded {
+		cfg.Logger = nil
+	}
 	if flags.SampleRatio != nil {
 		cfg.SampleRatio, cfg.FixedRatio = *flags.SampleRatio, p.flags.Flags().Changed("otlp-sample-ratio")
 	}

@@ -2,7 +2,9 @@ package standalone
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"os"
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	"github.com/holdfastdb/holdfast/deploy/internal/status"
@@ -21,12 +23,37 @@ func Main() { process.Exec(program, heapHeadroom, command) }
 
 // command runs the subcommand that the arguments name, or else the server.
 func command(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	s := newSettings()
+	prog := newSettings().program(announce)
+	prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
+	prog.Commands = append(consensus.Commands(program), status.Command())
+	return prog.Main(ctx, src, stdout, stderr)
+}
+
+// Embed runs a member with the given flags until ctx ends or the member fails. It reads no HOLDFAST_
+// or ETCD_ variable and changes no process-wide setting. It calls ready with the advertised client
+// URLs once the member serves.
+func Embed(ctx context.Context, flags []string, log io.Writer, ready func(clientURLs []string)) error {
+	prog := newSettings().program(func(_ context.Context, _ *process.Process, urls *config.URLs) { ready(urls.Strings()) })
+	prog.Embedded = true
+	return prog.Main(ctx, config.Source{Args: flags, ReadFile: os.ReadFile}, log, log)
+}
+
+// readyFunc is called once every service is ready.
+type readyFunc func(ctx context.Context, p *process.Process, clientURLs *config.URLs)
+
+func (s *settings) program(ready readyFunc) process.Program {
 	return process.Program{
 		Name: program, Composite: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
 		HealthHTTPURLs: s.proxy.HTTP.ListenURLs,
-		Declare:        s.declare, Finish: s.finish, Run: s.run,
-		Summary:  "Run a Holdfast member with all four services in one process, as a replacement for etcd.",
-		Commands: append(consensus.Commands(program), status.Command()),
-	}.Main(ctx, src, stdout, stderr)
+		Declare:        s.declare, Finish: s.finish,
+		Run: func(ctx context.Context, p *process.Process) error { return s.run(ctx, p, ready) },
+	}
+}
+
+// announce prints the ready line and notifies systemd.
+func announce(ctx context.Context, p *process.Process, clientURLs *config.URLs) {
+	_, _ = fmt.Fprintf(p.Stdout, "holdfast: ready, clients at %s\n", clientURLs)
+	if err := notifySystemd(ctx); err != nil {
+		p.Logger.Error(err.Error())
+	}
 }

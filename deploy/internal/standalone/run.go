@@ -3,7 +3,6 @@ package standalone
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"slices"
@@ -29,7 +28,7 @@ import (
 )
 
 // run runs all four services as one group, starting the node first and the proxy last.
-func (s *settings) run(ctx context.Context, p *process.Process) error {
+func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc) error {
 	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network}
 	if err := consensus.JoinWith(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
@@ -37,7 +36,7 @@ func (s *settings) run(ctx context.Context, p *process.Process) error {
 	if err := s.introduce(); err != nil { // repeated because JoinWith may have found other addresses
 		return err
 	}
-	a := &assembly{Process: p, settings: s, inProcess: direct.New(program), buffers: &buffers.Pool{}}
+	a := &assembly{Process: p, settings: s, ready: ready, inProcess: direct.New(program), buffers: &buffers.Pool{}}
 	parts, err := a.assemble(ctx)
 	if err != nil {
 		return err
@@ -54,6 +53,7 @@ type assembly struct {
 	proxy *proxy.Proxy
 
 	settings  *settings
+	ready     readyFunc
 	changes   *processBus
 	inProcess *direct.Conn
 	buffers   *buffers.Pool // for the node's large responses; the proxy returns them to the pool
@@ -229,7 +229,7 @@ func (a *assembly) dial(address string) (connection, error) {
 // own returns the addresses by which other members know this process.
 func (a *assembly) own() []string { return a.node.PeerAddresses() }
 
-// announceReady prints the ready line and notifies systemd once every service is ready.
+// announceReady logs and calls a.ready once every service is ready.
 func (a *assembly) announceReady(ctx context.Context) error {
 	select {
 	case <-a.proxy.Ready():
@@ -241,11 +241,8 @@ func (a *assembly) announceReady(ctx context.Context) error {
 			return err
 		}
 	}
-	urls := a.settings.proxy.AdvertiseClientURLs.String()
-	component(a.Logger, proxy.Program).Info("ready to serve client requests", "urls", urls)
-	_, _ = fmt.Fprintf(a.Stdout, "holdfast: ready, clients at %s\n", urls)
-	if err := notifySystemd(ctx); err != nil {
-		a.Logger.Error(err.Error())
-	}
+	urls := a.settings.proxy.AdvertiseClientURLs
+	component(a.Logger, proxy.Program).Info("ready to serve client requests", "urls", urls.String())
+	a.ready(ctx, a.Process, urls)
 	return nil
 }

@@ -1,0 +1,146 @@
+// Package embed runs a Holdfast member inside the calling process, as etcd's embed package does for
+// etcd. Clients connect to it with clientv3. For tests, package embedtest does both in one line.
+//
+// The member leaves the process's garbage collector settings, timer slack, signal handlers, gRPC
+// logger, OpenTelemetry globals and Prometheus registry alone, and does not notify systemd. Several
+// members can run in one process. HOLDFAST_ and ETCD_ variables are ignored; OTEL_ variables apply.
+//
+// Importing this package also imports net/http/pprof, which adds handlers to http.DefaultServeMux.
+// Do not serve that mux to untrusted clients.
+package embed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
+)
+
+// Config describes a member. Only DataDir is required.
+type Config struct {
+	// DataDir holds the member's data and is created if it does not exist.
+	DataDir string
+	// ClientURL and PeerURL are where the member listens, and what it advertises to clients and other
+	// members. Each defaults to a free port on 127.0.0.1, which differs from one start to the next.
+	// Members of a cluster need a fixed PeerURL.
+	ClientURL, PeerURL string
+	// Flags are further flags of the holdfast command, such as "--name=a". They override the fields above.
+	Flags []string
+	// Log receives the log, one line per Write, from one goroutine at a time. Nil discards it.
+	Log io.Writer
+}
+
+// Server is a running member. Its methods are safe for concurrent use.
+type Server struct {
+	endpoints []string
+	stop      context.CancelFunc
+	done      chan struct{}
+	err       error // set before done is closed
+}
+
+// startAttempts limits the retries when another process takes a free port before the member binds it.
+const startAttempts = 5
+
+// Start starts a member and returns once it serves clients, which in a cluster needs a quorum. ctx
+// limits only the start; after that the member runs until Close is called or it fails.
+func Start(ctx context.Context, cfg Config) (*Server, error) {
+	if cfg.DataDir == "" {
+		return nil, errors.New("start holdfast: Config.DataDir is required")
+	}
+	for attempt := 1; ; attempt++ {
+		server, err := start(ctx, cfg)
+		if err == nil {
+			return server, nil
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) || attempt == startAttempts {
+			return nil, fmt.Errorf("start holdfast: %w", err)
+		}
+	}
+}
+
+func start(ctx context.Context, cfg Config) (*Server, error) {
+	flags, err := cfg.flags(ctx)
+	if err != nil {
+		return nil, err
+	}
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	s := &Server{stop: stop, done: make(chan struct{})}
+	log, ready := &logWriter{w: cfg.Log}, make(chan []string, 1)
+	go func() {
+		defer close(s.done)
+		defer log.detach()
+		s.err = standalone.Embed(running, flags, log, func(urls []string) { ready <- urls })
+	}()
+	select {
+	case s.endpoints = <-ready:
+		return s, nil
+	case <-s.done:
+		return nil, cmp.Or(s.Close(), errors.New("the member exited without serving; remove --help and --version from Config.Flags"))
+	case <-ctx.Done():
+		return nil, errors.Join(context.Cause(ctx), s.Close())
+	}
+}
+
+// Endpoints returns the member's advertised client URLs, for clientv3.Config.Endpoints.
+func (s *Server) Endpoints() []string { return slices.Clone(s.endpoints) }
+
+// Done returns a channel that is closed when the member has stopped: after Close, after a failure, or
+// after its removal from the cluster. Close returns the reason.
+func (s *Server) Done() <-chan struct{} { return s.done }
+
+// Close stops the member, waits until it has released its ports and data directory, and returns the
+// error that stopped it, if any. It may be called more than once.
+func (s *Server) Close() error {
+	s.stop()
+	<-s.done
+	return s.err
+}
+
+// flags returns the member's command line, with free ports for the URLs that are not set.
+func (cfg Config) flags(ctx context.Context) ([]string, error) {
+	for _, url := range []*string{&cfg.ClientURL, &cfg.PeerURL} {
+		if *url != "" {
+			continue
+		}
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, fmt.Errorf("find a free port: %w", err)
+		}
+		defer func() { _ = l.Close() }() // held until both ports are chosen, so that they differ
+		*url = "http://" + l.Addr().String()
+	}
+	return append([]string{
+		"--data-dir=" + cfg.DataDir,
+		"--listen-client-urls=" + cfg.ClientURL, "--advertise-client-urls=" + cfg.ClientURL,
+		"--listen-peer-urls=" + cfg.PeerURL, "--initial-advertise-peer-urls=" + cfg.PeerURL,
+	}, cfg.Flags...), nil
+}
+
+// logWriter serializes writes to the caller's log and ends them when the member has stopped. A
+// test's output must not be written to after the test.
+type logWriter struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+func (l *logWriter) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.w == nil {
+		return len(line), nil
+	}
+	return l.w.Write(line)
+}
+
+func (l *logWriter) detach() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.w = nil
+}
