@@ -7,7 +7,7 @@ PACKAGED = $(foreach m,$(MODULES),$(if $(shell find $(m) -name '*.go' -print -qu
 PATTERNS = $(foreach m,$(PACKAGED),./$(m)/...)
 
 # The version comes from the git tag. Without a tag, the build uses the version in the source.
-VERSION ?= $(shell git describe --tags 2>/dev/null)
+VERSION ?= $(shell git describe --tags --match 'v*' 2>/dev/null)
 VERSION_PACKAGE := github.com/holdfastdb/holdfast/services/version
 LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD 2>/dev/null) \
 	$(if $(VERSION),-X $(VERSION_PACKAGE).Holdfast=$(VERSION))
@@ -145,6 +145,18 @@ install: bin/share
 dist: bin/share bin/nfpm
 	@GO_LDFLAGS='$(LDFLAGS)' deploy/packaging/dist.sh $(PLATFORMS)
 
+## release: Commit and tag VERSION=v0.2.0 so that `go install` and `go get` work; pushes nothing
+.PHONY: release
+release:
+	@test '$(origin VERSION)' != file || { echo 'VERSION is required, for example: make release VERSION=v0.2.0' >&2; exit 1; }
+	@tools/release.sh "$$VERSION" $(MODULES)
+
+## cross-check: Compile the programs for every platform in PLATFORMS
+.PHONY: cross-check
+cross-check:
+	@for p in $(PLATFORMS); do echo "compiling for $$p"; GOOS=$${p%/*} GOARCH=$${p#*/} $(GO_BUILD) \
+	./deploy/holdfast ./deploy/embed/... ./consensus-node/cmd/... ./proxy/cmd/... ./watch-hub/cmd/... ./lease-service/cmd/...; done
+
 # ---- Containers ---------------------------------------------------------------------------------
 
 OURS := holdfast proxy consensus-node watch-hub lease-service
@@ -174,6 +186,13 @@ LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
 test-short: build bin/cluster bin/etcdctl bin/nats-server
 	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
 	go test -count=1 ./tests/docs/...
+
+DURATION ?= 10m
+
+## test-long: Run the simulations, the fault tests and the comparison with etcd with new seeds, for DURATION (10m) each
+.PHONY: test-long
+test-long: build $(TEST_TOOLS)
+	go test -count=1 -p 1 -timeout 0 ./consensus-node/internal/sim ./tests/watchsim ./tests/robustness ./tests/differential -duration $(DURATION)
 
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
@@ -246,10 +265,11 @@ test-patroni: build bin/cluster bin/etcdctl bin/nats-server
 	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql; }
 	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
 
-## test-packages: Build the packages for this Linux host, unpack them and test the programs in them; needs dpkg-deb
+## test-packages: Test the packages for this Linux host, make install, and go install of a release; needs dpkg-deb
 .PHONY: test-packages
 test-packages:
 	$(MAKE) --no-print-directory dist PLATFORMS="linux/$$(go env GOARCH)"
+	cd deploy && GOWORK=off go mod download
 	cd tests && go test -count=1 ./packages -packages
 
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
@@ -286,6 +306,7 @@ ci:
 	$(MAKE) --no-print-directory lint
 	$(MAKE) --no-print-directory compat-check
 	$(MAKE) --no-print-directory build
+	$(MAKE) --no-print-directory cross-check
 	$(MAKE) --no-print-directory test-packages
 	$(MAKE) --no-print-directory compose-ci
 	$(MAKE) --no-print-directory test

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/deptest"
+	build "github.com/holdfastdb/holdfast/services/version"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -126,7 +127,7 @@ func TestLibraries(t *testing.T) {
 			only([]string{"consensus-node"}, deptest.Rule{
 				Import: "go.etcd.io/bbolt", TestsMay: true, Because: "the consensus node alone is durable; tests damage what it stored",
 			})
-			only([]string{"tests", "proxy/internal/locks", "consensus-node/internal/initialcluster"}, deptest.Rule{
+			only([]string{"tests", "deploy/embed/embedtest", "proxy/internal/locks", "consensus-node/internal/initialcluster"}, deptest.Rule{
 				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
 				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election and to register with a discovery service",
 			})
@@ -163,6 +164,10 @@ func TestVersions(t *testing.T) {
 		require.NoError(t, err)
 		for _, m := range line.FindAllSubmatch(text, -1) {
 			path, v := string(m[1]), string(m[2])
+			if strings.HasPrefix(path, ours) && v == build.Holdfast { // a commit of `make release`
+				require.NotContains(t, string(text), "=>", "%s/go.mod", module)
+				continue
+			}
 			if strings.HasPrefix(path, ours) {
 				require.Equal(t, "v0.0.0", v, "our own come from the folder beside")
 				require.Contains(t, string(text), fmt.Sprintf("%s => ../", path), "%s/go.mod has no replace for it", module)
