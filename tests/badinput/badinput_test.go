@@ -1,5 +1,5 @@
-// Package badinput holds what a program does with input that cannot be right: one line on stderr that says what and how to
-// mend it, exit code 1, and nothing written.
+// Package badinput checks how programs handle invalid input: one line on stderr that states the
+// problem and the fix, exit code 1, and nothing written.
 package badinput
 
 import (

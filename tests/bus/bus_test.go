@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 
 const (
 	host = "127.0.0.1"
-	// patience bounds every wait; reaching it is a failure.
+	// patience limits every wait. Reaching it fails the test.
 	patience = 15 * time.Second
 	// tick is how often a wait looks.
 	tick = 5 * time.Millisecond
@@ -139,8 +139,8 @@ func connect(t *testing.T, address string, limits bus.Limits) bus.Bus {
 	return b
 }
 
-// A subscription made once the connection says that it is up missed nothing, however late the news of the connection
-// is told to those made before.
+// A subscription made after the connection reports that it is up sees no gap, however late earlier
+// subscriptions are notified of the connection.
 func TestSubscribedOnceConnected(t *testing.T) {
 	s := newServer(t)
 	s.start(t)
@@ -151,7 +151,7 @@ func TestSubscribedOnceConnected(t *testing.T) {
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
-	<-connected // the connection is about to tell its subscriptions
+	<-connected // the connection is about to notify its subscriptions
 	require.True(t, b.Connected())
 	messages := make(chan bus.Message, 10)
 	_, err = b.Subscribe("x", func(m bus.Message) { messages <- m }, func(c bus.Cause) { gaps <- c })
@@ -167,7 +167,8 @@ func TestSubscribedOnceConnected(t *testing.T) {
 	require.Equal(t, bus.Disconnect, <-gaps, "the first gap is the first interruption")
 }
 
-// A server that is told to carry less ends the connection of who does not know it yet, with an error that nats.go takes for the last word.
+// A server whose payload limit was lowered disconnects a client that still uses the old limit, with
+// an error that nats.go treats as fatal.
 func TestConnectionComesBackAfterAnyError(t *testing.T) {
 	s := newServer(t)
 	s.start(t)

@@ -110,7 +110,7 @@ func follow(t *testing.T, b bus.Bus, cluster uint64) *follower {
 	f := &follower{t: t, cluster: cluster, messages: make(chan bus.Message, messagesMax)}
 	subject := fmt.Sprintf("holdfast.%016x.changes", cluster)
 	_, err := b.Subscribe(subject, func(m bus.Message) { f.messages <- m }, func(cause bus.Cause) {
-		if cause != bus.Reconnect { // the first connection may be told of late
+		if cause != bus.Reconnect { // the first connection may be reported late
 			t.Errorf("messages may have been lost: %s", cause)
 		}
 	})
@@ -172,7 +172,7 @@ func (f *follower) take(r *feedv1.Revision) {
 	}
 }
 
-// While nobody watches, a node tells several changes at a time; while somebody does, each as it comes.
+// A node publishes changes in batches while there are no watches, and one by one while there are.
 func TestChangesLingerWithoutWatches(t *testing.T) {
 	address := freeAddress(t)
 	c := framework.Standalone(t, framework.Options{Args: []string{"--bus-listen", address}})
@@ -187,7 +187,8 @@ func TestChangesLingerWithoutWatches(t *testing.T) {
 	f := follow(t, outside, members.Header.GetClusterId())
 	f.position = f.next(ctx).GetHeadRevision()
 
-	// told puts one after the other, and gives how many messages they came in and how long they took.
+	// told makes sequential puts and returns the number of messages that carried them and the time
+	// taken.
 	const puts = 50
 	told := func() (messages int, took time.Duration) {
 		t.Helper()

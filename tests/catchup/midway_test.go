@@ -10,13 +10,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// awaitTransfer waits until a node is receiving an image.
+// awaitTransfer waits until a node is receiving a snapshot.
 func (s *system) awaitTransfer(t *testing.T, name string) {
 	t.Helper()
 	require.Eventually(t, func() bool { return len(s.snapshots(t, name)) > 0 }, patience, 5*time.Millisecond)
 }
 
-// fill writes so much that an image takes several seconds at the least rate, and more entries than a log keeps.
+// fill writes more entries than a log keeps, and enough data for a snapshot to take several seconds
+// at the minimum rate.
 func fill(t *testing.T, client *clientv3.Client) {
 	t.Helper()
 	const count, size = 200, 40 << 10
@@ -26,8 +27,8 @@ func fill(t *testing.T, client *clientv3.Client) {
 	}
 }
 
-// A receiver that is killed in the middle of a snapshot, and then a leader that is, delay it and nothing more: the next attempt
-// begins anew, and what the broken one left is gone.
+// Killing the receiver, and then the leader, during a snapshot only delays it: the next attempt
+// starts over, and the partial file is removed.
 func TestKilledMidway(t *testing.T) {
 	s := standalone(t, shortLogs("--snapshot-send-bytes-per-second", fmt.Sprint(1<<20))...)
 	away := s.follower(t)

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, append([]string{"holdfast"}, framework.SplitPrograms()...)...))
 }
 
-// patience bounds what a test waits for, on a machine that may be busy with others.
+// patience limits every wait, allowing for a busy machine.
 const patience = 90 * time.Second
 
 // system is a cluster whose members keep short logs.
@@ -189,10 +189,10 @@ func (s *system) agree(t *testing.T, revision int64) {
 	}, patience, 100*time.Millisecond)
 }
 
-// snapDir is where a node keeps its database and the images that it receives.
+// snapDir returns the directory of a node's database and received snapshots.
 func (s *system) snapDir(name string) string { return filepath.Join(s.Data, name, "member", "snap") }
 
-// snapshots are the files of images that are being received, or were not installed yet.
+// snapshots returns the files of snapshots that are being received or are not yet installed.
 func (s *system) snapshots(t *testing.T, name string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(s.snapDir(name), "incoming-*"))

@@ -19,7 +19,7 @@ import (
 // traceTimeout bounds the way of a span to Jaeger's answers: batches in the service and in Jaeger, and a slow machine.
 const traceTimeout = 60 * time.Second
 
-// jaegerTrace is a trace as Jaeger's query API tells it.
+// jaegerTrace is a trace as returned by Jaeger's query API.
 type jaegerTrace struct {
 	TraceID string `json:"traceID"`
 	Spans   []struct {
@@ -76,7 +76,8 @@ func (e *engine) traces(ctx context.Context, service, operation string) ([]jaege
 	return answer.Data, json.NewDecoder(response.Body).Decode(&answer)
 }
 
-// traced waits until Jaeger tells of a trace that begins in the service with the operation, and has spans of all the services.
+// traced waits until Jaeger has a trace that starts with the given service and operation and has
+// spans from all of services.
 func (e *engine) traced(t *testing.T, service, operation string, services ...string) {
 	t.Helper()
 	slices.Sort(services)

@@ -134,7 +134,7 @@ func (l *load) unknown() (ops []string) {
 	return ops
 }
 
-// finish ends the clients and holds what they were told against the promises.
+// finish stops the clients and checks their responses against the guarantees.
 func (l *load) finish(t *testing.T) {
 	t.Helper()
 	l.stopWriters()

@@ -150,7 +150,7 @@ func (c *caller) remove(key string) int64 {
 	return read[pb.DeleteRangeResponse](c.t, answer).GetHeader().GetRevision()
 }
 
-// barrier tells where the cluster stands.
+// barrier runs a linearizable read barrier and returns the cluster's position.
 func (c *caller) barrier() *consensusv1.FenceResponse {
 	c.t.Helper()
 	return read[consensusv1.FenceResponse](c.t, c.do(call(c.t, consensusv1.Method_METHOD_FENCE, &consensusv1.FenceRequest{}))[0])

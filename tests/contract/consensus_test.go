@@ -74,7 +74,7 @@ func errorsSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	}
 }
 
-// Who speaks another version, or means another cluster, is told so by the end of the stream.
+// A hello with the wrong version or cluster ID ends the stream with an error.
 func helloSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	for _, hello := range []*consensusv1.Hello{{Version: 99}, {Version: 1, ClusterId: 12345}} {
 		stream, err := consensusv1.NewConsensusClient(conn).Calls(bounded(t))
@@ -85,7 +85,8 @@ func helloSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	}
 }
 
-// The feed begins with a heartbeat that tells its position, and goes on from there without a hole.
+// The feed starts with a heartbeat that carries its position, and continues from there without a
+// gap.
 func feedSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c := newCaller(t, conn)
 	before := c.barrier().GetRevision()

@@ -69,7 +69,7 @@ func (w *watcher) unregister(id uint64) {
 	require.NoError(w.t, w.stream.Send(&watchv1.HubRequest{Cancel: []uint64{id}}))
 }
 
-// ack tells the hub what was taken.
+// ack acknowledges the received responses to the hub.
 func (w *watcher) ack() {
 	w.t.Helper()
 	require.NoError(w.t, w.stream.Send(&watchv1.HubRequest{Taken: w.taken}))

@@ -213,7 +213,7 @@ func leaseServerCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInter
 	k.collect(first, waiting)
 }
 
-// tell tells of a client's revoke until the instance may answer.
+// tell notifies the instance of a client's revoke, retrying while the instance is unavailable.
 func (k *keepAlives) tell(ask leasev1.Ask, lease int64, ticket uint64) leasev1.Outcome {
 	k.t.Helper()
 	for { // bounded by the stream's deadline

@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
-// patience bounds every wait of the suites; reaching it is a failure.
+// patience limits every wait in the suites. Reaching it fails the test.
 const (
 	patience = 15 * time.Second
 	// tick is how often a wait looks.
@@ -41,8 +41,8 @@ func bounded(t *testing.T) context.Context {
 	return ctx
 }
 
-// withTimeout gives a context for a stream of many waits, each of which is bounded: whoever waits resets the timer to patience and stops it
-// afterwards. It cancels the context.
+// withTimeout returns a context for a stream with many waits, and a timer that cancels it. The
+// caller resets the timer to patience before each wait and stops it afterwards.
 func withTimeout(t *testing.T) (context.Context, context.CancelFunc, *time.Timer) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -84,7 +84,8 @@ func newPair(t *testing.T) (*differential.Pair, *framework.Cluster) {
 // endsMax is how often etcd may end in one test.
 const endsMax = 3
 
-// ended tells whether etcd has ended by itself, which is no difference: see "etcd's end" in MustDiffer. Its output says why.
+// ended reports whether etcd has exited by itself, and logs the cause from its output. That does
+// not count as a difference: see "etcd's end" in MustDiffer.
 func ended(t *testing.T, etcd *framework.Cluster) bool {
 	t.Helper()
 	const timeout, every = time.Second, 20 * time.Millisecond
@@ -185,7 +186,7 @@ func shrink(t *testing.T, ops []differential.Op) {
 	t.Logf("%d of %d requests differ too:\n%s", len(short), len(ops), text.String())
 }
 
-// The same watches between the same writes are told the same.
+// Given the same watches and writes, both systems deliver the same responses.
 func TestWatches(t *testing.T) {
 	s := seed(t)
 	pair, etcd := newPair(t)

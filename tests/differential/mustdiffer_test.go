@@ -127,7 +127,7 @@ func places(m protoreflect.Message, path string, find func(root protoreflect.Mes
 
 func itself(root protoreflect.Message) protoreflect.Message { return root }
 
-// compared makes two copies of a response, changes ours, and tells whether they count as the same.
+// compared makes two copies of a response, changes ours, and reports whether they compare as equal.
 func compared(filled proto.Message, change func(protoreflect.Message)) (same bool) {
 	ours, etcds := proto.Clone(filled), proto.Clone(filled)
 	change(ours.ProtoReflect())
@@ -226,7 +226,7 @@ func TestWhatIsNotAsked(t *testing.T) {
 	require.Empty(t, open)
 }
 
-// A change to any field of what a watch is told is found, unless MustDiffer names the field.
+// A change to any field of a watch response is detected, unless MustDiffer names the field.
 func TestEveryFieldOfAWatchIsCompared(t *testing.T) {
 	header := &pb.ResponseHeader{ClusterId: 1, MemberId: 2, RaftTerm: 3, Revision: 10}
 	event := func(key string, revision int64) *mvccpb.Event {

@@ -2,7 +2,8 @@ package e2e
 
 // What Holdfast answers otherwise than the etcd beside it, all in one place. Everything else must be the same.
 
-// version is what Status and /version say. Holdfast tells the version of the API that it speaks, etcd its own.
+// version returns the version in Status and /version: the API version for Holdfast, the release for
+// etcd.
 func (s *system) version() string {
 	if s.oracle {
 		return "3.7.3"
@@ -13,7 +14,7 @@ func (s *system) version() string {
 // clusterVersion is the version of the API that all members speak, in /version.
 const clusterVersion = "3.7.0"
 
-// implemented tells whether what Holdfast does not have yet must be there.
+// implemented reports whether the system must have the features that Holdfast still lacks.
 func (s *system) implemented() bool { return s.oracle }
 
 // ownMetrics are there in Holdfast alone.

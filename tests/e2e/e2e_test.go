@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 type system struct {
 	*framework.Cluster
 	client *clientv3.Client
-	// oracle tells that this is etcd itself.
+	// oracle is set if the system is etcd.
 	oracle bool
 }
 
@@ -35,12 +35,12 @@ type system struct {
 type testCase struct {
 	name string
 	run  func(t *testing.T, s *system)
-	// patient cases wait for time to pass, and run beside each other when the others are done. They must not care for
-	// what others write.
+	// patient cases wait for time to pass and run in parallel after the others. They must not
+	// depend on what other cases write.
 	patient bool
 }
 
-// notifyInterval is how often idle watches that asked for it are told of progress.
+// notifyInterval is the interval between progress notifications for idle watches that request them.
 const notifyInterval = time.Second
 
 func TestSuite(t *testing.T) {

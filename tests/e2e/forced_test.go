@@ -11,8 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// A member that has missed changes is forced into a cluster of its own while all services run. Their revisions go to other changes, and no watch
-// may tell the lost ones.
+// A member that missed changes is forced into a new cluster while all services run. The revisions
+// are reused for other changes, and no watch may deliver the lost ones.
 func TestServicesDoNotOutliveAForcedCluster(t *testing.T) {
 	t.Parallel()
 	c := framework.Split(t, framework.Options{})

@@ -357,8 +357,9 @@ func leaderName(t *testing.T, s *system) string {
 	return name
 }
 
-// The split system grows from three nodes to five and loses the first three one by one, while clients write, watch and keep a lease alive
-// through the same two proxies, which were told of none but the first three.
+// The split system grows from three nodes to five and loses the first three one by one. Meanwhile
+// clients write, watch and keep a lease alive through two proxies that were configured with only
+// the first three.
 func TestAllNodesOfTheSplitSystemAreReplaced(t *testing.T) {
 	if *runtimeFlag != "" && *runtimeFlag != "split" {
 		t.Skip("another runtime was asked for")
@@ -384,7 +385,7 @@ func TestAllNodesOfTheSplitSystemAreReplaced(t *testing.T) {
 	}
 	revision := load.finish()
 
-	// What is new works as well: a watch, a lease and a proxy that is started again when it can be told of new members.
+	// The new members agree on the hash, and new writes, watches and leases work.
 	hashes := map[uint32]bool{}
 	for _, name := range []string{"n4", "n5"} {
 		admin := c.ClientAt(t, c.AdminURL(name))
@@ -402,8 +403,8 @@ func TestAllNodesOfTheSplitSystemAreReplaced(t *testing.T) {
 	again.finish()
 }
 
-// With two of three lost, the third is forced into a cluster of its own, keeps what it has, and grows again; the others are told that they
-// were removed.
+// With two of three members lost, the third is forced into a new cluster, keeps its data and grows
+// again. The other two learn that they were removed.
 func TestForceNewCluster(t *testing.T) {
 	for _, runtime := range []framework.Runtime{
 		{Name: "etcd", Oracle: true, Start: etcdCluster}, {Name: "standalone", Start: framework.StandaloneCluster},

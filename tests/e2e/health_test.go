@@ -56,7 +56,7 @@ func livezAndReadyz(t *testing.T, s *system) {
 	}
 }
 
-// unreadyWhenCorrupt: each member tells of the alarm as soon as it has heard of it.
+// unreadyWhenCorrupt checks that a member reports the alarm as soon as it learns of it.
 func unreadyWhenCorrupt(t *testing.T, s *system) {
 	maintenance := pb.NewMaintenanceClient(s.Conn(t, s.Endpoints()[0]))
 	alarm := func(action pb.AlarmRequest_AlarmAction) {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// Whoever was told that the leader has moved finds the new one at once.
+// Once a leader transfer is acknowledged, the client immediately sees the new leader.
 func TestLeaderMoves(t *testing.T) {
 	for _, runtime := range []framework.Runtime{
 		{Name: "etcd", Oracle: true, Start: etcdCluster},

@@ -171,7 +171,8 @@ func watchCompacted(t *testing.T, s *system) {
 	require.Equal(t, last, r.CompactRevision)
 	_, more := <-watch
 	require.False(t, more)
-	// The compact revision itself can be watched, but what its keys held before is no longer told. What they held at it is.
+	// The compact revision can be watched, but its events have no previous values. Values written
+	// at that revision are still returned as the previous values of later events.
 	after := put(t, s, k, "3")
 	events := collect(t, s.client.Watch(bounded(t), k, clientv3.WithRev(last), clientv3.WithPrevKV()), 2)
 	require.Equal(t, last, events[0].Kv.ModRevision)
@@ -180,7 +181,7 @@ func watchCompacted(t *testing.T, s *system) {
 	require.Equal(t, "2", string(events[1].PrevKv.GetValue()))
 }
 
-// An idle watch that asked for it is told the head from time to time.
+// An idle watch that requests progress notifications periodically receives the head revision.
 func watchProgress(t *testing.T, s *system) {
 	now := put(t, s, key(t, "other"), "x")
 	watch := s.client.Watch(bounded(t), key(t, "k"), clientv3.WithProgressNotify())

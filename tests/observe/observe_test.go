@@ -1,5 +1,6 @@
-// Package observe holds that what operators read is there: the metrics that etcd's dashboards and alert rules rest on, with etcd's
-// meaning, and every metric that a dashboard or a rule of ours names. A real etcd tells what is right.
+// Package observe checks the metrics that operators use: those behind etcd's dashboards and alert
+// rules, with etcd's meaning, and every metric that our dashboards and rules name. A real etcd is
+// the oracle.
 package observe
 
 import (

@@ -32,7 +32,7 @@ func TestLeaseServicesSleepDuringPuts(t *testing.T) {
 		// One heartbeat at least each 100 ms, at most each 50; the change of a leader brings some more.
 		most := int64(took/(50*time.Millisecond)) + 20
 		if after["hub1"]-before["hub1"] <= most {
-			continue // too slow to tell: even one who hears of each put got no more
+			continue // inconclusive: even the hub, which receives every put, stayed within the limit
 		}
 		for _, name := range []string{"lease1", "lease2"} {
 			require.Positive(t, before[name], "it is subscribed")

@@ -167,7 +167,7 @@ func TestRefused(t *testing.T) {
 	require.Equal(t, "2", hear(t, again.lines))
 }
 
-// A process that was started by this one is told by its connection.
+// A child process is identified by its connection.
 func TestNames(t *testing.T) {
 	require.True(t, Identifies())
 	n := New()

@@ -84,8 +84,9 @@ func (r *run) one(t *testing.T, rng *rand.Rand) *node {
 	return pick(rng, r.present())
 }
 
-// undecided asks once for a change while something else is wrong. When that is over, the change is either there or not, as the
-// answer said; one whose outcome nobody told is asked for until it is there. Then it is taken back.
+// undecided requests a change once during another fault. Afterwards the change must be present or
+// absent as the answer said. If the outcome is unknown, it is retried until present. It is then
+// reverted.
 func (r *run) undecided(t *testing.T, rng *rand.Rand, hurt *node, begin, end func()) {
 	t.Helper()
 	c, after := r.anyChange(t, rng, hurt)

@@ -13,7 +13,7 @@ import (
 // fault is something that goes wrong with a system, and what must go on meanwhile.
 type fault struct {
 	name string
-	// on tells on which systems it can happen; nil: all.
+	// on reports whether the fault applies to a system. nil means all systems.
 	on func(*system) bool
 	// happen makes it happen and returns when it is over.
 	happen func(t *testing.T, r *run, rng *rand.Rand)
@@ -67,7 +67,7 @@ func memberChanges() []fault {
 	}
 }
 
-// changesMembers tells whether a fault is one of them.
+// changesMembers reports whether a fault is a membership change.
 func changesMembers(f fault) bool {
 	return slices.ContainsFunc(memberChanges(), func(m fault) bool { return m.name == f.name })
 }

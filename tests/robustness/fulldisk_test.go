@@ -76,14 +76,15 @@ func (n *node) steppedOut(ctx context.Context) bool {
 		strings.Contains(strings.Join(status.GetErrors(), "\n"), "low on disk space")
 }
 
-// failing tells whether a member has said that it cannot go on: it ends once it has handed over what it can.
+// failing reports whether a member has logged a fatal error. It exits after handing over what it
+// can.
 func (r *run) failing(t *testing.T, name string, said int) bool {
 	t.Helper()
 	text := r.Output(t)[said:]
 	return lineWith(text, name, "database commit failed") != "" || lineWith(text, name, "cannot go on") != ""
 }
 
-// noSpace tells whether the alarm is raised.
+// noSpace reports whether the NOSPACE alarm is raised.
 func noSpace(ctx context.Context, c workload.Client) bool {
 	bounded, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

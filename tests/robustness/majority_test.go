@@ -72,7 +72,8 @@ func (r *run) endpointsOf(nodes []string) (out []string) {
 	return out
 }
 
-// requireLeader watches with the metadata that asks to be told when there is no leader. The channel gets how it ended.
+// requireLeader starts a watch with the require-leader metadata. The channel receives the error
+// that ends it.
 func requireLeader(t *testing.T, conn *grpc.ClientConn) <-chan error {
 	t.Helper()
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true"))

@@ -30,7 +30,7 @@ const (
 type memberChange struct {
 	name string
 	ask  func(context.Context, pb.ClusterClient) error
-	// done tells whether the list shows it.
+	// done reports whether the member list reflects the change.
 	done func([]*pb.Member) bool
 }
 
@@ -154,7 +154,7 @@ func (r *run) agreed(t *testing.T) {
 	}
 }
 
-// disagrees names a node that has another list, or does not tell its own, and gives what it said.
+// disagrees returns a node whose member list differs or cannot be read, with its list or error.
 func (r *run) disagrees(ctx context.Context, nodes []*node, want string) (name, has string) {
 	for _, n := range nodes {
 		bounded, cancel := context.WithTimeout(ctx, time.Second)
@@ -180,7 +180,7 @@ func lines(list []*pb.Member) string {
 	return strings.Join(out, "\n")
 }
 
-// refused tells whether an error says that a change was not even tried.
+// refused reports whether an error means that the change was not attempted.
 func refused(err error) bool {
 	code := workload.Code(err)
 	return code == codes.FailedPrecondition || code == codes.InvalidArgument || code == codes.NotFound ||

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// node is one consensus member, asked by itself, on a port that serves etcd's API for it alone: what the others answer in its
-// place tells nothing of it.
+// node is one consensus member, queried on a port that serves etcd's API for that member alone. An
+// answer from another member would not show this one's state.
 type node struct {
 	name string
 	id   uint64

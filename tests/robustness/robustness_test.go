@@ -33,7 +33,7 @@ func TestEachProcess(t *testing.T) {
 	})
 }
 
-// withClients runs a system with its clients while something happens to it, and checks what they were told.
+// withClients runs a system under client load and a fault, and checks the clients' responses.
 func withClients(t *testing.T, kind string, happen func(r *run, rng *rand.Rand)) {
 	t.Helper()
 	withClientsOf(t, startSystem(t, kind), kind, happen)

@@ -65,7 +65,7 @@ func startRun(t *testing.T, s *system, seed uint64) *run {
 	return &run{system: s, Workload: workload.New(seed), client: s.ClientAs(t, root, s.Endpoints()...), throughOne: map[string][]*history.Watch{}}
 }
 
-// dial is a client with a name of its own; through one URL alone its connections are told apart.
+// dial returns a named client. With a single endpoint, its connections are tracked individually.
 func (r *run) dial(t *testing.T, name string, endpoints ...string) workload.Client {
 	t.Helper()
 	c := workload.Client{Name: name}
@@ -321,7 +321,7 @@ func (r *run) stored(joined *history.Joined, got *clientv3.GetResponse) (violati
 	return violations
 }
 
-// unclear are errors that tell a client nothing: neither whose fault it is nor whether to come again.
+// unclear returns violations for errors that give a client neither the cause nor whether to retry.
 func (r *run) unclear() (violations []history.Violation) {
 	if r.oracle() {
 		return nil

@@ -39,10 +39,10 @@ type system struct {
 	nodes   []*node // the members: a learner is none of them yet. Clients look at it too
 }
 
-// standalone tells that each node is a whole system.
+// standalone reports whether each node runs the whole system.
 func (s *system) standalone() bool { return s.Name != "split" }
 
-// oracle tells that it is etcd itself.
+// oracle reports whether the system is etcd.
 func (s *system) oracle() bool { return strings.HasPrefix(s.Name, "etcd") }
 
 // present are the nodes that are members now, less those named.

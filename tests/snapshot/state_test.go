@@ -51,8 +51,8 @@ func everything(t *testing.T, client *clientv3.Client, revision int64) string {
 	return b.String()
 }
 
-// withLeases adds what only client endpoints tell: the leases, with their full TTL where that is asked, the alarms, and the history
-// as a watch sees it.
+// withLeases adds the state that only client endpoints expose: the leases (with their full TTL if
+// requested), the alarms, and the history as a watch sees it.
 func (s state) withLeases(t *testing.T, c *framework.Cluster, fullTTL bool) state {
 	t.Helper()
 	client := client(t, c, c.Endpoints()[0])

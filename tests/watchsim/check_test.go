@@ -11,7 +11,7 @@ import (
 // responseBytesMax is what a plain gRPC client takes.
 const responseBytesMax = 4 << 20
 
-// watch is one watch that a client wants, with what it was told; it outlives the streams that it is on.
+// watch is a client's watch and the responses it has received. It outlives individual streams.
 type watch struct {
 	name, key, end                      string
 	noPut, noDelete                     bool
@@ -130,7 +130,8 @@ func (w *watch) revision(world *world, revision int64, events []*mvccpb.Event) e
 	return nil
 }
 
-// told takes in a progress notice; common: it speaks for all watches of the stream.
+// told checks and records a progress notification. If common is set, it applies to all watches on
+// the stream.
 func (w *watch) told(world *world, revision int64, common bool) error {
 	if common && w.next > revision+1 {
 		return fmt.Errorf("a notice for all at %d, but it stands at %d", revision, w.next)

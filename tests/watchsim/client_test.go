@@ -325,8 +325,8 @@ func (s *session) created(r *pb.WatchResponse) (*watch, error) {
 	return w, nil
 }
 
-// behind is a watch that has not got everything up to a revision, and nil if there is none; noticed: it must have been told
-// that it has.
+// behind returns a watch that has not received everything up to a revision, or nil. If noticed is
+// set, the watch must also have been notified of that progress.
 func (c *client) behind(upTo int64, noticed bool) *watch {
 	c.mu.Lock()
 	defer c.mu.Unlock()

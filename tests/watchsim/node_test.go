@@ -47,7 +47,7 @@ func (n *node) state(m *feedv1.Message) *feedv1.Message {
 	return m
 }
 
-// publish tells the bus what this node applied while it leads, until the context ends.
+// publish sends what this node has applied to the bus while it leads, until the context ends.
 func (n *node) publish(ctx context.Context, to bus.Bus) {
 	position := int64(1)
 	beat := time.NewTicker(100 * time.Millisecond)
@@ -115,7 +115,7 @@ func (n *node) parts(whole *feedv1.Message) []*feedv1.Message {
 	return list
 }
 
-// Join tells the way, and who announced itself.
+// Join records the caller's announcements and streams the topology, including announced services.
 func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 	first, err := stream.Recv()
 	if err != nil {

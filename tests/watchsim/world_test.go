@@ -149,8 +149,8 @@ func encode(m proto.Message) []byte {
 	return b
 }
 
-// revisions gives (from, to] as a node tells them, in some ranges; previous values may or may not be at hand. The caller holds
-// the lock.
+// revisions returns (from, to] as a node would send them, limited to ranges. Previous values may be
+// missing. The caller holds the lock.
 func (w *world) revisions(from, to int64, ranges []*consensusv1.KeyRange) []*feedv1.Revision {
 	var list []*feedv1.Revision
 	for r := max(from+1, 2); r <= to; r++ {
