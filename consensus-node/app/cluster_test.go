@@ -70,7 +70,7 @@ func newClusterWith(t *testing.T, set func(*Config), args ...string) []*member3 
 	return members
 }
 
-// longTimeout gives calls so long that whoever is told in time is surely told sooner.
+// longTimeout raises the request timeout so that a prompt answer cannot be confused with a timeout.
 func longTimeout(cfg *Config) { cfg.requestTimeout = 25 * time.Second }
 
 // readyCluster gives three nodes that are to be started, each with its listener.

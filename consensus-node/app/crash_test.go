@@ -56,7 +56,7 @@ type dbSnapshot struct {
 	what     string
 	log      *faultfs.FS
 	database []byte
-	// acknowledged is the highest revision that a client had been told of by then.
+	// acknowledged is the highest revision acknowledged to a client at that point.
 	acknowledged int64
 }
 
@@ -102,7 +102,7 @@ func (v *victim) readDatabase() []byte {
 	return data
 }
 
-// burst sends a batch of calls, and takes an image in the middle of one of the changes that they make to the log.
+// burst sends a batch of calls and captures the disk state during one of the resulting log changes.
 func (v *victim) burst() (dbSnapshots []dbSnapshot) {
 	v.t.Helper()
 	v.fs.ForkAt(v.rng.IntN(8), v.rng.Uint64(), func(fork *faultfs.FS) {
@@ -191,8 +191,8 @@ func (v *victim) outOfBand() {
 	}
 }
 
-// commit has the database committed, and takes images of the middle of it: the file before, with what the commit writes in any state that
-// a power cut may leave.
+// commit commits the database and captures disk states from the middle of the commit: the previous
+// file plus the commit's writes in any state that a power cut may leave.
 func (v *victim) commit() (dbSnapshots []dbSnapshot) {
 	v.t.Helper()
 	_, applied := nodeText(v.t, v.node.Node)
@@ -248,7 +248,8 @@ func tornRoot(rng *rand.Rand, before, after []byte) []byte {
 	return out
 }
 
-// restore starts a node from an image and compares all that it holds with the model: as the database has it, and after the log was replayed.
+// restore starts a node from a captured disk state and compares all its data with the model, both
+// as stored in the database and after log replay.
 func (v *victim) restore(img dbSnapshot) {
 	t := v.t
 	t.Helper()

@@ -13,8 +13,9 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Who is removed for its silence and speaks again before that is committed is not confirmed under the view that ends: its leases' heirs count
-// from the removal, as if it acknowledged nothing any more.
+// An instance that resumes heartbeats while its removal is uncommitted is not confirmed under the
+// old view. The next owners of its leases count from the removal and assume that it acknowledges
+// nothing after that.
 func TestARemovalOnItsWayEndsConfirmations(t *testing.T) {
 	t.Parallel()
 	disk := &hanging{}

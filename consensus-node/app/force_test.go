@@ -83,7 +83,8 @@ func TestForceNewCluster(t *testing.T) {
 	require.Positive(t, lineages[0])
 	require.Equal(t, lineages[0], lineages[1], "nothing was lost the second time, and no service has to end")
 
-	// Without the flag it goes on, writes, and grows again; a former member is told that it was removed.
+	// Without the flag the member accepts writes and the cluster grows again. A former member
+	// learns that it was removed.
 	leader.cfg.ForceNewCluster = false
 	leader.start(listen(t, leader.address))
 	put(t, forced, "after")

@@ -31,8 +31,9 @@ func TestForceNewClusterOfTheOnlyVoterKeepsWhatWasAcknowledged(t *testing.T) {
 	require.EqualValues(t, 3, got.GetKvs()[0].GetVersion())
 }
 
-// A member that was killed while it received an image: without the image it has nothing to force a cluster of, and its log
-// stays as it is; with it the terms go on from that of the mark, which is written before the member's own.
+// The member was killed while receiving a snapshot. Without the snapshot, forcing a new cluster
+// fails and leaves the log unchanged. With it, terms continue from the snapshot record, which is
+// written before the member's own term.
 func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 	t.Parallel()
 	source := testConfig(t, t.TempDir())

@@ -96,7 +96,8 @@ func (m *member3) awaitEnd() error {
 	}
 }
 
-// staysOut starts a member that was removed again: it ends at once if it has seen the entry, and else when the others tell it.
+// staysOut restarts a removed member and checks that it exits: immediately if it has seen the
+// removal entry, otherwise when its peers notify it.
 func (m *member3) staysOut() {
 	m.t.Helper()
 	node, err := Open(m.cfg, discarding())
@@ -184,7 +185,8 @@ func TestMembersComeAndGo(t *testing.T) {
 	awaitNames(t, rest)
 }
 
-// A member that missed its own removal is told by the others, whatever it was asked to do meanwhile.
+// A member that missed its own removal learns of it from its peers, whatever requests it received
+// in the meantime.
 func TestAMemberThatMissedItsRemovalIsNotified(t *testing.T) {
 	t.Parallel()
 	members := newCluster(t)
@@ -335,7 +337,8 @@ func TestAFirstMemberWithoutItsDataIsRefused(t *testing.T) {
 	require.NoError(t, asked(), "nobody answers")
 }
 
-// A member that joined and was ended before it heard anything goes on from there, and is told if it was removed meanwhile.
+// A member that joined and was stopped before receiving anything resumes on restart, and is
+// notified if it was removed in the meantime.
 func TestAJoinedMemberThatHeardNothing(t *testing.T) {
 	t.Parallel()
 	members := newCluster(t)

@@ -238,7 +238,8 @@ func TestSnapshotUnderARunningNode(t *testing.T) {
 	equalHashes(t, members, put(t, members, "z"))
 }
 
-// A member that comes back and needs an image serves no reads until it has it: it would answer from the time before it ended, or not at all.
+// A restarted member that needs a snapshot serves no reads until it has one. It would otherwise
+// return stale data or never answer.
 func TestAMemberThatCatchesUpServesNoReads(t *testing.T) {
 	t.Parallel()
 	members := newCluster(t, append(shortLogs(), "--snapshot-send-bytes-per-second=1048576", "--heartbeat-interval=100", "--election-timeout=1000")...)
@@ -305,7 +306,7 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 	heal(t, alone, others)
 }
 
-// What is not the image that was announced is refused before the log is marked for it.
+// A snapshot that differs from the announced one is rejected before the log gets a snapshot record.
 func TestAnotherSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, testConfig(t, t.TempDir()))
@@ -360,7 +361,7 @@ func TestLogOnDiskIsBounded(t *testing.T) {
 	}, 20*time.Second, 50*time.Millisecond)
 }
 
-// What is less than an image needs to make progress is refused, with one line.
+// A rate too low for a snapshot to make progress is rejected with a one-line error.
 func TestSnapshotRate(t *testing.T) {
 	t.Parallel()
 	cfg := NewConfig()

@@ -304,7 +304,7 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 	observer, err := client.Join(observing)
 	require.NoError(t, err)
 	require.NoError(t, observer.Send(&consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: "proxy"}))
-	cancel() // the hub goes; the observer is told
+	cancel() // the hub disconnects and the observer is notified
 	for {
 		topology, err := observer.Recv()
 		require.NoError(t, err)
@@ -313,14 +313,14 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 			break
 		}
 	}
-	// Nothing changes any more, and the observer is still told that the node is there.
+	// Without further changes, the observer still receives periodic messages from the node.
 	shortest := time.Hour // a busy machine is late now and then, a node that says nothing for long is so each time
 	for n := range 4 {
 		before := time.Now()
 		topology, err := observer.Recv()
 		require.NoError(t, err)
 		require.NotZero(t, topology.GetClusterId())
-		if n > 1 { // what is on its way, and the rest of a period, tell nothing
+		if n > 1 { // skip a message in flight and the partial period after it
 			shortest = min(shortest, time.Since(before))
 		}
 	}
@@ -335,7 +335,8 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface, name string) {
 	require.NotZero(t, granted.GetID())
 	c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("leased-" + name), Lease: granted.GetID()}))
 
-	// An instance enters the view by its heartbeat, and may expire what it owns under the epoch it was told.
+	// An instance joins the view with a heartbeat and may expire its leases under the returned
+	// epoch.
 	instance := &feedv1.Instance{Name: "lease-" + name, Incarnation: uint64(time.Now().UnixNano()), Address: "127.0.0.1:1"}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()

@@ -113,7 +113,8 @@ func TestHistoryAtItsBoundaries(t *testing.T) {
 	require.EqualValues(t, 4, first.GetCompactRevision())
 }
 
-// What is compacted is told as long as memory holds it: a compaction right behind a lost message must end no healthy watch.
+// Compacted history is served while it is still in memory, so that a compaction just after a lost
+// message does not end a healthy watch.
 func TestHistoryOfWhatWasJustCompacted(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, testConfig(t, t.TempDir()))

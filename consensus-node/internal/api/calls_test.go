@@ -180,7 +180,8 @@ func TestSmallAnswersPassLargeOnes(t *testing.T) {
 	})
 }
 
-// Whoever is told that there was no capacity for a write may make it again. So that is not said of one that was carried out.
+// A client may retry a write that was refused for lack of capacity, so an executed write must never
+// get that error.
 func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 	txn := func(op *pb.RequestOp) []byte {
 		request, err := proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{op}})

@@ -44,7 +44,7 @@ func TestTheMajorityIsRight(t *testing.T) {
 	}
 }
 
-// fake is a cluster whose members say what they are told to.
+// fake is a cluster whose members return preset answers.
 type fake struct {
 	own     Hash
 	others  []Sample

@@ -156,7 +156,7 @@ func TestOwns(t *testing.T) {
 	require.Empty(t, table.Cluster().Departed)
 }
 
-// Granted again, an id has a new lease: its number in the sequence tells.
+// Granting an ID again creates a new lease, identified by its sequence number.
 func TestGrantedSequence(t *testing.T) {
 	table := lease.New()
 	granted := func() uint64 {

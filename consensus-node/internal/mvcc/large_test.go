@@ -20,7 +20,7 @@ const (
 	largeTimeMax = 15 * time.Second
 )
 
-// used is how long this process has had a processor: that counts, however busy the machine is.
+// used returns the process's CPU time, which does not depend on the machine's load.
 func used(t *testing.T) time.Duration {
 	t.Helper()
 	var usage syscall.Rusage

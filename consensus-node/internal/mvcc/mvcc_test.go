@@ -149,8 +149,8 @@ func TestLoaderOrders(t *testing.T) {
 	require.EqualValues(t, len(want), s.View().Keys())
 }
 
-// TestLoaderRaisedRevision loads what etcd's snapshot restore leaves when it is
-// told to raise the revision: an empty entry at the new one, marked compacted.
+// TestLoaderRaisedRevision loads the result of an etcd snapshot restore that raised the revision:
+// an empty entry at the new revision, marked compacted.
 func TestLoaderRaisedRevision(t *testing.T) {
 	s, b := New(), newBucket()
 	put(t, s, b, "a", "1")

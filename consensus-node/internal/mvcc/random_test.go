@@ -312,7 +312,7 @@ func (p *pair) restore() {
 	require.Equal(p.t, before, p.hash())
 }
 
-// compacted checks that the bucket holds nothing which a compaction at the revision that the State tells makes obsolete.
+// compacted checks that the bucket holds nothing made obsolete by a compaction at State.Compacted.
 func (p *pair) compacted() {
 	at := p.s.Compacted()
 	require.True(p.t, at == p.s.CompactRevision() || p.s.Compacting())
@@ -370,7 +370,7 @@ func (p *pair) event(e Event) {
 	p.t.Helper()
 	before := p.m.at[e.Kv.ModRevision-1][string(e.Kv.Key)]
 	if e.Type == mvccpb.Event_PUT && e.Kv.CreateRevision == e.Kv.ModRevision {
-		before = nil // made anew in this revision, whatever was there before
+		before = nil // created in this revision, so any earlier value is irrelevant
 	}
 	require.Equal(p.t, before.GetModRevision(), e.Prev.Main, showEvent(e))
 	if e.PrevKv != nil {

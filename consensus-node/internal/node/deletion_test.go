@@ -16,8 +16,9 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// All that a deletion changes is in memory at once, on each member, and again when a member that did not get through it starts anew. So what a
-// key takes, beside its place in the index, bounds how many can be deleted.
+// Each member holds all changes of a deletion in memory at once, and does so again if it restarts
+// before finishing. The memory per key, beyond its index entry, therefore limits how many keys can
+// be deleted.
 func TestMemoryOfALargeDeletion(t *testing.T) {
 	const keys, liveMax, allocatedMax = 50_000, 200, 700 // the race detector adds a third to what is allocated
 	s, err := store.Open(filepath.Join(t.TempDir(), "db"), store.Options{

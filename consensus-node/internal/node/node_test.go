@@ -31,7 +31,7 @@ import (
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
-// waiting notes what it is told, and what was visible at that moment.
+// waiting records its notifications and what was visible at each.
 type waiting struct {
 	mu       sync.Mutex
 	resolved []apply.Outcome
@@ -335,7 +335,8 @@ func TestACompactionGoesOnAfterACrash(t *testing.T) {
 	b.close()
 }
 
-// Who waits for a compaction is not held up for good by those that come after it, and not told before it is done.
+// A caller waiting for a compaction is not starved by later compactions, and is not notified before
+// its own is done.
 func TestACompactionEndsWhileOthersCome(t *testing.T) {
 	const keys, batch = 100, 10
 	b := startWith(t, t.TempDir(), func(cfg *node.Config) { cfg.CompactBatch = batch })
@@ -473,8 +474,8 @@ func revisions(t *testing.T, s *store.Store) (n int) {
 	return n
 }
 
-// Compaction goes in steps of the given size with a rest after each, and waits while the store is busy. Entries are applied between the
-// steps, and those who wait for its end are told of it.
+// Compaction runs in batches of the given size, pauses after each, and waits while the store is
+// busy. Entries are applied between batches, and waiters are notified at the end.
 func TestCompactionPaces(t *testing.T) {
 	const waitsMost = 10 // for a store that is merely busy
 	var busy, full atomic.Bool

@@ -110,7 +110,8 @@ func TestKeyFollowersHearOfKeys(t *testing.T) {
 	}
 }
 
-// A follower that lost changes of leases is told them again, as far as the ring holds them; where it does not the hole shows.
+// A follower that lost lease changes receives those that the ring still holds. Any remaining gap is
+// visible to it.
 func TestLeaseChangesArePublishedAgain(t *testing.T) {
 	ring := outbox.NewRing(outbox.State{Head: 1, LeaseSequence: 10}, 1<<20)
 	var changes []*feedv1.LeaseChange

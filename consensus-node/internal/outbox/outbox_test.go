@@ -107,7 +107,8 @@ func TestLargeRevisionIsAnnouncedAlone(t *testing.T) {
 	require.Len(t, message.GetRevisions(), 1)
 }
 
-// A bus that carries less than before is told more in smaller messages, and without a body what fits into none.
+// When the bus's size limit shrinks, messages get smaller, and a revision that fits in no message
+// is published without a body.
 func TestBusIsAskedWhatItCarries(t *testing.T) {
 	carries := 20_000
 	ring := outbox.NewRing(outbox.State{}, 1<<20)

@@ -26,7 +26,8 @@ func change(ctx context.Context, packer *propose.Packer) <-chan propose.Outcome 
 	return out
 }
 
-// A membership change does not wait for writes in flight, gets what apply says under its id, and is told apart from theirs.
+// A membership change does not wait for writes in flight. It gets the apply outcome for its own ID,
+// separate from theirs.
 func TestAChangeGetsItsOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &raft{term: 3}

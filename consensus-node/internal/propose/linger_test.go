@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 )
 
-// crowd is a packer on saturated processors, whose last writers were all answered a moment ago.
+// crowd is a packer on saturated CPUs whose last writers were all just answered.
 type crowd struct {
 	raft             raft
 	packer           *propose.Packer

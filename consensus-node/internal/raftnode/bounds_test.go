@@ -97,7 +97,7 @@ func TestMessagesOfOthersAreSortedAndChecked(t *testing.T) {
 		msg(raftpb.MsgProp, 2, 1, 3, 1), // never forwarded
 		msg(raftpb.MsgTransferLeader, 2, 1, 3, 0),
 		msg(raftpb.MsgForgetLeader, 2, 1, 3, 0),
-		msg(raftpb.MsgSnap, 2, 1, 3, 0),      // comes with an image
+		msg(raftpb.MsgSnap, 2, 1, 3, 0),      // comes with a database snapshot
 		msg(raftpb.MsgReadIndex, 2, 1, 0, 0), // asks nothing
 	} {
 		step(m)

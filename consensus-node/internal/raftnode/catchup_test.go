@@ -16,7 +16,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A member that is added with an empty directory to a cluster whose log is cut gets an image, and then the log, while writes go on.
+// A member added with an empty directory to a cluster with a truncated log receives a snapshot and
+// then the log, while writes continue.
 func TestNewMemberCatchesUpBySnapshot(t *testing.T) {
 	for name, typ := range map[string]raftpb.ConfChangeType{
 		"voter": raftpb.ConfChangeAddNode, "learner": raftpb.ConfChangeAddLearnerNode,
@@ -55,7 +56,7 @@ func TestNewMemberCatchesUpBySnapshot(t *testing.T) {
 	}
 }
 
-// sends is a network on which images are lost, or stand still.
+// sends records snapshot transfers on a network that loses or stalls them.
 type sends struct {
 	mu    sync.Mutex
 	at    []time.Time
@@ -68,7 +69,7 @@ func (s *sends) times() []time.Time {
 	return append([]time.Time(nil), s.at...)
 }
 
-// An image that does not arrive is sent again after pauses that grow, and once it can arrive it does.
+// A lost snapshot is retried with growing backoff, and arrives once the network allows it.
 func TestLostSnapshotsAreSentAgainAfterPauses(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, shortLog)
@@ -98,7 +99,8 @@ func TestLostSnapshotsAreSentAgainAfterPauses(t *testing.T) {
 	})
 }
 
-// Members that take no image, however many there are, keep none from another member while the next attempts at them wait.
+// Members that refuse snapshots, however many, do not delay another member's snapshot during their
+// retry backoff.
 func TestRefusedSnapshotsHoldUpNobodyElse(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 7, shortLog)
@@ -134,7 +136,7 @@ func TestSnapshotPause(t *testing.T) {
 	require.Equal(t, snapshotPauseMost, snapshotPause(1000))
 }
 
-// A leader that is deposed in the middle of sending gives the image up, so that the next leader's finds the receiver free.
+// A leader deposed while sending a snapshot aborts it, freeing the receiver for the next leader's.
 func TestDeposedLeaderStopsSending(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, shortLog)
@@ -176,8 +178,8 @@ func TestDeposedLeaderStopsSending(t *testing.T) {
 	})
 }
 
-// A member needs one image, however much is written until it arrives: the log stays until the member has all that came since, which is more than
-// raft has in flight.
+// One snapshot is enough, however much is written during the transfer. The log is retained until
+// the member has all later entries, which are more than raft keeps in flight.
 func TestOneSnapshotIsEnoughUnderWrites(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, func(cfg *Config) { cfg.LogBytesKept = 1 << 20 })
@@ -236,11 +238,11 @@ func TestTheLogIsKeptForWhoGains(t *testing.T) {
 	require.Zero(t, c.ticks)
 }
 
-// An image is sent as fast as it goes from when nothing is committed until it is there.
+// A snapshot is sent unthrottled if nothing can be committed until it arrives.
 func TestASnapshotThatWritesWaitForIsUrgent(t *testing.T) {
 	for _, c := range []struct {
 		size   int
-		dies   bool // one of the others, while the image is on its way
+		dies   bool // another member crashes during the transfer
 		urgent bool
 	}{{1, false, true}, {3, false, false}, {3, true, true}, {4, true, false}} {
 		bubble(t, func(t *testing.T) {
@@ -270,7 +272,8 @@ func TestASnapshotThatWritesWaitForIsUrgent(t *testing.T) {
 	}
 }
 
-// More than the log may hold is written while an image is on its way. The member needs another one, which must not take as long.
+// More than the log may hold is written during a snapshot transfer. The member then needs a second
+// snapshot, which must be faster.
 func TestASecondSnapshotIsUrgent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, func(cfg *Config) { cfg.LogBytesKept, cfg.LogBytesMax = 1<<20, 4<<20 })

@@ -56,13 +56,13 @@ type network struct {
 	cut    map[[2]uint64]bool
 	// filter, if set, sees each message before it is sent; false takes it out.
 	filter func(m *raftpb.Message) bool
-	// dbSnapshot, if set, is what becomes of images that are sent.
+	// dbSnapshot, if set, decides the outcome of each snapshot transfer.
 	dbSnapshot func(ctx context.Context) error
-	// refuses are members that take no image.
+	// refuses holds the members that reject snapshots.
 	refuses map[uint64]bool
-	// held, if set, holds images up on their way: each says so, and goes on when the channel is closed.
+	// held, if set, blocks snapshot transfers: each signals on it and resumes when it is closed.
 	held chan struct{}
-	// urgent tells of each image that was sent whether it was.
+	// urgent records whether each snapshot sent was urgent.
 	urgent []bool
 }
 
@@ -253,7 +253,8 @@ func (m *member) start(bootstrap []raft.Peer) {
 	go func() { m.ended <- node.Run(ctx, &link{m.c.net, m.id}, state) }()
 }
 
-// repair does what the assembly does at a start: an image for which the log has a mark, and which is not installed, takes the database's place.
+// repair mimics node startup: a snapshot that is recorded in the log but not yet installed replaces
+// the database.
 func (m *member) repair() {
 	if base := m.log.durable.base.Index; m.state.durable.Index < base {
 		dbSnapshot, err := readSnapshot(IncomingSnapshot(m.dir, base))

@@ -80,7 +80,7 @@ func TestReadIndexSendsTheDelayedCommit(t *testing.T) {
 		if follower == leader {
 			follower = c.members[1]
 		}
-		time.Sleep(10 * time.Millisecond) // the leader tells of a commit whom it knows to have the entry
+		time.Sleep(10 * time.Millisecond) // the leader sends a commit only to followers known to have the entry
 		require.Less(t, follower.state.snapshot().Index, index, "it has not heard of it")
 		begun := time.Now()
 		got, err := follower.node.ReadIndex(t.Context())
@@ -92,7 +92,8 @@ func TestReadIndexSendsTheDelayedCommit(t *testing.T) {
 	})
 }
 
-// So does one whose acknowledgement the leader has not got yet: the heartbeat of the round tells it no more than it is known to have.
+// ReadIndex also sends the delayed commit to a follower whose acknowledgement has not reached the
+// leader. The round's heartbeat only carries a commit index that the follower is known to have.
 func TestReadIndexSendsTheDelayedCommitToASlowFollower(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, slowTicks(4*time.Second))

@@ -424,7 +424,8 @@ func TestHandOverNeedsNoElectionTimeout(t *testing.T) {
 	})
 }
 
-// Once per election timeout raft begins anew to count who is active: a hand-over then waits for a heartbeat's answer.
+// Raft resets its set of active peers once per election timeout. A handover then waits for a
+// heartbeat response.
 func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// history is what clients were told.
+// history records the writes acknowledged to clients.
 type history struct {
 	mu    sync.Mutex
 	acked map[uint64]string // index to value

@@ -37,7 +37,8 @@ func (m *member) inherited(ctx context.Context, node *Node, term uint64) (time.D
 	return node.Inherited(ctx, term, m.askMember)
 }
 
-// A leader that was killed confirmed nothing since its last heartbeat, which its heir learns from the others.
+// A killed leader confirmed nothing after its last heartbeat. Its successor learns this from the
+// other members.
 func TestASuccessorKnowsHowLongNothingWasConfirmed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, bubbleClock())

@@ -139,7 +139,7 @@ func TestASuccessorThatMustApplyFirstTakesOver(t *testing.T) {
 		require.NoError(t, err)
 		_, err = leader.state.await(t.Context(), pos.Index)
 		require.NoError(t, err)
-		time.Sleep(2 * testTick) // the heir knows that it is committed
+		time.Sleep(2 * testTick) // let the successor learn of the commit
 
 		moved := make(chan error, 1)
 		go func() { moved <- leader.node.TransferLeader(t.Context(), successor.id) }()

@@ -38,7 +38,7 @@ type checker struct {
 	hard      map[uint64]hard          // by member, the last known to be durable
 	hashes    map[[2]int64]uint32      // HashKV by revision and compact revision
 	questions map[string]uint64        // ids of reads, by the run of their member
-	known     uint64                   // somebody was told of what this index holds
+	known     uint64                   // highest index whose effects a client has seen
 	healedAt  uint64
 	// changedAt is the index of the last membership change.
 	changedAt uint64
@@ -54,7 +54,7 @@ func newChecker(w *world) *checker {
 
 func (c *checker) last() uint64 { return uint64(len(c.log)) }
 
-// committed is told what a member is about to apply.
+// committed checks the entries that a member is about to apply.
 func (c *checker) committed(m *machine, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		index := e.GetIndex()
@@ -155,7 +155,7 @@ func (c *checker) extendConf(e *raftpb.Entry) {
 	}
 }
 
-// stored is told what a member stores for an entry, and returns its hash.
+// stored checks the batch that a member stores for an entry and returns its hash.
 func (c *checker) stored(m *machine, b *store.Batch) uint64 {
 	if b.Index <= uint64(c.w.faults.Voters) {
 		// Who began the cluster has all first members from the start, who joins learns of them one by one.
@@ -174,7 +174,7 @@ func (c *checker) stored(m *machine, b *store.Batch) uint64 {
 	return h
 }
 
-// installs is told that a member puts an image in the place of its state.
+// installs checks a snapshot that is replacing a member's state.
 func (c *checker) installs(m *machine, meta *raftpb.SnapshotMetadata) {
 	index := meta.GetIndex()
 	if index > c.last() || c.log[index-1].GetTerm() != meta.GetTerm() {
@@ -182,7 +182,7 @@ func (c *checker) installs(m *machine, meta *raftpb.SnapshotMetadata) {
 	}
 }
 
-// opened is told what a log and a database hold at the start of a process.
+// opened checks the contents of the log and the database at process start.
 func (c *checker) opened(m *machine, s *wal.State, applied uint64) {
 	got := hard{s.HardState.GetTerm(), s.HardState.GetVote(), s.HardState.GetCommit(), 0}
 	was := c.hard[m.id]
@@ -201,7 +201,7 @@ func (c *checker) opened(m *machine, s *wal.State, applied uint64) {
 	}
 }
 
-// durable is told that a member's hard state was synced.
+// durable records that a member's hard state was synced.
 func (c *checker) durable(m *machine, h hard) { c.hard[m.id] = h }
 
 // sends checks what a member promises others: a vote or an acknowledgement leaves only once it is durable.
@@ -256,7 +256,7 @@ func (c *checker) leads(m *machine) {
 	}
 }
 
-// refused is told that a write was surely not made and never will be.
+// refused checks a write that was reported as definitely not applied, now or later.
 func (c *checker) refused(op *operation) {
 	id := op.command.GetId()
 	if id == 0 {
@@ -268,7 +268,7 @@ func (c *checker) refused(op *operation) {
 	c.refusals[id] = true
 }
 
-// changed is told what came of a membership change.
+// changed checks the outcome of a membership change.
 func (c *checker) changed(mc *journalv1.MemberContext, o propose.Outcome) {
 	index := c.at[mc.GetId()]
 	switch {
@@ -282,7 +282,7 @@ func (c *checker) changed(mc *journalv1.MemberContext, o propose.Outcome) {
 	}
 }
 
-// acknowledged is told what apply said of a write, and returns its index.
+// acknowledged checks the apply outcome of a write and returns its index.
 func (c *checker) acknowledged(op *operation, told apply.Outcome) uint64 {
 	id := op.command.GetId()
 	index := c.at[id]

@@ -31,7 +31,7 @@ type operation struct {
 	until   uint64 // when the client gives a read up
 }
 
-// result is what a client is told of a write.
+// result is the outcome of a write as the client sees it.
 type result struct {
 	op      *operation
 	outcome propose.Outcome
@@ -185,7 +185,7 @@ func unknown(err error) bool {
 	return errors.Is(err, rpctypes.ErrGRPCTimeout) || errors.Is(err, rpctypes.ErrGRPCTimeoutDueToLeaderFail) || errors.Is(err, rpctypes.ErrGRPCStopped)
 }
 
-// returned is told what came of the write.
+// returned handles the outcome of the write.
 func (c *client) returned(r result) {
 	w, op := c.w, r.op
 	if c.op != op {
@@ -214,7 +214,7 @@ func (c *client) returned(r result) {
 	}
 }
 
-// abandoned is told that a process ended.
+// abandoned handles the end of a process.
 func (c *client) abandoned(m *machine) {
 	if c.op != nil && c.op.on == m && c.op.run == m.run {
 		c.w.note(m, evReturn, c.op.number, 4, 0)

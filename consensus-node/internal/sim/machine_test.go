@@ -59,7 +59,7 @@ type machine struct {
 	confirmed   bool
 }
 
-// receipt is an image that raft was offered.
+// receipt is a snapshot that was offered to raft.
 type receipt struct {
 	answer  <-chan error
 	path    string
@@ -174,7 +174,7 @@ func (m *machine) open() error {
 
 func (m *machine) clock() time.Duration { return time.Duration(m.w.now) * time.Second }
 
-// SendSnapshot implements raftnode.Transport; a stepper's images are sent by the simulation.
+// SendSnapshot implements raftnode.Transport. The simulation sends a stepper's snapshots itself.
 func (wire) SendSnapshot(context.Context, *raftpb.Message, raftnode.DBSnapshot, func() bool) error {
 	panic("sent by the simulation")
 }

@@ -26,8 +26,8 @@ import (
 // database is a node's database with what a simulation does to it. What was committed survives every crash, the rest none.
 type database interface {
 	node.Store
-	// open is the start of a process: the image of mark, if it waits, takes the place of a database that is behind the mark, and all
-	// other received images go.
+	// open runs at process start. A received snapshot at snapshotIndex replaces a database that is
+	// behind that index. All other received snapshots are removed.
 	open(snapshotIndex uint64) error
 	// meta is what the committed part says of itself.
 	meta() (store.Meta, error)
@@ -37,7 +37,8 @@ type database interface {
 	pending() int
 	// crash ends the process; landed of the waiting batches were committed all the same.
 	crash(landed int)
-	// payload reads an image for sending, receive puts it durably beside the database and returns its path, discard removes it.
+	// payload reads a snapshot for sending. receive stores it durably beside the database and
+	// returns its path. discard removes it.
 	payload(img raftnode.DBSnapshot) (any, error)
 	receive(index uint64, payload any) (string, error)
 	discard(path string)

@@ -21,7 +21,7 @@ const (
 	reusedReadIDs
 	// unknownIsRefused says "not proposed" where the outcome is open.
 	unknownIsRefused
-	// lostSnapshot forgets at the start the image that the log's mark needs.
+	// lostSnapshot drops, at startup, the snapshot that the log's snapshot record refers to.
 	lostSnapshot
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 )
 
-// packet is what is on its way to a member: a message, an image, or the answer to an image.
+// packet is a message, a snapshot or a snapshot response in transit to a member.
 type packet struct {
 	due, order uint64
 	from, to   uint64
@@ -20,7 +20,7 @@ type packet struct {
 	err        error
 }
 
-// sending is an image on its way, and the run of the process that sends it.
+// sending is a snapshot in transit, with the run of the process that sends it.
 type sending struct {
 	*raftnode.Sending
 	from *machine
@@ -128,7 +128,7 @@ func (n *network) drop(to uint64) {
 	}
 }
 
-// answer tells the sender of an image what came of it.
+// answer reports the outcome of a snapshot transfer to its sender.
 func (n *network) answer(s *sending, from uint64, err error) {
 	n.put(&packet{from: from, to: s.from.id, sending: s, answer: true, err: err}, 1+n.w.rng.Uint64N(n.w.faults.DelayMax))
 }

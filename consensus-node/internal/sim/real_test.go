@@ -17,8 +17,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// onDisk is the real store on a real file. It commits only when told to, and a crash takes the file as the last commit left it. What a power
-// cut makes of bbolt's pages is not simulated: nothing is synced, for speed.
+// onDisk is the real store on a real file. It commits only on request, and a crash leaves the file
+// as of the last commit. For speed nothing is synced, so the effect of a power cut on bbolt's pages
+// is not simulated.
 type onDisk struct {
 	node.Store
 	m       *machine
@@ -139,7 +140,7 @@ func (d *onDisk) receive(index uint64, payload any) (string, error) {
 
 func (d *onDisk) discard(path string) { _ = os.Remove(path) }
 
-// refresh tells the node that the store has a newer generation.
+// refresh notifies the node that the store has a newer generation.
 func (m *machine) refresh() {
 	if m.node != nil {
 		m.node.Refresh()

@@ -107,8 +107,8 @@ func firstSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// TestSimulation runs many clusters, each from one seed, in as many processes as there are processors: the randomness that a run
-// replaces is the process's.
+// TestSimulation runs many clusters, each from one seed. It uses one process per CPU, because a run
+// replaces the process-wide source of randomness.
 func TestSimulation(t *testing.T) {
 	if *shardsFlag <= 1 {
 		runSeeds(t)

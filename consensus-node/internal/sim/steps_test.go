@@ -175,7 +175,7 @@ func (m *machine) stepCommit() (bool, error) {
 	return true, m.point()
 }
 
-// stepSnapshots opens an image that raft wants sent, and sends it.
+// stepSnapshots opens and sends the next snapshot that raft has requested.
 func (m *machine) stepSnapshots() (bool, error) {
 	if len(m.outgoing) == 0 {
 		return false, nil
@@ -200,7 +200,8 @@ func (m *machine) stepSnapshots() (bool, error) {
 	return true, nil
 }
 
-// receive takes an image in as the transport does: whole and durable under its name, then offered to raft.
+// receive accepts a snapshot as the transport does: it stores all of it durably under its final
+// name, then offers it to raft.
 func (m *machine) receive(p *packet) error {
 	index := p.msg.GetSnapshot().GetMetadata().GetIndex()
 	m.w.note(m, evReceive, p.from, index, 0)
@@ -237,7 +238,7 @@ func (m *machine) stepReceipts() (bool, error) {
 	return false, nil
 }
 
-// answered tells raft what came of an image, if the process that sent it still runs.
+// answered reports the outcome of a snapshot transfer to raft, if the sending process still runs.
 func (m *machine) answered(p *packet) error {
 	if p.sending.run != m.run {
 		return nil

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// snapshotFile writes an image of s to a new file in the directory of s.
+// snapshotFile writes a snapshot of s to a new file in the directory of s.
 func snapshotFile(t *testing.T, s *Store) (path string, dbSnapshot *DBSnapshot) {
 	t.Helper()
 	dbSnapshot, err := s.DBSnapshot(t.Context())
@@ -56,7 +56,7 @@ func TestSnapshotUnderLoad(t *testing.T) {
 	for range 4 {
 		dbSnapshot, err := s.DBSnapshot(t.Context())
 		require.NoError(t, err)
-		waitDurable(t, s, dbSnapshot.Index+20) // the image is of the past when it is written
+		waitDurable(t, s, dbSnapshot.Index+20) // the store has moved on when the snapshot is written
 		var b bytes.Buffer
 		_, err = dbSnapshot.WriteTo(&b)
 		require.NoError(t, err)

@@ -360,7 +360,8 @@ func TestOpenRemovesACopyLeftBehind(t *testing.T) {
 	requirePrefix(t, s, 10)
 }
 
-// The hash tells states apart and does not depend on how a state came about or on the log's numbers.
+// The hash distinguishes states, and depends neither on how a state arose nor on log indexes and
+// terms.
 func TestHash(t *testing.T) {
 	hash := func(indices ...uint64) uint32 {
 		s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())

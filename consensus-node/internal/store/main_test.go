@@ -52,7 +52,7 @@ func newRand(t *testing.T) *rand.Rand {
 // never is an interval after which no commit begins.
 const never = time.Duration(math.MaxInt64)
 
-// testOptions has a small map and commits only when told to.
+// testOptions returns options with a small memory map and no periodic commits.
 func testOptions() Options {
 	return Options{MapBytes: 256 << 20, CommitInterval: never, LockTimeout: 60 * time.Millisecond}
 }

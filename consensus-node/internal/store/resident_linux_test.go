@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// readsAround tells whether the system reads what lies around a page of a file's memory map that it does not have in its cache.
+// readsAround reports whether the kernel reads ahead around an uncached page of the file's mapping.
 func readsAround(t *testing.T, path string) bool {
 	t.Helper()
 	maps, err := os.ReadFile("/proc/self/smaps")
@@ -24,7 +24,8 @@ func readsAround(t *testing.T, path string) bool {
 	return !strings.Contains(flags+" ", " rr ")
 }
 
-// A compaction or defragmentation of what has left the cache would wait for the disk at each page, and on few processors all else with it.
+// Without readahead, compacting or defragmenting uncached data would wait for the disk at every
+// page, and with few CPUs would stall everything else too.
 func TestPagesAreReadTogetherByWhoGoesThroughThem(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	s := open(t, path, testOptions())

@@ -225,8 +225,8 @@ func (r *real) start(t *testing.T) {
 	t.Cleanup(r.stop)
 }
 
-// TestMembersOverGRPC runs three members with logs on disk: they elect, replicate, one falls behind the log and catches up by an
-// image, and all are started again.
+// TestMembersOverGRPC runs three members with logs on disk. They elect a leader and replicate, one
+// falls behind the log and catches up from a snapshot, and all are restarted.
 func TestMembersOverGRPC(t *testing.T) {
 	members := newMembers(t)
 	again := false // something was proposed twice, and may have come twice

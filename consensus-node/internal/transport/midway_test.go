@@ -19,7 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 )
 
-// calm is how urgent an image is that is not.
+// calm is the urgency callback of a snapshot that is not urgent.
 func calm() bool { return false }
 
 // wire is a TCP connection to a member that breaks after so many bytes, or stands still from then on.
@@ -76,7 +76,8 @@ func (w *wire) pass(in, out net.Conn) {
 	}
 }
 
-// An image whose stream breaks or stalls midway leaves nothing with the receiver, and the next attempt carries it whole.
+// A snapshot whose stream breaks or stalls leaves nothing on the receiver, and the next attempt
+// transfers all of it.
 func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 	for name, freeze := range map[string]bool{"the connection is cut": false, "the connection stands still": true} {
 		t.Run(name, func(t *testing.T) {
@@ -110,7 +111,7 @@ func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 	}
 }
 
-// installing takes images and never comes to an end with them.
+// installing is a node that accepts snapshots and never finishes installing them.
 type installing struct {
 	*fakeNode
 	begun, end chan struct{}
@@ -122,8 +123,8 @@ func (n *installing) ReceiveSnapshot(context.Context, *raftpb.Message, string) e
 	return raftnode.ErrStopped
 }
 
-// A member whose machine is gone while it installs an image holds up the next one for no longer than a stall; one that takes its time is
-// waited for.
+// A member whose machine disappears during an install delays the next snapshot by at most the stall
+// timeout. The sender keeps waiting for a member that is only slow.
 func TestAMemberVanishesWhileItInstalls(t *testing.T) {
 	t.Parallel()
 	const stall = 3 * time.Second // a busy machine answers within that
@@ -153,7 +154,7 @@ func TestAMemberVanishesWhileItInstalls(t *testing.T) {
 	}
 }
 
-// A sender that leaves midway, and one that is told to, leave nothing behind either.
+// A sender that disconnects or is cancelled midway leaves nothing on the receiver.
 func TestSenderLeavesMidway(t *testing.T) {
 	dir := t.TempDir()
 	n := &fakeNode{}
@@ -184,7 +185,8 @@ func TestSenderLeavesMidway(t *testing.T) {
 	})
 }
 
-// The image of a leader that is cut off, and does not know that another leads, does not hold up the other's.
+// A snapshot from a partitioned leader, unaware that it was replaced, does not block the new
+// leader's snapshot.
 func TestALaterLeadersSnapshotComesFirst(t *testing.T) {
 	n := &fakeNode{}
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, n, "127.0.0.1:0")
@@ -215,7 +217,8 @@ func TestALaterLeadersSnapshotComesFirst(t *testing.T) {
 	require.Len(t, n.dbSnapshots, 1)
 }
 
-// What a receiver that was killed midway left behind is removed at its next start, the same as an image that it never marked.
+// Startup removes the partial file of a receiver killed midway, and any snapshot that has no
+// snapshot record.
 func TestLeftoversAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	f, err := os.CreateTemp(dir, raftnode.PartialPattern)
@@ -229,7 +232,8 @@ func TestLeftoversAreRemoved(t *testing.T) {
 	require.Len(t, names, 1)
 }
 
-// An image that would fill the disk is not begun: a full disk stops the writes of all members.
+// A snapshot that would fill the disk is refused up front, because a full disk stops writes on all
+// members.
 func TestASnapshotWithoutDiskSpaceIsRefused(t *testing.T) {
 	t.Parallel()
 	const capacity = 10

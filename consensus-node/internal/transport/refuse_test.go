@@ -90,7 +90,7 @@ func TestWrongVersionIsNotTalkedTo(t *testing.T) {
 	require.Empty(t, asked)
 }
 
-// An image goes to nobody else than the member that it is for.
+// A snapshot is sent only to the member that it is addressed to.
 func TestSnapshotIsNotSentToAStranger(t *testing.T) {
 	for says, cfg := range map[string]Config{
 		"is member 3, not 2":             {ID: 3, ClusterID: cluster},

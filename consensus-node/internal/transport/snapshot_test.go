@@ -107,7 +107,7 @@ func TestSnapshotThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
 	}
 }
 
-// An image whose name may not survive a crash is not given to the node, and takes no room.
+// A snapshot whose file name may not survive a crash is removed instead of passed to the node.
 func TestASnapshotWithoutADurableNameIsRemoved(t *testing.T) {
 	dir, n := t.TempDir(), &fakeNode{}
 	failing := func(string) error { return errors.New("the disk is broken") }
@@ -167,7 +167,7 @@ func TestDamagedChunksAreRefused(t *testing.T) {
 	require.True(t, reply.GetInstalled(), reply.GetReason())
 }
 
-// All images together keep to the rate: two at once take twice as long.
+// The rate limit is shared by all snapshots: two at once take twice as long.
 func TestRateBoundsTheSnapshots(t *testing.T) {
 	const rate, size = 8 << 20, 3 << 20
 	p := newPair(t, Config{SnapshotBytesPerSecond: rate}, &fakeNode{})
@@ -188,7 +188,7 @@ func TestRateBoundsTheSnapshots(t *testing.T) {
 	require.Greater(t, time.Since(start).Seconds(), 0.9*paced/rate)
 }
 
-// An urgent image goes as fast as it can, unless the rate is to be kept.
+// An urgent snapshot is sent unthrottled unless KeepRate is set.
 func TestUrgentSnapshots(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		p := newPair(t, Config{SnapshotBytesPerSecond: 1 << 20, KeepRate: keep}, &fakeNode{})

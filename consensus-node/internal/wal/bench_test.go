@@ -12,7 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/wal"
 )
 
-// BenchmarkAppend writes groups of entries of 256 bytes to a real file: without sync it shows the processor's share.
+// BenchmarkAppend writes groups of 256-byte entries to a real file. Without sync it shows the CPU
+// cost.
 func BenchmarkAppend(b *testing.B) {
 	for _, sync := range []bool{false, true} {
 		for _, size := range []int{1, 16, 128} {

@@ -179,7 +179,7 @@ func describeRecord(r wal.Record) string {
 	return b.String()
 }
 
-// TestOpenErrors has the errors that callers tell apart.
+// TestOpenErrors covers the errors that callers distinguish.
 func TestOpenErrors(t *testing.T) {
 	fsys := faultfs.New(1)
 	require.False(t, wal.Exists(fsys, dir))

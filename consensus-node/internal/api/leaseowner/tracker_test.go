@@ -84,7 +84,7 @@ func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
 			removal = l.due(1, view)
 			require.ErrorIs(t, l.ended(1, removal, outcome(rpctypes.ErrGRPCTimeout)), errOutcomeUnknown)
 			heartbeat(1)
-			l.at(0, func(*liveness.Detector, time.Duration) {}) // told late by who saw no leadership yet
+			l.at(0, func(*liveness.Detector, time.Duration) {}) // a late call from before leadership was observed
 			heartbeat(1)
 			require.Same(t, removal, l.due(1, view))
 			require.ErrorIs(t, l.ended(1, removal, refused(rpctypes.ErrGRPCRequestTooManyRequests)), errOutcomeUnknown, "the first may still happen")

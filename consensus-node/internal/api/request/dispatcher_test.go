@@ -122,7 +122,7 @@ func TestALaterReadGetsALaterIndex(t *testing.T) {
 	require.True(t, q.add([]read{a}), "nobody is at it any more")
 }
 
-// To defragment a large database takes longer than a request may wait, and whoever asked for it is told when it is done.
+// Defragmenting a large database outlasts the request timeout. The caller still gets the answer.
 func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDispatcher(backend.Backend{Limits: backend.Limits{RequestTimeout: 7 * time.Second}})
@@ -142,7 +142,8 @@ func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
 	})
 }
 
-// A client that does not read any more, for its disk hangs, must not keep the image open: what is freed meanwhile could never be used again.
+// A client that stops reading, for example because its disk hangs, must not keep the snapshot open:
+// pages freed in the meantime could never be reused.
 func TestAHungClientEndsItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		closed := 0
