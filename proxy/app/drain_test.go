@@ -17,8 +17,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/app"
 )
 
-// A proxy that is told to end says so to whoever asks for its health, takes no new client, and lets those that it has go on for as long
-// as its configuration says.
+// A proxy that is shutting down reports this in health checks, accepts no new clients, and serves
+// existing ones for the configured time.
 func TestDrain(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		const timeout = 8 * time.Second // a busy machine gets there too

@@ -34,7 +34,7 @@ type world struct {
 	changed  chan struct{}
 	revision int64
 	compact  int64
-	// leaseEpoch is what revokes tell.
+	// leaseEpoch is the epoch that revokes return.
 	leaseEpoch uint64
 	// lapsed: lease 405 has been seen once, and is gone since.
 	lapsed  bool
@@ -444,7 +444,7 @@ type leaseServer struct {
 
 	mu     sync.Mutex
 	decide func(lease int64) *leasev1.KeepAliveAnswer
-	epochs []uint64      // under which the next stops hold; then it tells none
+	epochs []uint64      // epochs returned by the next stops; none once used up
 	revoke time.Duration // how long the revoke of the last stop may still succeed
 }
 
@@ -488,7 +488,7 @@ func (k *leaseServer) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
 	}
 }
 
-// revoking answers what is told of a client's revoke.
+// revoking answers a notification of a client's revoke.
 func (k *leaseServer) revoking(one *leasev1.KeepAlive) *leasev1.KeepAliveAnswer {
 	if one.GetAsk() == leasev1.Ask_ASK_RESUME {
 		k.world.note("%s resume %d", k.name, one.GetLease())

@@ -138,7 +138,7 @@ func TestAlarmsWithoutALeader(t *testing.T) {
 	})
 }
 
-// A member that has lost its leader still serves, until it is told to end.
+// A member that has lost its leader keeps serving until it is shut down.
 func TestHealthServiceBesideANode(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
@@ -152,7 +152,7 @@ func TestHealthServiceBesideANode(t *testing.T) {
 		}
 		require.Eventually(t, serving, within, time.Millisecond)
 		r.world.update(func(t *consensusv1.Topology) { t.Leader, t.Term = 0, 3 })
-		require.Eventually(t, func() bool { // it is set after the service was told
+		require.Eventually(t, func() bool { // the metric is set after the health service is updated
 			_, body := r.probe("/metrics")
 			return strings.Contains(body, "\netcd_server_has_leader 0\n")
 		}, within, time.Millisecond)

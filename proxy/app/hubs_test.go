@@ -109,7 +109,7 @@ func watchAtOneOfTwo(t *testing.T, r *rig) (stream pb.Watch_WatchClient, used, o
 	return stream, used, other
 }
 
-// held is a connection that tells when it is closed.
+// held is a connection that records when it is closed.
 type held struct {
 	*grpc.ClientConn
 	closed atomic.Bool

@@ -105,8 +105,9 @@ func TestKeepAlives(t *testing.T) {
 	})
 }
 
-// An instance hears of revisions by its feed. The header has none that is lower than what the client connection had been told when the renewal
-// began, nor one that was told later. So those of renewals that overlap may go back.
+// An instance learns revisions from its feed. The header's revision is at least what the client
+// connection had seen when the renewal began, and ignores what it saw later. Overlapping renewals
+// may therefore return decreasing revisions.
 func TestKeepAliveHeaders(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
@@ -175,7 +176,7 @@ func TestDeadOwner(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, other, response.ID)
 		}
-		// An instance that is asked in error tells the newer view; the topology says the same later.
+		// An instance that is not the owner returns the newer view. The topology delivers it later.
 		l2.on(func(int64) *leasev1.KeepAliveAnswer { return nil })
 		r.view(func(v *feedv1.View) { v.Instances = v.Instances[1:] })
 		response, err := stream.Recv()
@@ -192,7 +193,7 @@ func TestDeadOwner(t *testing.T) {
 	})
 }
 
-// The asked instance's view counts if it is newer than what the nodes have told.
+// The view returned by an instance is used if it is newer than the nodes' view.
 func TestNotOwnerReportsTheMembership(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
@@ -216,7 +217,7 @@ func TestNotOwnerReportsTheMembership(t *testing.T) {
 	})
 }
 
-// The owner is told for how long a revoke may succeed, which depends on the cluster's elections.
+// The owner learns how long a revoke may still succeed, which depends on the election timeout.
 func TestAStopOutlastsItsRevoke(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.config = newConfig(10_000)
@@ -256,7 +257,7 @@ func TestRevokeBlocksRenewalsFirst(t *testing.T) {
 		require.Equal(t, rpctypes.ErrGRPCLeaseNotFound, err)
 		require.Equal(t, []string{"l1 stop 404", "n1 LEASE_REVOKE"}, r.world.notes()[before:], "of a lease that there never is")
 
-		// The owner is told of a revoke that came to nothing, but not of one that may still happen.
+		// The owner is notified of a revoke that failed, but not of one that may still succeed.
 		before = len(r.world.notes())
 		_, err = leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 405})
 		require.Equal(t, codes.NotFound, status.Code(err))

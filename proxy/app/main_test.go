@@ -57,7 +57,7 @@ func TestHelpAndVersion(t *testing.T) {
 	require.Contains(t, stdout, "consensus-endpoints")
 }
 
-// Without any cluster the process starts, serves its health and ends when told.
+// Without a cluster the process starts, serves health checks and exits on request.
 func TestProcessStartsAlone(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()

@@ -103,7 +103,7 @@ func TestWatch(t *testing.T) {
 	})
 }
 
-// A serializable read is never older than what a watch on the same connection has told.
+// A serializable read is never older than the events delivered on the same connection.
 func TestReadsAreNotBehindWatches(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
@@ -322,7 +322,7 @@ func TestSilentHubIsLeft(t *testing.T) {
 		h1, _ := r.addHub("h1")
 		h2, _ := r.addHub("h2")
 		r.ready()
-		ctx, cancel := context.WithTimeout(t.Context(), 11*time.Second) // less than the connection's own pings take to tell
+		ctx, cancel := context.WithTimeout(t.Context(), 11*time.Second) // shorter than detection by the connection's pings
 		defer cancel()
 		stream, err := pb.NewWatchClient(r.client).Watch(ctx)
 		require.NoError(t, err)
@@ -357,7 +357,7 @@ func TestEventsBearThePresentTerm(t *testing.T) {
 	})
 }
 
-// The write went through another proxy, and the hub has not told of it.
+// The write went through another proxy, and the hub has not reported it yet.
 func TestAProgressRequestSendsItsRevisionToTheHub(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)

@@ -95,7 +95,7 @@ func (w *world) delete(keys ...string) {
 	})
 }
 
-// publish tells the bus what is new; the caller holds the lock.
+// publish sends new revisions to the bus. The caller holds the lock.
 func (w *world) publish() {
 	head := int64(len(w.history))
 	m := w.message(w.leader, w.published, head)

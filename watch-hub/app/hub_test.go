@@ -202,7 +202,8 @@ func TestCompacted(t *testing.T) {
 	})
 }
 
-// A proxy that takes nothing delays no other, and what it gets later has no hole that it was not told of.
+// A proxy that does not read delays no other proxy, and what it receives later has no unreported
+// gap.
 func TestSlowProxyDelaysNobody(t *testing.T) {
 	inBubble(t, true, nil, func(r *rig) {
 		slow, fast := newClient(r.t, r.hub, "slow"), r.client("fast")

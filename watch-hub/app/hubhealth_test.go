@@ -44,7 +44,7 @@ func TestAHubWithoutACurrentNodeIsUnhealthy(t *testing.T) {
 	})
 }
 
-// It always has something to tell, ever later: it gets 30 revisions a second of a hundred.
+// The hub is never idle but lags more and more: it receives 30 of 100 revisions per second.
 func TestAHubThatFallsBehindIsUnhealthy(t *testing.T) {
 	slow := func(w *world) {
 		w.historyPause = 100 * time.Millisecond

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 )
 
-// A proxy hears of its hub though there is nothing to tell, so that it can leave one that has gone silent; one that takes
-// nothing is not told more and more.
+// An idle hub sends heartbeats so that a proxy can leave a hub that has gone silent. They do not
+// pile up for a proxy that does not read.
 func TestIdleProxyHearsOfItsHub(t *testing.T) {
 	inBubble(t, true, nil, func(r *rig) {
 		c := newClient(r.t, r.hub, "idle")

@@ -111,7 +111,8 @@ func TestFewPreviousValuesDoNotWaitForMany(t *testing.T) {
 	})
 }
 
-// While previous values come, a hub that holds changes back for them does not look like one that is behind and has nothing to tell.
+// A hub that holds changes back while it fetches their previous values does not appear idle and
+// behind.
 func TestAHubThatWaitsForPreviousValuesIsAtWork(t *testing.T) {
 	var keys []string
 	old := func(w *world) {

@@ -24,7 +24,7 @@ type client struct {
 	taken     uint64
 	sent      uint64 // requests that count
 	live      int64
-	idle      int // responses that say that there is nothing to tell
+	idle      int // responses that report an idle hub
 	leaving   bool
 	unhealthy atomic.Bool // by the last response
 	watches   map[uint64]*watched
@@ -149,7 +149,7 @@ func (c *client) unwatch(id uint64) {
 	require.NoError(c.t, c.stream.Send(&watchv1.HubRequest{Cancel: []uint64{id}}))
 }
 
-// at tells what a registration got, whether it is joined, and its position.
+// at returns a registration's events, whether it is joined, and its position.
 func (c *client) at(id uint64) (got []string, joined bool, position int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,7 +23,7 @@ func newClient() *Client {
 	return New(Config{Timeout: 5 * time.Second, Topology: topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})})
 }
 
-// await makes the first attempt of a call at a node that says nothing, and tells how long it took.
+// await makes a call's first attempt at a silent node and returns its outcome and duration.
 func await(ctx context.Context, c *Client, class routing.Class, table *routing.Table) (routing.Outcome, time.Duration) {
 	a := c.begin(ctx, &Call{Class: class})
 	a.count = 1
@@ -78,7 +78,7 @@ func TestAwaitFollowsTheTopology(t *testing.T) {
 	})
 }
 
-// A write waits for a node that was deposed to tell what became of it, but not for long.
+// A write waits briefly for a deposed leader to report its outcome.
 func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient()

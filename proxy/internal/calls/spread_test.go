@@ -176,7 +176,8 @@ func TestALongSerializableReadMakesNoLaggard(t *testing.T) {
 	})
 }
 
-// Nor is it begun anew elsewhere while its member answers others, unless these see less than it must: then it may wait for that in vain.
+// A long serializable read is not retried elsewhere while its member answers other reads, unless
+// their revision is below the one it needs: it might then wait for that revision in vain.
 func TestALongSerializableReadStaysWithItsMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := followed(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
-// voter is a member that says who leads when it is told to, and the same again every second.
+// voter is a member that reports the leader on demand and repeats the report every second.
 type voter struct {
 	consensusv1.UnimplementedConsensusServer
 	id      uint64

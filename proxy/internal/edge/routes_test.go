@@ -8,8 +8,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A transaction that reads much, and a deletion that tells what was there, go where ranges go, so that no put waits behind their answers. As a range, a
-// transaction that writes nothing takes what time it takes.
+// A transaction that reads much, and a deletion that returns previous values, are routed like
+// ranges so that no put queues behind their responses. Like a range, a read-only transaction has no
+// server timeout.
 func TestWhatReadsMuchIsTreatedAsARange(t *testing.T) {
 	key, end := []byte("a"), []byte("b")
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, RangeEnd: end}}}

@@ -42,7 +42,7 @@ func TestBarriersAreShared(t *testing.T) {
 		for range 3 {
 			require.EqualValues(t, 2, (<-got).CompactRevision, "taken after they asked")
 		}
-		// A failed one tells those who waited, and the next begins anew.
+		// A failed barrier returns the error to its waiters, and the next one starts afresh.
 		failed := make(chan error, 1)
 		go func() { _, err := f.Wait(t.Context()); failed <- err }()
 		release <- errors.New("no leader")

@@ -34,7 +34,7 @@ func newChoices(ctx context.Context) *choices {
 	return c
 }
 
-// hears lets hubs say that they are at a revision and have nothing to tell.
+// hears makes the hubs report that they are idle at a revision.
 func (c *choices) hears(revision int64, hubs ...routing.Hub) {
 	for _, hub := range hubs {
 		l := c.links[hub]
@@ -67,7 +67,8 @@ func TestTheOwnNodesHubIsPreferred(t *testing.T) {
 	require.Equal(t, map[string]int{"a": 1}, c.left)
 }
 
-// A hub that has nothing to tell though it is not where others have long been gets no watches until it is, and is better than none.
+// A hub that is idle at a revision that others passed long ago gets no watches until it catches up,
+// unless there is no other hub.
 func TestAHubThatIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())

@@ -160,7 +160,7 @@ func TestABusyStreamEndsWhereNoWatchCanBeCreated(t *testing.T) {
 	})
 }
 
-// A client whose watches always have something to tell, more of them than a backlog may hold, is heard all the same.
+// A stream still accepts requests while more watches than the backlog limit have events pending.
 func TestABusyStreamTakesRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const watches = backlogMax + 100
@@ -199,7 +199,8 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 	})
 }
 
-// Progress is told without a leader too, as far as it is known; and once more if one comes while the barrier waits.
+// Without a leader, progress is reported as far as it is known. It is reported again if a leader
+// appears while the barrier waits.
 func TestProgressWithoutABarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := true

@@ -27,7 +27,8 @@ func (c *choices) waits(count int) {
 	}
 }
 
-// meanwhile has somebody ask for Hubs.mu when the first change is told to a hub, and gives how many registrations the hub had when they got it.
+// meanwhile starts a goroutine that locks Hubs.mu when the first change is sent to the hub. The
+// channel receives the hub's number of registrations at the moment the lock was acquired.
 func (c *choices) meanwhile(hub routing.Hub) <-chan int {
 	l, had := c.links[hub], make(chan int, 1)
 	var first sync.Once

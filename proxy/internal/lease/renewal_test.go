@@ -40,8 +40,9 @@ func (s silentStream) RecvMsg(any) error {
 
 func (silentStream) SendMsg(any) error { return nil }
 
-// An owner may be alive to the consensus tier and out of reach from here. The client is told, so that it goes elsewhere with its lease: another
-// instance that is within reach, and does not reach it either, does not help it.
+// An owner may be alive for the consensus tier but unreachable from this proxy. The client gets an
+// error so that it can renew elsewhere. A reachable instance that cannot reach the owner either
+// does not help.
 func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := cluster.NewPool(func(address string) (cluster.Conn, error) {

@@ -170,7 +170,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 		for rendezvous.Owner(lease, names) != 1 {
 			lease++
 		}
-		// renewed tells how long a keepalive takes.
+		// renewed returns how long a keepalive takes.
 		renewed := func() time.Duration {
 			outcomes := make(chan outcome, 1)
 			began := time.Now()

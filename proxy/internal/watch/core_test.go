@@ -18,8 +18,9 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// transcript drives one Core. Every command prints the effects and the responses that follow from it; with "hold" the
-// client does not read until "read"; "read n=1" reads one. Progress requests are answered with "answer" after "new patient", else at once.
+// transcript drives one Core. Each command prints the resulting effects and responses. After "hold"
+// the client does not read until "read"; "read n=1" reads one response. Progress requests are
+// answered immediately or, after "new patient", by "answer".
 type transcript struct {
 	core  *Core
 	feeds map[string]*Position
@@ -35,7 +36,8 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-// What the client asks next is taken in though all its watches have something to tell; what it has asked and was not told of counts.
+// Unanswered requests count as backlog. Pending events do not, so the client's next request is
+// accepted even when all its watches have events.
 func TestEventsAreNoBacklog(t *testing.T) {
 	const watches = 5000
 	last := uint64(0)

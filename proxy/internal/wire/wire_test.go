@@ -64,7 +64,7 @@ func TestPeekTxn(t *testing.T) {
 	require.False(t, wire.TxnSerializable([]byte{0xff}))
 }
 
-// What may have a large answer, and what may take any time, is told without decoding a transaction.
+// Transactions that may have a large response or run for long are recognized without decoding.
 func TestPeekWhatATxnReads(t *testing.T) {
 	read := func(end string) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte(end)}}}

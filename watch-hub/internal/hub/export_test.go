@@ -15,7 +15,7 @@ func Places(c *Core) string {
 // Dropped counts the deliveries that outgrew their room.
 func Dropped(c *Core) int { return c.dropped }
 
-// Holds tells whether anything counts as waiting for previous values.
+// Holds reports whether anything is accounted as waiting for previous values.
 func Holds(c *Core) bool {
 	for _, st := range c.streams {
 		if st.heldBytes != 0 || st.pastBytes != 0 || st.excess != 0 || st.whole != nil {

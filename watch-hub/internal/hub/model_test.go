@@ -26,7 +26,8 @@ type watchModel struct {
 	covered int64
 	joined  bool
 	got     []string
-	// ended: compacted; reason: given up otherwise, to be registered anew.
+	// compacted is set if compaction ended the watch. reason is set if the hub dropped it for
+	// another reason, and it must be registered again.
 	compacted int64
 	reason    string
 }

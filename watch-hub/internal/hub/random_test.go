@@ -162,7 +162,7 @@ func (s *sim) write() {
 	}
 }
 
-// publish lets one publisher tell what is new, cut as it likes.
+// publish makes one publisher send the new revisions, split into messages at random.
 func (s *sim) publish() {
 	who := s.rng.IntN(len(s.cursors))
 	for s.cursors[who] < s.cluster.head() {
@@ -385,7 +385,7 @@ func (s *sim) drain() {
 	s.registerAgain()
 }
 
-// registerAgain registers anew what a hub gave up.
+// registerAgain registers the watches that a hub dropped.
 func (s *sim) registerAgain() {
 	for _, w := range s.watches {
 		if w.reason != "" {

@@ -40,7 +40,7 @@ func TestTheQueueOfAClosedStreamIsLetGo(t *testing.T) {
 	runtime.KeepAlive(core)
 }
 
-// Revisions that the window no longer holds are not kept for those who were told of them.
+// Revisions that have left the window are not retained for the watches they were dispatched to.
 func TestDispatchedRevisionsAreLetGo(t *testing.T) {
 	core := newCore()
 	change(core, 10)

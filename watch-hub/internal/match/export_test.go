@@ -1,6 +1,6 @@
 package match
 
-// Empty tells that no group is left.
+// Empty reports whether no group is left.
 func (x *Index) Empty() bool { return len(x.keys) == 0 && x.ranges.root == nil }
 
 // Kept is how many events of earlier revisions the index has room for.

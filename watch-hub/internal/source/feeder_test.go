@@ -59,7 +59,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 	})
 }
 
-// An outage of the consensus tier is told for each node at once and then once a minute.
+// An outage of the consensus tier is logged for each node immediately and then once a minute.
 func TestUnreachableNodesAreLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var loggedAt bytes.Buffer

@@ -54,8 +54,8 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 	}
 }
 
-// A revision that deleted a million keys takes each node longer than the first patience, and is got all the same; one that refuses at once makes
-// nobody more patient with one that is silent.
+// A revision that deleted a million keys takes every node longer than the initial timeout, and is
+// still fetched. A node that refuses immediately does not extend the timeout for a silent one.
 func TestTimeoutGrowsWithSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})

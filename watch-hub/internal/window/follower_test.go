@@ -171,7 +171,7 @@ func TestValuesOfALongRevisionAreFoundQuickly(t *testing.T) {
 	}
 }
 
-// worked is how long this process has had a processor.
+// worked returns the process's CPU time.
 func worked(t *testing.T) time.Duration {
 	t.Helper()
 	var usage syscall.Rusage
