@@ -73,7 +73,8 @@ func TestLifeOfALease(t *testing.T) {
 	})
 }
 
-// Nothing is said to be gone on the word of the table alone, and a lease that the feed has not told of yet is found.
+// The local table alone never proves that a lease is gone, and a lease that the feed has not
+// delivered yet is found.
 func TestUnknownLeasesAreProved(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
 		i := r.start("a")
@@ -179,7 +180,8 @@ func TestLeaveHandsOverAtOnce(t *testing.T) {
 	})
 }
 
-// What the bus loses a node tells from its memory, or the table where it no longer holds it, and without the bus a node tells all directly.
+// A node resends what the bus loses from its memory, or sends the table if it no longer has the
+// changes. Without the bus, a node streams everything directly.
 func TestGapsAreRepaired(t *testing.T) {
 	for _, forgetful := range []bool{false, true} {
 		inBubble(t, true, func(t *testing.T, r *rig) { gapsAreRepaired(t, r, forgetful) })
@@ -225,8 +227,9 @@ func gapsAreRepaired(t *testing.T, r *rig, forgetful bool) {
 	require.Equal(t, forgetful, r.node.pages() > began)
 }
 
-// A bus that loses nothing but comes to be late, and stays so, keeps no keepalive waiting, however fast leases come: what is owed is asked of a
-// node, and soon a node tells all directly, until the bus is in time again.
+// A lossless bus that becomes and stays slow delays no keepalive, however fast leases are granted.
+// The instance fetches the missing changes from a node, and soon follows a node directly until the
+// bus catches up.
 func TestLateBus(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
 		i := r.start("a")
@@ -341,7 +344,7 @@ func TestUnknownOutcome(t *testing.T) {
 	})
 }
 
-// What is told of a client's revoke.
+// Messages about a client's revoke.
 const (
 	done   = leasev1.Outcome_OUTCOME_DONE
 	stop   = leasev1.Ask_ASK_STOP
@@ -388,7 +391,8 @@ func TestAStopLastsAsLongAsItsRevoke(t *testing.T) {
 	})
 }
 
-// A stop tells which lease it is of, and ends with that, however many revokes there are: each is of that lease alone.
+// A stop returns the grant that it applies to and ends with that lease, however many revokes there
+// are. Each revoke applies only to that grant.
 func TestAStopEndsWithItsLease(t *testing.T) {
 	overBoth(t, func(t *testing.T, r *rig) {
 		i := r.start("a")
@@ -454,7 +458,7 @@ func TestStopOfNoLease(t *testing.T) {
 		until(t, time.Second, "gone", func() bool { return i.keepAlive(7).GetOutcome() == notFound })
 		refused(7)
 
-		// One that the feed has not told of yet exists, and is stopped.
+		// A lease that the feed has not delivered yet exists, and is stopped.
 		r.node.set(func(f *faults) { f.deaf, f.silent = true, true })
 		r.node.grant(8, 60)
 		require.Equal(t, done, i.notify(stop, 8, 8))
@@ -508,8 +512,8 @@ func TestCheckpointsAreRecorded(t *testing.T) {
 	})
 }
 
-// A record that comes late, after its call was given up, shortens nothing: not after a keepalive was acknowledged, nor for a lease that
-// was granted anew.
+// A checkpoint that arrives after its call was abandoned shortens no lease, neither after an
+// acknowledged keepalive nor after the ID was granted again.
 func TestLateRecord(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
 		const ttl = 900

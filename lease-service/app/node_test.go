@@ -41,7 +41,7 @@ type node struct {
 	calls   int
 	pageMax int
 	faults  faults
-	// topology is what those who join are told, and elected is closed when it changes.
+	// topology is sent to Join callers. elected is closed when it changes.
 	topology *consensusv1.Topology
 	elected  chan struct{}
 	// marked is the sequence of each lease's last checkpoint, and records those that are held up.
@@ -220,7 +220,7 @@ func (n *node) setCheckpoints(request *consensusv1.CheckpointLeasesRequest) {
 	}
 }
 
-// gone tells when a lease went; ok is false while it is there.
+// gone returns when a lease was removed. ok is false while the lease exists.
 func (n *node) gone(id int64) (at time.Time, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -213,7 +213,7 @@ func (i *instance) keepAlives(leases ...int64) []*leasev1.KeepAliveAnswer {
 	return i.ask(asked...)
 }
 
-// notify tells of a client's revoke.
+// notify informs the instance of a client's revoke.
 func (i *instance) notify(ask leasev1.Ask, lease int64, ticket uint64) leasev1.Outcome {
 	i.t.Helper()
 	return i.ask(&leasev1.KeepAlive{Id: 1, Lease: lease, Ask: ask, Ticket: ticket})[0].GetOutcome()

@@ -19,7 +19,8 @@ func collections() uint32 {
 	return m.NumGC
 }
 
-// huge tells whether a large part of the memory is to have huge pages. The flags of a mapping are in its last line.
+// huge reports whether a large part of memory is marked for huge pages. A mapping's flags are on
+// its last line.
 func huge(t *testing.T) bool {
 	t.Helper()
 	maps, err := os.ReadFile("/proc/self/smaps")

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/leaks"
 )
 
-// patience bounds every wait of the suite; reaching it is a failure.
+// patience limits every wait in the suite. Reaching it fails the test.
 const patience = 10 * time.Second
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -78,7 +78,7 @@ func openDirect(t *testing.T, s *script, chain ...grpc.UnaryServerInterceptor) (
 	return conn, conn.Close
 }
 
-// onBoth runs a test over each binding with a context bounded by patience.
+// onBoth runs a test over each binding with a context that expires after patience.
 func onBoth(t *testing.T, test func(t *testing.T, ctx context.Context, s *script, client pb.TestServiceClient)) {
 	t.Helper()
 	for _, b := range bindings {
@@ -92,7 +92,7 @@ func onBoth(t *testing.T, test func(t *testing.T, ctx context.Context, s *script
 	}
 }
 
-// wait fails the test if c does not close or give within patience.
+// wait receives from c. It fails the test if c neither delivers nor closes within patience.
 func wait[T any](t *testing.T, c <-chan T) T {
 	t.Helper()
 	select {

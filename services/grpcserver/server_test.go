@@ -131,7 +131,8 @@ func TestOnePortServesBoth(t *testing.T) {
 	}
 }
 
-// A client that does not read holds up its handler for a while only, and is told why when it reads on.
+// A client that does not read blocks its handler only for a limited time, and gets the reason when
+// it resumes reading.
 func TestAStalledStreamEnds(t *testing.T) {
 	e := echo{sending: &atomic.Int32{}, stalled: make(chan struct{})}
 	_, address := open(t, grpcserver.Config{}, e)

@@ -32,7 +32,7 @@ func (j *journal) note(line string) {
 	j.lines = append(j.lines, line)
 }
 
-// part is a part that notes everything and works until it is told to end.
+// part returns a part that records every call and runs until it is cancelled.
 func (j *journal) part(name string) lifecycle.Part {
 	return lifecycle.Part{
 		Name:  name,

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/lineage"
 )
 
-// node tells one topology to each who joins, and has no other call.
+// node sends one topology to each Join caller and implements no other call.
 type node struct {
 	consensusv1.UnimplementedConsensusServer
 	tells  chan *consensusv1.Topology
@@ -43,7 +43,8 @@ func newNode(t *testing.T, g *lineage.Guard) *node {
 	return n
 }
 
-// admitted tells whether a topology comes through, and sees that other calls do as it does.
+// admitted reports whether a topology is accepted, and checks that other calls are treated the
+// same.
 func (n *node) admitted(t *testing.T, clusterID, of uint64, members int) bool {
 	t.Helper()
 	topology := &consensusv1.Topology{ClusterId: clusterID, View: &feedv1.View{Lineage: of}}

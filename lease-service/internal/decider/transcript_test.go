@@ -18,11 +18,13 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// TestTranscripts runs the cores of instances named a, b and c, each in its first start unless told otherwise. A line is
+// TestTranscripts runs the cores of instances a, b and c, each in its first incarnation by default.
+// A line has the form
 //
 //	TIME INSTANCE command arguments
 //
-// and prints what came of it. "outcome" is of the last decision, or of the one taken by the table of=SEQUENCE. Leases 1 to 20 are enough to find one for each owner; "owners" tells which.
+// and prints its result. "outcome" applies to the last decision, or with of=SEQUENCE to the one
+// made from that table. Leases 1 to 20 include one for each owner; "owners" lists them.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		script := &script{t: t, cores: map[string]*decider.Core{}, decisions: map[string]decider.Decision{}}
@@ -178,7 +180,8 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 	return s.ask(now, name, command, a)
 }
 
-// rhythm confirms a heartbeat every so often, with ticks between, and renews one lease after each. It tells when what was decided upon.
+// rhythm confirms heartbeats periodically, with ticks in between, and renews one lease after each.
+// It returns the decisions with their times.
 func (s *script) rhythm(now time.Duration, name string, a args) string {
 	core := s.core(name)
 	var decided []string

@@ -92,8 +92,8 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoNode)
 }
 
-// The tier follows the members until none is left that it was started with, and asks those no more; a node that has just joined, and
-// tells the list as it was once, changes nothing.
+// The client follows membership changes until none of its initial members is left, and stops
+// calling those. An outdated list from a node that has just joined changes nothing.
 func TestMembersAreReplaced(t *testing.T) {
 	nodes := newRig()
 	report := func(at string, me, version uint64, reported *consensusv1.Topology) {

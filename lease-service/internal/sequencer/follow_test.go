@@ -116,8 +116,7 @@ func TestPagesWithoutTheChangesBetweenThem(t *testing.T) {
 	require.False(t, ok, "no read is under way")
 }
 
-// A lease that the changes between the pages grant anew, and checkpoint, tells of its own grant.
-// However many changes came behind one that was lost, the next table is made.
+// The next table is built, however many changes followed a lost one.
 func TestATableAfterVeryManyChanges(t *testing.T) {
 	var f sequencer.Follower
 	f.Begin().Add(page(10, 1, false, 1, 5))
@@ -137,6 +136,7 @@ func TestATableAfterVeryManyChanges(t *testing.T) {
 	require.False(t, f.Behind())
 }
 
+// A lease that is granted again and checkpointed between two pages reports its new grant.
 func TestPagesOfALeaseGrantedBetweenThem(t *testing.T) {
 	var f sequencer.Follower
 	build := f.Begin()

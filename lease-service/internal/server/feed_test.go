@@ -30,7 +30,8 @@ func (o *overtaking) Now() time.Duration {
 	return now
 }
 
-// A keepalive that takes the leases' lock before changes that came earlier counts for the lease that they give back, or grant anew.
+// A keepalive that takes the lease lock ahead of changes that arrived earlier still counts for the
+// lease that those changes hand back or grant again.
 func TestChangesCountFromTheirTurn(t *testing.T) {
 	const ttl = 60
 	a, b := &feedv1.Instance{Name: "a", Incarnation: 1}, &feedv1.Instance{Name: "b", Incarnation: 2}

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// beats is a node that confirms every heartbeat and tells of each.
+// beats is a node that confirms every heartbeat and signals each on heard.
 type beats struct {
 	grpc.ClientConnInterface
 	heard chan struct{}

@@ -7,8 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// storm has so many leases run out at once, each call of whose expiries takes a fixed time and so much for each lease, and each rest
-// longer than it should by oversleep. It tells after how long the last is gone and the longest and the shortest time from one call to the next.
+// storm simulates leases that all expire at once. Each expiry call takes call plus each per lease,
+// and every pause overruns by oversleep. It returns the time until the last lease is gone, and the
+// longest and shortest interval between calls.
 func storm(leases int, call, each, oversleep time.Duration) (last, longest, shortest time.Duration) {
 	p := pace{leases: decisionLeast}
 	now := time.Hour
