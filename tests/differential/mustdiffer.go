@@ -37,14 +37,14 @@ func MustDiffer() []Exception {
 	return []Exception{
 		{
 			What: []string{"ResponseHeader.cluster_id", "ResponseHeader.member_id", "ResponseHeader.raft_term"}, blur: presence,
-			Reason: "each cluster makes its own; that they are there is compared",
+			Reason: "each cluster generates its own; only their presence is compared",
 		},
 		{
 			What: []string{
 				"StatusResponse.version", "StatusResponse.dbSize", "StatusResponse.dbSizeInUse",
 				"StatusResponse.raftIndex", "StatusResponse.raftTerm", "StatusResponse.raftAppliedIndex", "HashResponse.hash",
 			}, blur: presence,
-			Reason: "another program, file and log; that they are there is compared",
+			Reason: "the programs, database files and logs differ; only the presence of these fields is compared",
 		},
 		{
 			What: []string{"AuthenticateResponse.token"}, blur: presence,
@@ -52,102 +52,106 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"StatusResponse.errors"}, blur: oneSpace,
-			Reason: "protobuf writes an alarm with one space or two, by chance for each build",
+			Reason: "protobuf formats an alarm with one or two spaces, at random for each build",
 		},
 		{
 			What: []string{"error texts of protobuf"}, allow: oneSpaceInError,
-			Reason: "it writes a space after its name that breaks lines, or one that does not, by chance for each build",
+			Reason: "protobuf writes a normal or a non-breaking space after its prefix, at random for each build",
 		},
 		{
 			What: []string{"LeaseLeasesResponse.leases", "LeaseTimeToLiveResponse.keys"}, blur: anyOrder,
-			Reason: "etcd takes them from a map, or in the order of expiry",
+			Reason: "etcd returns them in map order or in order of expiry",
 		},
 		{
 			What: []string{
 				"MemberListResponse.members", "MemberAddResponse.members", "MemberRemoveResponse.members", "MemberUpdateResponse.members",
 				"MemberPromoteResponse.members",
 			}, blur: anyOrder,
-			Reason: "they are in the order of their ids, which each system draws",
+			Reason: "they are sorted by ID, and each system generates its own IDs",
 		},
 		{
 			What: []string{"Member.peerURLs", "Member.clientURLs"}, blur: noOwnPort,
-			Reason: "each system listens on ports of its own",
+			Reason: "each system listens on its own ports",
 		},
 		{
 			What: []string{
 				"LeaseGrantResponse.ID", "LeaseKeepAliveResponse.ID", "LeaseTimeToLiveResponse.ID", "LeaseStatus.ID", "Member.ID", "StatusResponse.leader",
 			}, drawn: true,
-			Reason: "ids of members, and of a lease granted without one, are drawn by the system: each is translated into the other's",
+			Reason: "each system generates member IDs, and lease IDs if the grant has none; they are mapped between the systems",
 		},
 		{
 			What: []string{"LeaseTimeToLiveResponse.TTL"}, allow: remainingTTL,
-			Reason: "the two are asked at different moments: by two seconds and what calls about leases took, never above the granted TTL",
+			Reason: "the systems are queried at different times; the TTLs may differ by 2 s plus the latency of lease calls, " +
+				"and never exceed the granted TTL",
 		},
 		{
 			What: []string{"LeaseKeepAliveResponse.header.revision"}, allow: revisionOfKeepAlive,
-			Reason: "the owner answers from memory: a revision that was the newest within the last 5 s, and never a later one than etcd's",
+			Reason: "the owner answers from memory, with a revision that was current within the last 5 s and is never later than etcd's",
 		},
 		{
 			What: []string{"LeaseRevoke of a lease of a second or two that has lived that long"}, allow: mayHaveExpired,
-			Reason: "either system may have expired it: both answers are right",
+			Reason: "the lease may have expired in either system, so both answers are correct",
 		},
 		{
 			What: []string{"HashKV at a revision at which was compacted"}, instead: noHashOfCompaction,
-			Reason: "etcd gives the hash that it stored during the compaction, with the compact revision of before, also for revision 0",
+			Reason: "etcd returns the hash stored during the compaction, with the previous compact revision, also for revision 0",
 		},
 		{
 			What: []string{"RangeStream with a sort target and no order"}, instead: noUnorderedTarget,
-			Reason: "etcd sorts each chunk for itself and goes on behind its last key, so that keys come twice or never; Holdfast returns what Range returns",
+			Reason: "etcd sorts each chunk separately and continues after its last key, which repeats or omits keys; " +
+				"Holdfast returns the same as Range",
 		},
 		{
 			What: []string{"Txn that deletes, and puts with ignore_value or ignore_lease"}, instead: noIgnoreBesideDelete,
-			Reason: "etcd 3.7.3 panics while it applies such a put of a key that the Txn has deleted, and again at each start",
+			Reason: "etcd 3.7.3 panics when it applies such a put to a key that the Txn has deleted, and again on every start",
 		},
 		{
 			What: []string{"Alarm of a type that there is not, raised"}, instead: noUnknownAlarm,
-			Reason: "it ends etcd 3.7.3",
+			Reason: "it crashes etcd 3.7.3",
 		},
 		{
 			What: []string{"MemberAdd of a voter"}, instead: noVoter,
-			Reason: "nobody starts it, and a single member has no quorum without it",
+			Reason: "the new voter is never started, so the single member would lose its quorum",
 		},
 		{
 			What: []string{"MemberAdd with URLs that only etcd takes"}, instead: noOddURLs,
-			Reason: "ports that there are not, users: no member of Holdfast can be there",
+			Reason: "no Holdfast member can have a URL with an invalid port or with user information",
 		},
 		{
 			What: []string{"MemberUpdate to URLs that are bad, or taken"}, instead: noURLsOfOthers,
-			Reason: "etcd takes bad ones. Taken ones it refuses, and has them all the same once it is started again and goes through its log",
+			Reason: "etcd accepts invalid URLs; it rejects URLs that are in use, but applies them when it replays its log after a restart",
 		},
 		{
 			What: []string{"writes of two certain sizes"}, instead: noUncertainSize,
-			Reason: "etcd counts the id of the proposal too, which has 8 to 10 bytes by the id of its member",
+			Reason: "etcd also counts the proposal ID, which takes 8 to 10 bytes depending on the member ID",
 		},
 		{
 			What: []string{"Downgrade that begins"}, instead: noDowngrade,
-			Reason: "there is no older version of Holdfast: Unimplemented",
+			Reason: "there is no older version of Holdfast, so it returns Unimplemented",
 		},
 		{
 			What: []string{"WatchResponse.fragment"}, watch: func(_ *watchLog, r *pb.WatchResponse) { r.Fragment = false },
-			Reason: "how many events one response has, and which watch is told first, and how often that there is nothing, is each system's own; the events of each watch, in order, are not",
+			Reason: "the number of events per response, the order between watches and the frequency of empty responses may differ; " +
+				"each watch's events and their order must match",
 		},
 		{
 			What: []string{"WatchResponse.header.revision"}, watch: anyNewerRevision,
-			Reason: "how new the system was when it told of events, or that there are none; compared where a watch is created, never below an event, " +
-				"and nothing at or below a notice follows",
+			Reason: "it is the system's revision when it sent the events or the progress notification; it is compared on creation, " +
+				"is never below an event's revision, and no event at or below a notification's revision follows",
 		},
 		{
 			What: []string{"Event.prev_kv at or below the compact revision"}, watch: noCompactedPrev,
-			Reason: "etcd cannot read it any more, Holdfast may have it at hand",
+			Reason: "etcd can no longer read it, while Holdfast may still have it",
 		},
 		{
 			What: []string{"WatchResponse.canceled, said again"}, watch: endOnce,
-			Reason: "a client that cancels a watch whose end is on its way hears of it once or twice",
+			Reason: "a client that cancels a watch that is already ending receives the cancellation once or twice",
 		},
 		{
 			What: []string{"etcd's end"},
-			Reason: "compaction at a revision whose Txn deletes a key, up to the end of the key space, and puts it again takes the value from etcd 3.7.3, and the next read " +
-				"ends it (\"range failed to find revision pair\"); a read beside a compaction did too, now and then: the test starts anew with the next seed",
+			Reason: "if a Txn deletes from a key to the end of the key space and puts the key again, compacting at that revision " +
+				"loses the value in etcd 3.7.3, and the next read crashes it (\"range failed to find revision pair\"); " +
+				"a read during a compaction sometimes did too; the test restarts with the next seed",
 		},
 	}
 }
