@@ -137,7 +137,7 @@ func cutOffProxyWithholdsEvents(t *testing.T, s *system, network *relay.Network)
 	root := s.root(t)
 	kept, revoked := watchPrefix(t, s.as(t, "kept"), "/cut/"), watchPrefix(t, s.as(t, "revoked"), "/cut/")
 	connected := watchPrefix(t, root, "/cut/")
-	defer network.Mend()
+	defer network.Heal()
 	for _, node := range s.members() {
 		network.Set(relay.Held, relay.Link{From: "proxy2", To: node}, relay.Link{From: node, To: "proxy2"})
 	}
@@ -150,8 +150,8 @@ func cutOffProxyWithholdsEvents(t *testing.T, s *system, network *relay.Network)
 		root.put(t, keys[i]).ok(t)
 		connected.receives(t, keys[i])
 	}
-	mended := time.Now()
-	network.Mend()
-	require.True(t, kept.receives(t, keys...).After(mended), "an event was sent without confirmed rights")
+	healed := time.Now()
+	network.Heal()
+	require.True(t, kept.receives(t, keys...).After(healed), "an event was sent without confirmed rights")
 	revoked.cancelled(t, rpctypes.ErrGRPCPermissionDenied)
 }

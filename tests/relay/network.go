@@ -71,8 +71,13 @@ func (n *Network) Set(mode Mode, links ...Link) {
 	n.notify()
 }
 
-// Mend restores all links to Passed.
-func (n *Network) Mend() {
+// Mend is the former name of Heal.
+//
+// Deprecated: Use Heal.
+func (n *Network) Mend() { n.Heal() }
+
+// Heal restores all links to Passed.
+func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.links)

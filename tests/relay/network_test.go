@@ -87,13 +87,13 @@ func (c *client) say(t *testing.T, line string) {
 	require.NoError(t, err)
 }
 
-const patience = 10 * time.Second
+const waitTimeout = 10 * time.Second
 
 func hear[T any](t *testing.T, from <-chan T) (line T) {
 	t.Helper()
 	select {
 	case line = <-from:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.Fail(t, "nothing comes")
 	}
 	return line
@@ -129,7 +129,7 @@ func TestHeldOneWay(t *testing.T) {
 	c.say(t, "2")
 	require.Equal(t, "2\n", hear(t, heard))
 	silent(t, c.lines)
-	n.Mend()
+	n.Heal()
 	require.Equal(t, "2", hear(t, c.lines), "what was held arrives")
 
 	n.Set(Held, Link{"a", "b"}) // requests alone
@@ -148,7 +148,7 @@ func TestHeldBeginning(t *testing.T) {
 	c := dial(t, port)
 	c.say(t, "1")
 	silent(t, heard)
-	n.Mend()
+	n.Heal()
 	require.Equal(t, "1\n", hear(t, heard))
 }
 
@@ -161,7 +161,7 @@ func TestRefused(t *testing.T) {
 	n.Set(Refused, Link{"b", "a"})
 	require.Empty(t, hear(t, c.lines), "it ended")
 	require.Empty(t, hear(t, dial(t, port).lines), "it ended at once")
-	n.Mend()
+	n.Heal()
 	again := dial(t, port)
 	again.say(t, "2")
 	require.Equal(t, "2", hear(t, again.lines))
@@ -194,7 +194,7 @@ func TestNames(t *testing.T) {
 	}
 	require.Equal(t, "x2\n", hear(t, heard), "x1 is held")
 	silent(t, heard)
-	n.Mend()
+	n.Heal()
 	require.Equal(t, "x1\n", hear(t, heard))
 
 	c := dial(t, port) // this process is none of them

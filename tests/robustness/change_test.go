@@ -72,7 +72,7 @@ func changeWhileCut(t *testing.T, r *run, rng *rand.Rand) {
 		t.Logf("  mode %d: %s is cut off from the other members", mode, n.name)
 		r.network.Set(mode, between([]string{n.name}, r.names())...)
 		r.last(t, duration(rng, 0, 2*time.Second))
-	}, r.network.Mend)
+	}, r.network.Heal)
 }
 
 // one is the leader half of the time.

@@ -185,7 +185,7 @@ func (r *run) cutOwner(t *testing.T, rng *rand.Rand, from ...string) {
 	d := longer(rng)
 	links := between([]string{name}, from)
 	t.Logf("  mode %d for %v: %v", mode, d.Round(time.Millisecond), links)
-	defer r.network.Mend()
+	defer r.network.Heal()
 	r.network.Set(mode, links...)
 	r.progress(t, "while it is cut", name)
 	r.last(t, d)
@@ -195,7 +195,7 @@ func (r *run) cutOwner(t *testing.T, rng *rand.Rand, from ...string) {
 func deafOwner(t *testing.T, r *run, rng *rand.Rand) {
 	name := pick(rng, r.owners())
 	t.Logf("  %s", name)
-	defer r.network.Mend()
+	defer r.network.Heal()
 	r.network.Set(relay.Held, oneWay(r.names(), []string{name})...)
 	r.last(t, longer(rng))
 }

@@ -38,12 +38,12 @@ func loseMajority(t *testing.T, r *run, rng *rand.Rand) {
 
 // cutAllNodes cuts all links between nodes.
 func cutAllNodes(t *testing.T, r *run, _ *rand.Rand) {
-	r.withoutMajority(t, r.names(), func() { r.network.Set(relay.Held, between(r.names(), r.names())...) }, r.network.Mend)
+	r.withoutMajority(t, r.names(), func() { r.network.Set(relay.Held, between(r.names(), r.names())...) }, r.network.Heal)
 }
 
 // withoutMajority sees that nothing is acknowledged while no majority of nodes can speak to each other, that watches stay
 // open and idle, and that those that require a leader end. left are the nodes that still run.
-func (r *run) withoutMajority(t *testing.T, left []string, lose, mend func()) {
+func (r *run) withoutMajority(t *testing.T, left []string, lose, heal func()) {
 	t.Helper()
 	endpoints := r.endpointsOf(left)
 	ended := requireLeader(t, r.ConnAs(t, worker().Name, endpoints[0]))
@@ -57,7 +57,7 @@ func (r *run) withoutMajority(t *testing.T, left []string, lose, mend func()) {
 		require.Fail(t, "a watch that requires a leader goes on without one")
 	}
 	until := r.Now()
-	mend()
+	heal()
 	r.nothingDone(t, lost, until)
 	r.stayedOpen(t, endpoints, lost, until)
 }

@@ -90,7 +90,7 @@ func (r *run) ask(t *testing.T, rng *rand.Rand, c memberChange) error {
 	defer cancel()
 	err := c.ask(ctx, pb.NewClusterClient(conn))
 	if code := workload.Code(err); !r.oracle() && (code == codes.Unknown || code == codes.Internal) {
-		t.Errorf("VIOLATION an answer that tells a client nothing: %s: %v", c.name, err)
+		t.Errorf("VIOLATION uninformative error: %s: %v", c.name, err)
 	}
 	return err
 }
@@ -107,7 +107,7 @@ func (r *run) listed(t *testing.T) []*pb.Member {
 		if err == nil {
 			return list.Members
 		}
-		require.NoError(t, ctx.Err(), "the member list is not told: %v", err)
+		require.NoError(t, ctx.Err(), "the member list is unavailable: %v", err)
 		r.last(t, changePause)
 	}
 }

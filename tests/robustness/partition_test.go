@@ -29,7 +29,7 @@ func (r *run) cutAs(t *testing.T, rng *rand.Rand, mode relay.Mode, links []relay
 	how := map[relay.Mode]string{relay.Held: "held", relay.Refused: "refused"}[mode]
 	d := duration(rng, cutShortest, cutLongest)
 	t.Logf("  %s for %v: %v", how, d.Round(time.Millisecond), links)
-	defer r.network.Mend()
+	defer r.network.Heal()
 	r.network.Set(mode, links...)
 	at := r.Now()
 	// Shorter ones may end before they are found out.
@@ -109,7 +109,7 @@ func killAndCut(t *testing.T, r *run, rng *rand.Rand) {
 	t.Logf("  for %v, mode %d: %v", d.Round(time.Millisecond), mode, links)
 	r.network.Set(mode, links...)
 	timer := time.AfterFunc(d, func() {
-		r.network.Mend()
+		r.network.Heal()
 		close(done)
 	})
 	defer timer.Stop()

@@ -233,7 +233,7 @@ func (r *run) finish(t *testing.T, stopWriters, stopReaders func()) {
 	}
 	r.agreed(t)
 	for r.hashAt(ctx, head) < len(r.present()) {
-		require.NoError(t, ctx.Err(), "not all nodes tell their hash at %d", head)
+		require.NoError(t, ctx.Err(), "not all nodes return their hash at %d", head)
 	}
 	r.keptLive(ctx, t)
 	if r.secure() {
@@ -357,7 +357,7 @@ func (r *run) summary(t *testing.T, took time.Duration) {
 		lines = append(lines, fmt.Sprintf("%6d %s", count, text))
 	}
 	slices.Sort(lines)
-	t.Logf("what clients were told instead of an answer:\n%s", strings.Join(lines, "\n"))
+	t.Logf("errors returned to clients:\n%s", strings.Join(lines, "\n"))
 	for _, gap := range r.gaps {
 		t.Log(gap)
 	}

@@ -117,7 +117,7 @@ func startWith(t *testing.T, kind string, options framework.Options) *system {
 		require.Equal(t, "split", kind)
 	}
 	if !relay.Identifies() {
-		leftOut(t, "cuts. This machine does not tell processes apart by their connections")
+		leftOut(t, "cuts. This machine cannot identify processes by their connections")
 	}
 	options.Data = t.TempDir()
 	s.disk = mountDisk(t, filepath.Join(options.Data, names[len(names)-1]))
