@@ -250,21 +250,21 @@ func tornRoot(rng *rand.Rand, before, after []byte) []byte {
 
 // restore starts a node from a captured disk state and compares all its data with the model, both
 // as stored in the database and after log replay.
-func (v *victim) restore(img dbSnapshot) {
+func (v *victim) restore(crashed dbSnapshot) {
 	t := v.t
 	t.Helper()
 	powerCut := v.rng.IntN(2) == 0
 	if powerCut {
-		img.log.Restart()
+		crashed.log.Restart()
 	} else {
-		img.log.Kill()
+		crashed.log.Kill()
 	}
 	seen := maps.Clone(v.seen)
-	what := fmt.Sprintf("%s, power cut %v", img.what, powerCut)
+	what := fmt.Sprintf("%s, power cut %v", crashed.what, powerCut)
 	cfg := crashConfig(t, t.TempDir())
-	cfg.logFS = redirected{FS: img.log, from: cfg.dir().LogDir(), to: v.cfg.dir().LogDir()}
+	cfg.logFS = redirected{FS: crashed.log, from: cfg.dir().LogDir(), to: v.cfg.dir().LogDir()}
 	require.NoError(t, os.MkdirAll(cfg.dir().SnapDir(), 0o700))
-	require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), img.database, 0o600))
+	require.NoError(t, os.WriteFile(cfg.dir().DatabasePath(), crashed.database, 0o600))
 
 	opened, err := Open(cfg, discarding())
 	require.NoError(t, err, what)
@@ -275,11 +275,11 @@ func (v *victim) restore(img dbSnapshot) {
 	node := runNode(t, cfg)
 	require.Eventually(t, node.Listed, 20*time.Second, time.Millisecond)
 	text, index = nodeText(t, node.Node)
-	seen.read(t, redirected{FS: img.log.Fork(0), from: cfg.dir().LogDir(), to: v.cfg.dir().LogDir()}, cfg.dir().LogDir())
+	seen.read(t, redirected{FS: crashed.log.Fork(0), from: cfg.dir().LogDir(), to: v.cfg.dir().LogDir()}, cfg.dir().LogDir())
 	want := replay(t, seen, index)
 	require.Equal(t, want.text(t), text, what+": state is not that of the log replayed once")
 	view := want.machine.View()
-	require.GreaterOrEqual(t, view.KV.Revision(), img.acknowledged, what+": an acknowledged write is lost")
+	require.GreaterOrEqual(t, view.KV.Revision(), crashed.acknowledged, what+": an acknowledged write is lost")
 	if compacted := view.KV.CompactRevision(); compacted > 0 {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
@@ -326,10 +326,10 @@ func TestAnyCrashIsRecoveredFrom(t *testing.T) {
 		}
 		dbSnapshots = append(dbSnapshots, v.commit()...)
 		for range 2 {
-			img := dbSnapshots[rng.IntN(len(dbSnapshots))]
-			img.log = img.log.Fork(rng.Uint64())
-			tried[img.what]++
-			v.restore(img)
+			crashed := dbSnapshots[rng.IntN(len(dbSnapshots))]
+			crashed.log = crashed.log.Fork(rng.Uint64())
+			tried[crashed.what]++
+			v.restore(crashed)
 		}
 	}
 	v.node.stop()

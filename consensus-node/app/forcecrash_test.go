@@ -47,7 +47,7 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 	database, err := os.ReadFile(source.dir().DatabasePath())
 	require.NoError(t, err)
 
-	for name, dbSnapshot := range map[string]bool{"without the image": false, "with it": true} {
+	for name, dbSnapshot := range map[string]bool{"without the snapshot": false, "with it": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := testConfig(t, t.TempDir())

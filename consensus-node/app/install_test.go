@@ -130,7 +130,7 @@ func TestKilledDuringAnInstall(t *testing.T) {
 			require.LessOrEqual(t, begins, before, "the old state goes on")
 		} else {
 			require.Greater(t, begins, before)
-			require.Equal(t, begins, node.raft.Status().Applied, "the image is the state")
+			require.Equal(t, begins, node.raft.Status().Applied, "the snapshot is the state")
 		}
 		require.NoError(t, node.Close())
 		left, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
@@ -210,7 +210,7 @@ func TestSnapshotUnderARunningNode(t *testing.T) {
 
 	write := <-answers
 	require.Less(t, time.Since(began), old.cfg.limits().RequestTimeout, "the write waited for its time-out")
-	require.False(t, write.GetNotProposed(), "the snapshot cannot tell")
+	require.False(t, write.GetNotProposed(), "the outcome is unknown after a snapshot")
 	require.Equal(t, codes.Unavailable, codes.Code(write.GetCode()), write.GetMessage())
 	require.GreaterOrEqual(t, read[pb.RangeResponse](t, <-reads).GetHeader().GetRevision(), last)
 

@@ -79,7 +79,7 @@ func TestAnInstallationIsRecoveredFrom(t *testing.T) {
 		"received":                           {[]func(*testing.T, *Config){received}, uint64(len(before)), ""},
 		"marked":                             {[]func(*testing.T, *Config){received, marked}, record.Index, ""},
 		"renamed":                            {[]func(*testing.T, *Config){marked, renamed}, record.Index, ""},
-		"an image that is lost":              {[]func(*testing.T, *Config){marked}, 0, "the database ends before the log begins"},
+		"a lost snapshot":                    {[]func(*testing.T, *Config){marked}, 0, "the database ends before the log begins"},
 		"a database beyond the log, no mark": {[]func(*testing.T, *Config){renamed}, 0, "the database is ahead of the log"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -150,8 +150,8 @@ func TestHistoryOfALongRevision(t *testing.T) {
 			AfterRevision: keys + 1, MessageBytesMax: messageBytes,
 		})
 		require.NoError(t, err)
-		told := 0
-		for part := uint32(1); told < keys; part++ {
+		received := 0
+		for part := uint32(1); received < keys; part++ {
 			message, err := stream.Recv()
 			require.NoError(t, err)
 			require.Less(t, message.SizeVT(), messageBytes+200)
@@ -159,10 +159,10 @@ func TestHistoryOfALongRevision(t *testing.T) {
 			require.Equal(t, []int64{keys + 1, keys + 2}, []int64{message.GetPreviousRevision(), message.GetLastRevision()})
 			require.Len(t, message.GetRevisions(), 1)
 			for _, e := range message.GetRevisions()[0].GetEvents() {
-				require.Equal(t, fmt.Sprintf("%0*d", keyBytes, told), string(e.GetKey()))
-				told++
+				require.Equal(t, fmt.Sprintf("%0*d", keyBytes, received), string(e.GetKey()))
+				received++
 			}
-			require.Equal(t, told == keys, message.GetPart() == message.GetParts())
+			require.Equal(t, received == keys, message.GetPart() == message.GetParts())
 		}
 		_, err = stream.Recv()
 		require.ErrorIs(t, err, io.EOF)

@@ -89,7 +89,7 @@ func TestUnknownLeasesAreProved(t *testing.T) {
 
 		r.node.set(func(f *faults) { f.deaf = true })
 		r.node.grant(9, 60)
-		require.Equal(t, renewed, i.keepAlive(9).GetOutcome(), "the bus told nothing of it")
+		require.Equal(t, renewed, i.keepAlive(9).GetOutcome(), "the bus did not deliver the grant")
 
 		r.node.set(func(f *faults) { f.majority = true })
 		require.Equal(t, unavailable, i.keepAlive(4).GetOutcome(), "no read, no proof")
@@ -218,7 +218,7 @@ func gapsAreRepaired(t *testing.T, r *rig, forgetful bool) {
 	r.bus.SetDown(true)
 	time.Sleep(2 * time.Second)
 	r.node.grant(20, 60)
-	until(t, 100*time.Millisecond, "told directly", func() bool { return i.keepAlive(20).GetOutcome() == renewed })
+	until(t, 100*time.Millisecond, "delivered directly", func() bool { return i.keepAlive(20).GetOutcome() == renewed })
 	r.node.set(func(f *faults) { f.silent = true })
 	r.node.grant(21, 60)
 	r.node.set(func(f *faults) { f.silent = false })

@@ -133,13 +133,13 @@ func TestKeepAliveHeaders(t *testing.T) {
 			put, err = kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 			require.NoError(t, err)
 		}
-		require.EqualValues(t, 8, header(), "the put told more than the instance knows")
+		require.EqualValues(t, 8, header(), "the put's revision is newer than the instance's")
 		known.Store(100)
 		require.EqualValues(t, 100, header())
 		// The fake node's count is the least revision that it was asked for.
 		read, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
 		require.NoError(t, err)
-		require.EqualValues(t, 100, read.Count, "what the keepalive told binds reads, too")
+		require.EqualValues(t, 100, read.Count, "the keepalive's revision also applies to reads")
 		// The lease may be gone at a revision that the client hears of while it waits.
 		l1.on(func(int64) *leasev1.KeepAliveAnswer {
 			revision := int64(0)
@@ -303,7 +303,7 @@ func TestARevokeFollowsTheLease(t *testing.T) {
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5, 6))
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7"}, revokeWith(5, 4, 5))
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7", "l1 stop 7"}, revokeWith(5, 4, 4, 6), "who lags is asked again")
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5), "an owner of an older version tells no epoch")
+		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5), "an owner of an older version returns no epoch")
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(0, 4), "nor does a node of one")
 	})
 }

@@ -311,7 +311,7 @@ func TestSilentNodesAreNoLeader(t *testing.T) {
 		begun := time.Now()
 		_, err = demanding.Recv()
 		require.Equal(t, rpctypes.ErrGRPCNoLeader.Error(), err.Error())
-		require.Less(t, time.Since(begun), 10*time.Second, "before the connection's own pings would tell")
+		require.Less(t, time.Since(begun), 10*time.Second, "before the connection's pings would detect it")
 	})
 }
 

@@ -41,8 +41,8 @@ func TestNATSWithoutServer(t *testing.T) {
 	require.ErrorIs(t, b.Publish("x", nil, nil), bus.ErrClosed)
 }
 
-// A server that is never reached, and what is lost by that, can be seen.
-func TestNATSNotReachedIsTold(t *testing.T) {
+// An unreachable server and the resulting message loss are reported.
+func TestUnreachableNATSIsReported(t *testing.T) {
 	registry, log := prometheus.NewRegistry(), make(lines, 100)
 	b, err := bus.NewNATS(bus.NATSConfig{
 		URL: "nats://127.0.0.1:1", Name: "test", Logger: slog.New(slog.NewTextHandler(log, nil)), Metrics: registry,
@@ -53,7 +53,7 @@ func TestNATSNotReachedIsTold(t *testing.T) {
 	case line := <-log:
 		require.Contains(t, line, "NATS cannot be reached")
 	case <-time.After(10 * time.Second):
-		require.FailNow(t, "nothing is told")
+		require.FailNow(t, "nothing was logged")
 	}
 	require.Error(t, b.Publish("x", nil, nil))
 	shown, err := registry.Gather()

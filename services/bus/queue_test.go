@@ -15,7 +15,7 @@ func TestQueueIsBounded(t *testing.T) {
 	byCount.gap(SlowConsumer)
 	gaps, messages, ok := byCount.take()
 	require.True(t, ok)
-	require.Equal(t, []Cause{SlowConsumer}, gaps, "a cause is told once")
+	require.Equal(t, []Cause{SlowConsumer}, gaps, "a cause is reported once")
 	require.Equal(t, []Message{{Subject: "1"}, {Subject: "2"}}, messages)
 	require.NoError(t, byCount.put(Message{Subject: "4"}), "what was taken counts no more")
 

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/leaks"
 )
 
-// patience limits every wait in the suite. Reaching it fails the test.
-const patience = 10 * time.Second
+// waitTimeout limits every wait in the suite. Reaching it fails the test.
+const waitTimeout = 10 * time.Second
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
@@ -78,12 +78,12 @@ func openDirect(t *testing.T, s *script, chain ...grpc.UnaryServerInterceptor) (
 	return conn, conn.Close
 }
 
-// onBoth runs a test over each binding with a context that expires after patience.
+// onBoth runs a test over each binding with a context that expires after waitTimeout.
 func onBoth(t *testing.T, test func(t *testing.T, ctx context.Context, s *script, client pb.TestServiceClient)) {
 	t.Helper()
 	for _, b := range bindings {
 		t.Run(b.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			s := &script{}
 			conn, _ := b.open(t, s)
@@ -92,13 +92,13 @@ func onBoth(t *testing.T, test func(t *testing.T, ctx context.Context, s *script
 	}
 }
 
-// wait receives from c. It fails the test if c neither delivers nor closes within patience.
+// wait receives from c. It fails the test if c neither delivers nor closes within waitTimeout.
 func wait[T any](t *testing.T, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.FailNow(t, "waited too long")
 		panic("unreachable")
 	}

@@ -286,7 +286,7 @@ func TestStoppedServerEndsStreams(t *testing.T) {
 				return both.Context().Err()
 			}}
 			conn, stop := b.open(t, s)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			stream, err := pb.NewTestServiceClient(conn).FullDuplexCall(ctx)
 			require.NoError(t, err)

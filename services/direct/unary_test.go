@@ -202,7 +202,7 @@ func TestStoppedServerIsUnavailable(t *testing.T) {
 			}}
 			conn, stop := b.open(t, s)
 			go func() { <-entered; stop() }()
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			_, err := pb.NewTestServiceClient(conn).UnaryCall(ctx, &pb.SimpleRequest{})
 			require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)

@@ -23,15 +23,17 @@ import (
 // node sends one topology to each Join caller and implements no other call.
 type node struct {
 	consensusv1.UnimplementedConsensusServer
-	tells  chan *consensusv1.Topology
-	client consensusv1.ConsensusClient
+	topologies chan *consensusv1.Topology
+	client     consensusv1.ConsensusClient
 }
 
-func (n *node) Join(stream consensusv1.Consensus_JoinServer) error { return stream.Send(<-n.tells) }
+func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
+	return stream.Send(<-n.topologies)
+}
 
 func newNode(t *testing.T, g *lineage.Guard) *node {
 	t.Helper()
-	n, server, listener := &node{tells: make(chan *consensusv1.Topology, 1)}, grpc.NewServer(), bufconn.Listen(1<<10)
+	n, server, listener := &node{topologies: make(chan *consensusv1.Topology, 1)}, grpc.NewServer(), bufconn.Listen(1<<10)
 	consensusv1.RegisterConsensusServer(server, n)
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
@@ -51,7 +53,7 @@ func (n *node) admitted(t *testing.T, clusterID, of uint64, members int) bool {
 	for range members {
 		topology.Members = append(topology.Members, &consensusv1.Member{})
 	}
-	n.tells <- topology
+	n.topologies <- topology
 	join, err := n.client.Join(t.Context())
 	require.NoError(t, err)
 	_, refusal := join.Recv()

@@ -77,15 +77,15 @@ func TestSpread(t *testing.T) {
 func TestLeaveMovesOnlyWhatTheLeaverOwned(t *testing.T) {
 	before := owners([]string{"a", "b", "c", "d"}, 5000)
 	after := owners([]string{"a", "c", "d"}, 5000)
-	heirs := map[string]int{}
+	nextOwners := map[string]int{}
 	for i := range before {
 		if before[i] == "b" {
-			heirs[after[i]]++
+			nextOwners[after[i]]++
 			continue
 		}
 		require.Equal(t, before[i], after[i], "lease %d", leaseID(i))
 	}
-	require.Len(t, heirs, 3, "what b owned goes to all the others")
+	require.Len(t, nextOwners, 3, "what b owned goes to all the others")
 }
 
 func TestJoinMovesOnlyToTheJoiner(t *testing.T) {

@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 
 const (
 	host = "127.0.0.1"
-	// patience limits every wait. Reaching it fails the test.
-	patience = 15 * time.Second
+	// waitTimeout limits every wait. Reaching it fails the test.
+	waitTimeout = 15 * time.Second
 	// tick is how often a wait looks.
 	tick = 5 * time.Millisecond
 )
@@ -108,7 +108,7 @@ func (s *server) start(t *testing.T) {
 			return false
 		}
 		return conn.Close() == nil
-	}, patience, tick, "nats-server does not listen at %s:\n%s", s.address, s.log)
+	}, waitTimeout, tick, "nats-server does not listen at %s:\n%s", s.address, s.log)
 }
 
 // kill ends the server without a farewell, as a crash does.
@@ -160,7 +160,7 @@ func TestSubscribedOnceConnected(t *testing.T) {
 	require.NoError(t, b.Publish("x", nil, nil))
 	select {
 	case <-messages:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.FailNow(t, "what is published arrives")
 	}
 	s.kill(t)
@@ -177,7 +177,7 @@ func TestConnectionComesBackAfterAnyError(t *testing.T) {
 	messages, gaps := make(chan bus.Message, 100), make(chan bus.Cause, 100)
 	_, err := b.Subscribe("x", func(m bus.Message) { messages <- m }, func(c bus.Cause) { gaps <- c })
 	require.NoError(t, err)
-	require.Eventually(t, b.Connected, patience, tick)
+	require.Eventually(t, b.Connected, waitTimeout, tick)
 
 	s.configure(t, "max_payload: 64KB\n")
 	require.NoError(t, s.process.Process.Signal(syscall.SIGHUP))
@@ -185,8 +185,8 @@ func TestConnectionComesBackAfterAnyError(t *testing.T) {
 	require.Eventually(t, func() bool { // the server takes a moment to read it
 		_ = b.Publish("large", nil, large)
 		return len(gaps) > 0 && <-gaps == bus.Disconnect
-	}, patience, tick, "the server ends the connection")
-	require.Eventually(t, b.Connected, patience, tick, "it connects again")
+	}, waitTimeout, tick, "the server ends the connection")
+	require.Eventually(t, b.Connected, waitTimeout, tick, "it connects again")
 	require.Equal(t, bus.Reconnect, <-gaps)
 	require.Less(t, b.PayloadBytesMax(), 64<<10)
 	require.ErrorIs(t, b.Publish("large", nil, large), bus.ErrTooLarge)
@@ -194,7 +194,7 @@ func TestConnectionComesBackAfterAnyError(t *testing.T) {
 	select {
 	case m := <-messages:
 		require.Equal(t, "back", string(m.Payload))
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.FailNow(t, "the subscription was not made again")
 	}
 }
@@ -211,23 +211,23 @@ authorization: {users: [{user: anybody, permissions: {publish: {deny: ["often", 
 	b, err := bus.NewNATS(bus.NATSConfig{URL: "nats://" + s.address, Name: t.Name(), Logger: slog.New(slog.NewTextHandler(log, nil))})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
-	require.Eventually(t, b.Connected, patience, tick)
+	require.Eventually(t, b.Connected, waitTimeout, tick)
 	for range 100 {
 		require.NoError(t, b.Publish("often", nil, nil))
 	}
 	require.NoError(t, b.Publish("last", nil, nil))
-	for told := 0; ; {
+	for reported := 0; ; {
 		select {
 		case line := <-log:
 			if strings.Contains(line, "often") {
-				told++
+				reported++
 			}
 			if strings.Contains(line, "last") {
-				require.Equal(t, 1, told)
+				require.Equal(t, 1, reported)
 				return
 			}
-		case <-time.After(patience):
-			require.FailNow(t, "the refusal is not told")
+		case <-time.After(waitTimeout):
+			require.FailNow(t, "the refusal was not reported")
 		}
 	}
 }

@@ -119,13 +119,13 @@ func dial(t *testing.T, config bus.NATSConfig) client {
 
 func (c client) awaitConnected(t *testing.T) client {
 	t.Helper()
-	require.Eventually(t, c.Connected, patience, tick, "not connected:\n%s", c.log)
+	require.Eventually(t, c.Connected, waitTimeout, tick, "not connected:\n%s", c.log)
 	return c
 }
 
 func (c client) awaitLog(t *testing.T, text string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return strings.Contains(c.log.String(), text) }, patience, tick, "the log lacks %q:\n%s", text, c.log)
+	require.Eventually(t, func() bool { return strings.Contains(c.log.String(), text) }, waitTimeout, tick, "the log lacks %q:\n%s", text, c.log)
 }
 
 // awaitRefused waits until the log has the cause of a failed connection attempt.
@@ -178,7 +178,7 @@ func TestTLSFilesReload(t *testing.T) {
 func (c client) requireEcho(t *testing.T, messages <-chan bus.Message) {
 	t.Helper()
 	require.NoError(t, c.Publish("x", nil, nil))
-	require.Eventually(t, func() bool { return len(messages) > 0 }, patience, tick, "the subscription was not restored")
+	require.Eventually(t, func() bool { return len(messages) > 0 }, waitTimeout, tick, "the subscription was not restored")
 }
 
 func TestTLSIsNotDowngraded(t *testing.T) {

@@ -35,7 +35,7 @@ func startEmbedded(t *testing.T, files certs.Config, args ...string) (*framework
 // make the watch-hub skip all real revisions, has no effect.
 func requireReadOnly(t *testing.T, c *framework.Cluster, subscriber client) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	kv := c.Client(t)
 	watch := kv.Watch(ctx, "k", clientv3.WithCreatedNotify())
@@ -44,7 +44,7 @@ func requireReadOnly(t *testing.T, c *framework.Cluster, subscriber client) {
 	id := created.Header.GetClusterId()
 
 	messages := subscriber.awaitConnected(t).subscribe(t, bus.ChangesSubject(id))
-	require.Eventually(t, func() bool { return len(messages) > 0 }, patience, tick, "no heartbeat arrives")
+	require.Eventually(t, func() bool { return len(messages) > 0 }, waitTimeout, tick, "no heartbeat arrives")
 	forged, err := proto.Marshal(&feedv1.Message{Version: 1, ClusterId: id, HasLeader: true, LastRevision: 1 << 62})
 	require.NoError(t, err)
 	require.NoError(t, subscriber.Publish(bus.ChangesSubject(id), nil, forged))

@@ -21,14 +21,14 @@ func TestLeaseEventsForOutsiders(t *testing.T) {
 	address := freeAddress(t)
 	c := framework.Standalone(t, framework.Options{Args: []string{"--bus-listen", address, "--otlp-endpoint", freeAddress(t)}})
 	client := c.Client(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	members, err := client.MemberList(ctx)
 	require.NoError(t, err)
 
 	outside := connect(t, address, bus.Limits{})
 	defer func() { require.NoError(t, outside.Close()) }()
-	require.Eventually(t, outside.Connected, patience, tick, "the embedded server takes connections")
+	require.Eventually(t, outside.Connected, waitTimeout, tick, "the embedded server takes connections")
 	messages := make(chan bus.Message, messagesMax)
 	_, err = outside.Subscribe(fmt.Sprintf("holdfast.%016x.lease.events", members.Header.GetClusterId()),
 		func(m bus.Message) { messages <- m }, func(bus.Cause) {})
@@ -68,7 +68,7 @@ func TestLeaseEventsForOutsiders(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := client.Grant(ctx, 60)
 		return err == nil && len(messages) > 0
-	}, patience, tick, "events come")
+	}, waitTimeout, tick, "events come")
 	kept, err := client.Grant(traced, 60)
 	require.NoError(t, err)
 	granted := next(kept.ID, leasev1.Kind_KIND_GRANTED)

@@ -34,7 +34,7 @@ func TestChangesForOutsiders(t *testing.T) {
 	address := freeAddress(t)
 	c := framework.Standalone(t, framework.Options{Args: []string{"--bus-listen", address}})
 	client := c.Client(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	members, err := client.MemberList(ctx)
 	require.NoError(t, err)
@@ -42,7 +42,7 @@ func TestChangesForOutsiders(t *testing.T) {
 
 	outside := connect(t, address, bus.Limits{})
 	defer func() { require.NoError(t, outside.Close()) }()
-	require.Eventually(t, outside.Connected, patience, tick, "the embedded server takes connections")
+	require.Eventually(t, outside.Connected, waitTimeout, tick, "the embedded server takes connections")
 	f := follow(t, outside, cluster)
 	// Heartbeats come while nothing is written. From the first one on nothing may be missing.
 	f.position = f.next(ctx).GetHeadRevision()
@@ -72,14 +72,14 @@ func TestOutsidersOnlyListen(t *testing.T) {
 	address := freeAddress(t)
 	c := framework.Standalone(t, framework.Options{Args: []string{"--bus-listen", address}})
 	client := c.Client(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	events := client.Watch(ctx, "k", clientv3.WithCreatedNotify())
 	created := <-events
 	require.True(t, created.Created, "%v", created.Err())
 
 	outside := connect(t, address, bus.Limits{})
-	require.Eventually(t, outside.Connected, patience, tick, "the embedded server takes connections")
+	require.Eventually(t, outside.Connected, waitTimeout, tick, "the embedded server takes connections")
 	cluster := created.Header.GetClusterId()
 	forged, err := proto.Marshal(&feedv1.Message{Version: 1, ClusterId: cluster, HasLeader: true, LastRevision: 1 << 62})
 	require.NoError(t, err)
@@ -183,14 +183,14 @@ func TestChangesLingerWithoutWatches(t *testing.T) {
 	require.NoError(t, err)
 	outside := connect(t, address, bus.Limits{})
 	defer func() { require.NoError(t, outside.Close()) }()
-	require.Eventually(t, outside.Connected, patience, tick, "the embedded server takes connections")
+	require.Eventually(t, outside.Connected, waitTimeout, tick, "the embedded server takes connections")
 	f := follow(t, outside, members.Header.GetClusterId())
 	f.position = f.next(ctx).GetHeadRevision()
 
-	// told makes sequential puts and returns the number of messages that carried them and the time
+	// measure makes sequential puts and returns the number of messages that carried them and the time
 	// taken.
 	const puts = 50
-	told := func() (messages int, took time.Duration) {
+	measure := func() (messages int, took time.Duration) {
 		t.Helper()
 		began := time.Now()
 		var last int64
@@ -211,7 +211,7 @@ func TestChangesLingerWithoutWatches(t *testing.T) {
 	}
 	const lingered = 20 * time.Millisecond // for so long; puts that take longer still come one by one
 	for {                                  // nodes take some seconds to believe that nobody watches
-		if messages, took := told(); messages <= 1+int(took/lingered) {
+		if messages, took := measure(); messages <= 1+int(took/lingered) {
 			break
 		}
 	}
@@ -220,7 +220,7 @@ func TestChangesLingerWithoutWatches(t *testing.T) {
 	events := client.Watch(watching, "k", clientv3.WithCreatedNotify())
 	<-events
 	for { // they hear of the watch after the client does
-		if messages, _ := told(); messages > puts/2 {
+		if messages, _ := measure(); messages > puts/2 {
 			break
 		}
 	}

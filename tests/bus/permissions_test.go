@@ -106,10 +106,10 @@ func TestShippedRoutes(t *testing.T) {
 	messages := first.dial(t, dir.files("watch-hub")).subscribe(t, bus.ChangesSubject(1))
 	require.Eventually(t, func() bool {
 		return node.Publish(bus.ChangesSubject(1), nil, nil) == nil && len(messages) > 0
-	}, patience, tick, "no message crosses the route")
+	}, waitTimeout, tick, "no message crosses the route")
 
 	withHubCertificate := startShipped(t, dir.files("watch-hub"), first.routeURL)
-	require.Eventually(t, func() bool { return strings.Contains(withHubCertificate.log.String(), refusedLogin) }, patience, tick,
+	require.Eventually(t, func() bool { return strings.Contains(withHubCertificate.log.String(), refusedLogin) }, waitTimeout, tick,
 		"the route was not refused:\n%s", withHubCertificate.log)
 }
 
@@ -128,7 +128,7 @@ func TestServicesWithShippedPermissions(t *testing.T) {
 	}
 	c := framework.Split(t, framework.Options{Extra: extra, Without: []string{"nats", "hub2", "lease2"}})
 	kv := c.Client(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	watch := kv.Watch(ctx, "k", clientv3.WithCreatedNotify())
 	created := <-watch
@@ -144,7 +144,7 @@ func TestServicesWithShippedPermissions(t *testing.T) {
 		require.Eventually(t, func() bool {
 			_, err := kv.Grant(ctx, 60)
 			return err == nil && len(messages) > 0
-		}, patience, tick, "nothing is published on %s", subject)
+		}, waitTimeout, tick, "nothing is published on %s", subject)
 	}
 	_, err := kv.Put(ctx, "k", "v")
 	require.NoError(t, err)

@@ -58,7 +58,7 @@ func (l *load) end() {
 func (l *load) await(t *testing.T, more int64) {
 	t.Helper()
 	to := l.writes.Load() + more
-	require.Eventually(t, func() bool { return l.writes.Load() >= to }, patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return l.writes.Load() >= to }, waitTimeout, 10*time.Millisecond)
 }
 
 // A member that is killed and misses thousands of writes, with leases, deletes and a compaction among them, catches up by snapshot while
@@ -102,7 +102,7 @@ func TestMemberThatWasAway(t *testing.T) {
 				got, err := client.Get(ctx, "lease/expired")
 				require.NoError(t, err)
 				return got.Count == 0
-			}, patience, 50*time.Millisecond)
+			}, waitTimeout, 50*time.Millisecond)
 			l.end()
 
 			require.Zero(t, s.installs(t, away))

@@ -13,7 +13,7 @@ import (
 // awaitTransfer waits until a node is receiving a snapshot.
 func (s *system) awaitTransfer(t *testing.T, name string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return len(s.snapshots(t, name)) > 0 }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(s.snapshots(t, name)) > 0 }, waitTimeout, 5*time.Millisecond)
 }
 
 // fill writes more entries than a log keeps, and enough data for a snapshot to take several seconds
@@ -48,7 +48,7 @@ func TestKilledMidway(t *testing.T) {
 	s.Kill(t, leader, syscall.SIGKILL)
 	require.Zero(t, s.installs(t, away), "the leader was killed midway")
 	// The third member sends it another one: the two are the majority, and writes go on once it is installed.
-	require.Eventually(t, func() bool { return s.installs(t, away) > 0 }, patience, 20*time.Millisecond)
+	require.Eventually(t, func() bool { return s.installs(t, away) > 0 }, waitTimeout, 20*time.Millisecond)
 	s.AwaitReady(t, away)
 	_, err := s.ClientAt(t, s.others(leader)...).Put(bounded(t), "after", "two")
 	require.NoError(t, err)

@@ -31,7 +31,7 @@ func TestMemberThatStoodStill(t *testing.T) {
 	require.Eventually(t, func() bool {
 		said := s.Output(t)
 		return strings.Contains(said, "the member has stopped reading messages") || strings.Contains(said, "keepalive ping failed")
-	}, patience, 100*time.Millisecond)
+	}, waitTimeout, 100*time.Millisecond)
 	l.await(t, 2000)
 	require.Zero(t, s.installs(t, still))
 	s.Kill(t, still, syscall.SIGCONT)

@@ -26,8 +26,8 @@ func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, append([]string{"holdfast"}, framework.SplitPrograms()...)...))
 }
 
-// patience limits every wait, allowing for a busy machine.
-const patience = 90 * time.Second
+// waitTimeout limits every wait, allowing for a busy machine.
+const waitTimeout = 90 * time.Second
 
 // system is a cluster whose members keep short logs.
 type system struct {
@@ -57,7 +57,7 @@ func split(t *testing.T, flags ...string) *system {
 
 func bounded(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -131,7 +131,7 @@ func (s *system) leader(t *testing.T) string {
 			}
 		}
 		assert.NotEmpty(c, leader)
-	}, patience, 50*time.Millisecond)
+	}, waitTimeout, 50*time.Millisecond)
 	return leader
 }
 
@@ -186,7 +186,7 @@ func (s *system) agree(t *testing.T, revision int64) {
 		}
 		assert.Len(c, hashes, 1, "%v", hashes)
 		assert.Len(c, leases, 1, "%v", leases)
-	}, patience, 100*time.Millisecond)
+	}, waitTimeout, 100*time.Millisecond)
 }
 
 // snapDir returns the directory of a node's database and received snapshots.
@@ -266,7 +266,7 @@ func (w *watcher) upTo(t *testing.T, revision int64) []string {
 		defer w.mu.Unlock()
 		assert.NoError(c, w.err)
 		assert.GreaterOrEqual(c, w.last, revision)
-	}, patience, 20*time.Millisecond)
+	}, waitTimeout, 20*time.Millisecond)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.seen)

@@ -199,5 +199,5 @@ func (l *load) summary(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("%6d %s", count, text))
 	}
 	slices.Sort(lines)
-	t.Logf("what clients were told instead of an answer:\n%s", strings.Join(lines, "\n"))
+	t.Logf("errors returned to clients:\n%s", strings.Join(lines, "\n"))
 }

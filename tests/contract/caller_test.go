@@ -49,7 +49,7 @@ func newCaller(t *testing.T, conn grpc.ClientConnInterface) *caller {
 // close ends the stream and waits until it has ended.
 func (c *caller) close() {
 	c.t.Helper()
-	c.late.Reset(patience)
+	c.late.Reset(waitTimeout)
 	require.NoError(c.t, c.stream.CloseSend())
 	for {
 		if _, err := c.stream.Recv(); err != nil {
@@ -63,7 +63,7 @@ func (c *caller) close() {
 // do sends calls as one batch and gives their answers in the order of the calls.
 func (c *caller) do(calls ...*consensusv1.Call) []*consensusv1.Answer {
 	c.t.Helper()
-	c.late.Reset(patience)
+	c.late.Reset(waitTimeout)
 	defer c.late.Stop()
 	if c.taker != nil {
 		return c.take(calls)
@@ -119,7 +119,7 @@ func (c *caller) abandon(call *consensusv1.Call) *consensusv1.Answer {
 		c.taker.Cancel(c.taker.Take(call, func(_ *consensusv1.Call, answer *consensusv1.Answer) { outcome <- answer }))
 		return <-outcome
 	}
-	c.late.Reset(patience)
+	c.late.Reset(waitTimeout)
 	defer c.late.Stop()
 	c.id++
 	call.Id = c.id

@@ -213,8 +213,8 @@ func leaseServerCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInter
 	k.collect(first, waiting)
 }
 
-// tell notifies the instance of a client's revoke, retrying while the instance is unavailable.
-func (k *keepAlives) tell(ask leasev1.Ask, lease int64, ticket uint64) leasev1.Outcome {
+// notify informs the instance of a client's revoke, retrying while the instance is unavailable.
+func (k *keepAlives) notify(ask leasev1.Ask, lease int64, ticket uint64) leasev1.Outcome {
 	k.t.Helper()
 	for { // bounded by the stream's deadline
 		first := k.sendAll(&leasev1.KeepAlive{Lease: lease, Ask: ask, Ticket: ticket})
@@ -234,7 +234,7 @@ func stopSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	leases := c.grant(2)
 	revoked, stays := leases[0], leases[1]
 	k.renew(revoked)
-	require.Equal(t, done, k.tell(stop, revoked, 1))
+	require.Equal(t, done, k.notify(stop, revoked, 1))
 	require.Equal(t, unavailable, k.ask(revoked)[0].GetOutcome())
 	k.renew(stays)
 
@@ -245,10 +245,10 @@ func stopSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	require.Equal(t, notFound, k.settle(revoked)[0].GetOutcome())
 	k.renew(stays)
 
-	require.Equal(t, notFound, k.tell(stop, missing, 2), "there is nothing to stop")
+	require.Equal(t, notFound, k.notify(stop, missing, 2), "there is nothing to stop")
 
-	require.Equal(t, done, k.tell(stop, stays, 3))
-	require.Equal(t, done, k.tell(resume, stays, 3))
+	require.Equal(t, done, k.notify(stop, stays, 3))
+	require.Equal(t, done, k.notify(resume, stays, 3))
 	k.renew(stays)
 }
 
@@ -263,12 +263,12 @@ func remainingSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 		require.NoError(t, err)
 		rest = response.GetRemaining()
 		return rest[0].GetOutcome() != unavailable
-	}, patience, tick)
+	}, waitTimeout, tick)
 	require.Len(t, rest, 2)
 	require.Equal(t, lease, rest[0].GetLease())
 	require.Equal(t, renewed, rest[0].GetOutcome())
 	require.LessOrEqual(t, rest[0].GetRemainingTtlS(), int64(ttlS))
-	require.Greater(t, rest[0].GetRemainingTtlS(), int64(ttlS-patience.Seconds()))
+	require.Greater(t, rest[0].GetRemainingTtlS(), int64(ttlS-waitTimeout.Seconds()))
 	require.EqualValues(t, missing, rest[1].GetLease())
 	require.Equal(t, notFound, rest[1].GetOutcome())
 	require.Zero(t, rest[1].GetRemainingTtlS())

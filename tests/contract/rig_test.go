@@ -27,27 +27,27 @@ import (
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
-// patience limits every wait in the suites. Reaching it fails the test.
+// waitTimeout limits every wait in the suites. Reaching it fails the test.
 const (
-	patience = 15 * time.Second
+	waitTimeout = 15 * time.Second
 	// tick is how often a wait looks.
 	tick = 5 * time.Millisecond
 )
 
 func bounded(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // withTimeout returns a context for a stream with many waits, and a timer that cancels it. The
-// caller resets the timer to patience before each wait and stops it afterwards.
+// caller resets the timer to waitTimeout before each wait and stops it afterwards.
 func withTimeout(t *testing.T) (context.Context, context.CancelFunc, *time.Timer) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
-	late := time.AfterFunc(patience, cancel)
+	late := time.AfterFunc(waitTimeout, cancel)
 	t.Cleanup(func() { late.Stop() })
 	return ctx, cancel, late
 }
@@ -125,7 +125,7 @@ func start(t *testing.T) *services {
 	t.Cleanup(func() { require.NoError(t, network.Close()) })
 	s.bindings = []binding{{"direct", s.direct}, {"taken", oneByOne{s.direct, s.node}}, {"network", network}}
 	require.NoError(t, s.node.Healthy(bounded(t)))
-	require.Eventually(t, func() bool { return s.hub.Following() && s.lease.Serving() }, patience, tick)
+	require.Eventually(t, func() bool { return s.hub.Following() && s.lease.Serving() }, waitTimeout, tick)
 	return s
 }
 

@@ -50,7 +50,7 @@ func next[T any, M interface {
 	proto.Message
 }](o *opened) (M, error) {
 	o.t.Helper()
-	o.late.Reset(patience)
+	o.late.Reset(waitTimeout)
 	defer o.late.Stop()
 	part, err := o.stream.Recv()
 	if errors.Is(err, io.EOF) {

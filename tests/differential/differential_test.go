@@ -25,7 +25,7 @@ var (
 	seedFlag     = flag.Uint64("seed", 0, "seed of the requests; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
 	durationFlag = flag.Duration("duration", 4*time.Second, "how long each comparison goes on")
 	systemFlag   = flag.String("system", "standalone", "what is compared with etcd: standalone, split, or etcd to check the comparison itself")
-	shrinkFlag   = flag.Int("shrink", 60, "most attempts to make a failing sequence shorter; each starts both systems anew")
+	shrinkFlag   = flag.Int("shrink", 60, "maximum attempts to shrink a failing sequence; each restarts both systems")
 	withoutFlag  = flag.String("without", "", "methods that are left out, for example LeaseKeepAlive,HashKV")
 	restartFlag  = flag.Duration("restart", 2*time.Second, "how often both systems end and begin again between requests; 0: never")
 	moreFlag     = flag.Int("differences", 1, "differences after which a run ends; those after the first may follow from it")

@@ -233,7 +233,7 @@ func TestEveryFieldOfAWatchIsCompared(t *testing.T) {
 		kv := &mvccpb.KeyValue{Key: []byte(key), Value: []byte("v"), CreateRevision: 2, ModRevision: revision, Version: 3, Lease: 4}
 		return &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: kv, PrevKv: proto.Clone(kv).(*mvccpb.KeyValue)}
 	}
-	told := []*pb.WatchResponse{
+	received := []*pb.WatchResponse{
 		{Header: header, WatchId: 1, Created: true},
 		{Header: header, WatchId: 1, Events: []*mvccpb.Event{event("a", 7), event("b", 8)}},
 		{Header: header, WatchId: 1, Canceled: true, CancelReason: "reason", CompactRevision: 6},
@@ -246,7 +246,7 @@ func TestEveryFieldOfAWatchIsCompared(t *testing.T) {
 		return l
 	}
 	ignored := fields(func(e Exception) bool { return e.blur != nil || e.watch != nil })
-	for i, r := range told {
+	for i, r := range received {
 		for _, p := range places(r.ProtoReflect(), "WatchResponse", itself) {
 			if _, ok := ignored[p.name]; ok {
 				continue
@@ -254,25 +254,25 @@ func TestEveryFieldOfAWatchIsCompared(t *testing.T) {
 			if _, ok := ignored[p.path]; ok && !r.GetCreated() {
 				continue
 			}
-			changed := slices.Clone(told)
+			changed := slices.Clone(received)
 			changed[i] = proto.Clone(r).(*pb.WatchResponse)
 			p.change(changed[i].ProtoReflect(), 1<<40)
-			require.NotEmpty(t, differences(listen(changed), listen(told)), "response %d with another %s", i, p.path)
+			require.NotEmpty(t, differences(listen(changed), listen(received)), "response %d with another %s", i, p.path)
 		}
 	}
-	require.Empty(t, differences(listen(told), listen(told)))
+	require.Empty(t, differences(listen(received), listen(received)))
 	// What is on the list is no more than it says.
 	apart := []*pb.WatchResponse{
-		told[0],
-		{Header: &pb.ResponseHeader{ClusterId: 9, MemberId: 9, RaftTerm: 9, Revision: 7}, WatchId: 1, Fragment: true, Events: told[1].Events[:1]},
+		received[0],
+		{Header: &pb.ResponseHeader{ClusterId: 9, MemberId: 9, RaftTerm: 9, Revision: 7}, WatchId: 1, Fragment: true, Events: received[1].Events[:1]},
 		{Header: header, WatchId: -1},
-		{Header: header, WatchId: 1, Events: told[1].Events[1:]},
-		told[2],
-		told[2],
+		{Header: header, WatchId: 1, Events: received[1].Events[1:]},
+		received[2],
+		received[2],
 	}
-	require.NotEmpty(t, differences(listen(apart), listen(told)), "an event at 8 after a notice at 10")
+	require.NotEmpty(t, differences(listen(apart), listen(received)), "an event at 8 after a notice at 10")
 	apart[2].Header = &pb.ResponseHeader{ClusterId: 1, MemberId: 1, RaftTerm: 1, Revision: 7}
-	require.Empty(t, differences(listen(apart), listen(told)))
+	require.Empty(t, differences(listen(apart), listen(received)))
 	apart[1].Header.Revision = 6
-	require.NotEmpty(t, differences(listen(apart), listen(told)), "an event above its header's revision")
+	require.NotEmpty(t, differences(listen(apart), listen(received)), "an event above its header's revision")
 }

@@ -228,7 +228,7 @@ func (r *WatchRound) settle(ctx context.Context) error {
 				break
 			}
 			if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
-				return fmt.Errorf("%s does not say that all watches have been told all up to %d: %w", name, r.gen.head, err)
+				return fmt.Errorf("%s did not report progress up to revision %d for all watches: %w", name, r.gen.head, err)
 			}
 		}
 	}

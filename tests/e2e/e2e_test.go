@@ -35,9 +35,9 @@ type system struct {
 type testCase struct {
 	name string
 	run  func(t *testing.T, s *system)
-	// patient cases wait for time to pass and run in parallel after the others. They must not
+	// parallel cases wait for time to pass and run concurrently after the others. They must not
 	// depend on what other cases write.
-	patient bool
+	parallel bool
 }
 
 // notifyInterval is the interval between progress notifications for idle watches that request them.
@@ -54,7 +54,7 @@ func TestSuite(t *testing.T) {
 			s := &system{Cluster: c, client: c.Client(t), oracle: runtime.Oracle}
 			for _, one := range cases {
 				t.Run(one.name, func(t *testing.T) {
-					if one.patient {
+					if one.parallel {
 						t.Parallel()
 					}
 					one.run(t, s)

@@ -31,10 +31,10 @@ const healthyWithin = 30 * time.Second
 // for long; and etcd lets a change wait in vain that comes too early after another, or after an election.
 func answered(t *testing.T, change func(context.Context) error) error {
 	t.Helper()
-	const patience = 2 * time.Second
+	const attemptTimeout = 2 * time.Second
 	var err error
 	require.Eventually(t, func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), attemptTimeout)
 		defer cancel()
 		err = change(ctx)
 		code := status.Code(err)
@@ -455,6 +455,6 @@ func forceNewCluster(t *testing.T, s *system) {
 	s.Join(t, "s4", added.Members)
 	require.Greater(t, put(t, alone, "k", "x"), last)
 	if !s.oracle {
-		require.Equal(t, exitRemoved, s.ExitCodeOf(t, "s2"), "it never saw that it was removed, and is told")
+		require.Equal(t, exitRemoved, s.ExitCodeOf(t, "s2"), "it missed its removal and is notified")
 	}
 }

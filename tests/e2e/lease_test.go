@@ -18,8 +18,8 @@ func leaseCases() []testCase {
 		{name: "lease time to live", run: leaseTimeToLive},
 		{name: "lease keepalive once", run: leaseKeepAliveOnce},
 		{name: "lease of a key moves", run: leaseMoves},
-		{name: "lease expires", run: leaseExpires, patient: true},
-		{name: "lease kept alive", run: leaseKept, patient: true},
+		{name: "lease expires", run: leaseExpires, parallel: true},
+		{name: "lease kept alive", run: leaseKept, parallel: true},
 	}
 }
 

@@ -19,7 +19,7 @@ func watchCases() []testCase {
 		{name: "watch with filters", run: watchFilters},
 		{name: "watch from the future", run: watchFromTheFuture},
 		{name: "watch from a compacted revision", run: watchCompacted},
-		{name: "watch is told of progress", run: watchProgress, patient: true},
+		{name: "watch receives progress", run: watchProgress, parallel: true},
 		{name: "watch asks for progress", run: watchAsksForProgress},
 		{name: "watch is cancelled by its client", run: watchCancelled},
 		{name: "watch keeps a revision whole", run: watchAtomic},

@@ -33,12 +33,12 @@ func TestAStoppedReaderMissesNothing(t *testing.T) {
 		return w
 	}
 	stopped, reading := open(), open()
-	var told []*pb.WatchResponse
+	var received []*pb.WatchResponse
 	for _, value := range []string{strings.Repeat("x", mebibyte), "small"} {
 		for i := range count {
 			revision := put(t, s, fmt.Sprint(prefix, i), value)
-			told = append(told, reading.next())
-			require.Equal(t, revision, told[len(told)-1].Events[0].Kv.ModRevision)
+			received = append(received, reading.next())
+			require.Equal(t, revision, received[len(received)-1].Events[0].Kv.ModRevision)
 		}
 	}
 	require.Eventually(t, func() bool {
@@ -50,11 +50,11 @@ func TestAStoppedReaderMissesNothing(t *testing.T) {
 		c.Wait(t, hub)
 		c.Start(t, hub)
 	}
-	for got := 0; got < len(told); {
+	for got := 0; got < len(received); {
 		r := stopped.next()
 		require.False(t, r.Canceled)
 		for _, e := range r.Events {
-			want := told[got].Events[0]
+			want := received[got].Events[0]
 			require.Equal(t, want.Kv.ModRevision, e.Kv.ModRevision)
 			require.Equal(t, want.PrevKv.GetModRevision(), e.PrevKv.GetModRevision())
 			require.Len(t, e.Kv.Value, len(want.Kv.Value))

@@ -183,8 +183,8 @@ func (c *Cluster) Redefine(name string, change func(*runner.Process)) { c.run.Re
 // terminated the process.
 func (c *Cluster) ExitCode(tb testing.TB, name string) int {
 	tb.Helper()
-	const patience = 30 * time.Second
-	ctx, cancel := context.WithTimeout(tb.Context(), patience)
+	const exitTimeout = 30 * time.Second
+	ctx, cancel := context.WithTimeout(tb.Context(), exitTimeout)
 	defer cancel()
 	if err := c.run.Wait(ctx, name); err != nil {
 		tb.Fatal(err)

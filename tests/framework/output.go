@@ -16,10 +16,10 @@ const printedBytesMax = 24 << 10
 
 // output stores the output of a cluster's processes in a file.
 type output struct {
-	mu    sync.Mutex
-	file  *os.File
-	ready map[string]int // number of ready lines per process
-	told  chan struct{}  // closed and replaced on each ready line
+	mu      sync.Mutex
+	file    *os.File
+	ready   map[string]int // number of ready lines per process
+	changed chan struct{}  // closed and replaced on each ready line
 }
 
 // readyLine is the text that a standalone member prints before its client URLs once it is ready.
@@ -31,8 +31,8 @@ func (o *output) Write(line []byte) (int, error) {
 	defer o.mu.Unlock()
 	if name, _, ok := strings.Cut(string(line), readyLine); ok {
 		o.ready[name]++
-		close(o.told)
-		o.told = make(chan struct{})
+		close(o.changed)
+		o.changed = make(chan struct{})
 	}
 	return o.file.Write(line)
 }
@@ -48,13 +48,13 @@ func (o *output) saidReady(name string) int {
 func (o *output) waitReady(ctx context.Context, name string, count int) error {
 	for {
 		o.mu.Lock()
-		said, told := o.ready[name], o.told
+		said, changed := o.ready[name], o.changed
 		o.mu.Unlock()
 		if said >= count {
 			return nil
 		}
 		select {
-		case <-told:
+		case <-changed:
 		case <-ctx.Done():
 			return fmt.Errorf("%s does not say that it is ready: %w", name, ctx.Err())
 		}
@@ -80,7 +80,7 @@ func newOutput(tb testing.TB, name string) *output {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	o := &output{file: file, ready: map[string]int{}, told: make(chan struct{})}
+	o := &output{file: file, ready: map[string]int{}, changed: make(chan struct{})}
 	tb.Cleanup(func() { o.finish(tb, name) })
 	return o
 }

@@ -235,7 +235,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 				}
 			}
 		}, "lease: lease 7 of 100ms was gone at 219ms"},
-		"early word of the end":     {func(s *sample) { s.kept.Went(Gone{189 * ms, "keepalive"}) }, "lease: lease 7 of 100ms was gone at 189ms"},
+		"expiry reported early":     {func(s *sample) { s.kept.Went(Gone{189 * ms, "keepalive"}) }, "lease: lease 7 of 100ms was gone at 189ms"},
 		"keepalive of a dead lease": {func(s *sample) { s.kept.Renew(Renewal{231 * ms, 232 * ms}) }, "lease: lease 7"},
 		"key of a lease that was revoked": {func(s *sample) {
 			s.kept.Revoke(110 * ms)

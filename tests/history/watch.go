@@ -53,7 +53,7 @@ func (w *Watch) Add(d Delivery) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deliveries = append(w.deliveries, d)
-	w.tell()
+	w.notify()
 }
 
 // Finish records that the watch ended with err. compacted is the compact revision that the server
@@ -62,10 +62,10 @@ func (w *Watch) Finish(err error, compacted int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ended, w.compacted = err, compacted
-	w.tell()
+	w.notify()
 }
 
-func (w *Watch) tell() {
+func (w *Watch) notify() {
 	if w.changed != nil {
 		close(w.changed)
 		w.changed = nil

@@ -186,7 +186,7 @@ func (e *experience) until(names ...string) {
 	require.Eventually(e.t, func() bool {
 		e.look()
 		return !slices.ContainsFunc(names, func(name string) bool { return !e.moved(name) })
-	}, patience, pause, "%v", names)
+	}, waitTimeout, pause, "%v", names)
 }
 
 // troubles leads the system through what the metrics are for.
@@ -221,7 +221,7 @@ func (e *experience) commits() {
 		require.Eventually(e.t, func() bool {
 			e.puts(1)
 			return scrape(e.t, url).sum(name) >= before+2
-		}, patience, pause, member)
+		}, waitTimeout, pause, member)
 	}
 }
 
@@ -236,7 +236,7 @@ func (e *experience) puts(n int) {
 				_, err = client.Get(e.t.Context(), "k0")
 			}
 			return err == nil
-		}, patience, pause)
+		}, waitTimeout, pause)
 	}
 }
 
@@ -273,7 +273,7 @@ func (e *experience) stall() {
 		e.puts(1)
 		e.look()
 		return e.moved("etcd_server_heartbeat_send_failures_total")
-	}, patience, pause)
+	}, waitTimeout, pause)
 }
 
 // loseQuorum kills all members but the leader and makes a write and a read at it, which fail.
@@ -292,7 +292,7 @@ func (e *experience) loseQuorum() {
 	for _, name := range others {
 		e.Kill(e.t, name, syscall.SIGKILL)
 	}
-	ctx, cancel := context.WithTimeout(e.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(e.t.Context(), waitTimeout)
 	defer cancel()
 	failed := make(chan error, 2)
 	go func() {

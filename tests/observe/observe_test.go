@@ -155,6 +155,6 @@ func (s system) leader(t *testing.T) string {
 			}
 		}
 		return false
-	}, patience, pause, "nobody leads")
+	}, waitTimeout, pause, "nobody leads")
 	return leader
 }

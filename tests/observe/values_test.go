@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	patience = 60 * time.Second
-	pause    = 50 * time.Millisecond
+	waitTimeout = 60 * time.Second
+	pause       = 50 * time.Millisecond
 )
 
 // sameValue are metrics of one member that must have etcd's value after the same requests.

@@ -20,7 +20,7 @@ func TestWatchMetricsMove(t *testing.T) {
 	proxies := []string{localURL(c.Ports["proxy1"].Metrics), localURL(c.Ports["proxy2"].Metrics)}
 	becomes := func(what string, holds func(hubs, proxies metrics) bool) {
 		t.Helper()
-		require.Eventually(t, func() bool { return holds(scrape(t, hubs...), scrape(t, proxies...)) }, patience, pause/5, what)
+		require.Eventually(t, func() bool { return holds(scrape(t, hubs...), scrape(t, proxies...)) }, waitTimeout, pause/5, what)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -59,7 +59,7 @@ func TestWatchMetricsMove(t *testing.T) {
 		put(0)
 		now := scrape(t, proxies...)
 		return now.sum("holdfast_watch_proxy_lag_revisions") > 0 && now.sum("holdfast_watch_proxy_lag_seconds") > 0
-	}, patience, pause)
+	}, waitTimeout, pause)
 	c.Kill(t, "hub1", syscall.SIGCONT)
 
 	// Without the bus each hub counts a gap.
@@ -84,12 +84,12 @@ func TestWatchMetricsMove(t *testing.T) {
 	require.Eventually(t, func() bool {
 		left := scrape(t, other)
 		return left.sum("holdfast_watch_hub_watchers") == 10 && scrape(t, proxies...).by("holdfast_watch_moved_total", "cause")["hub_lost"] > 0
-	}, patience, pause)
+	}, waitTimeout, pause)
 	cancel()
 	watches.Wait()
 	require.Eventually(t, func() bool {
 		return scrape(t, proxies...).sum("etcd_debugging_mvcc_watcher_total") == 0 && scrape(t, other).sum("holdfast_watch_hub_watchers") == 0
-	}, patience, pause)
+	}, waitTimeout, pause)
 }
 
 // watchesOn opens so many watches on each of so many streams, the streams on different proxies, and takes what they get until the context

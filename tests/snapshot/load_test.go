@@ -67,13 +67,13 @@ type load struct {
 
 	mu       sync.Mutex
 	revision int64 // acknowledged
-	told     chan struct{}
+	written  chan struct{}
 }
 
 func startLoad(t *testing.T, c *framework.Cluster) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{client: c.Client(t), told: make(chan struct{})}
+	l := &load{client: c.Client(t), written: make(chan struct{})}
 	var all sync.WaitGroup
 	failed := make(chan error, writers)
 	for writer := range writers {
@@ -115,8 +115,8 @@ func (l *load) write(ctx context.Context, writer, i int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.revision = max(l.revision, r.Header.Revision)
-	close(l.told)
-	l.told = make(chan struct{})
+	close(l.written)
+	l.written = make(chan struct{})
 	return nil
 }
 
@@ -124,10 +124,10 @@ func (l *load) write(ctx context.Context, writer, i int) error {
 func (l *load) next(t *testing.T) int64 {
 	t.Helper()
 	l.mu.Lock()
-	told := l.told
+	written := l.written
 	l.mu.Unlock()
 	select {
-	case <-told:
+	case <-written:
 	case <-bounded(t).Done():
 		t.Fatal("no write is acknowledged")
 	}

@@ -130,9 +130,9 @@ func (w *watch) revision(world *world, revision int64, events []*mvccpb.Event) e
 	return nil
 }
 
-// told checks and records a progress notification. If common is set, it applies to all watches on
+// notified checks and records a progress notification. If common is set, it applies to all watches on
 // the stream.
-func (w *watch) told(world *world, revision int64, common bool) error {
+func (w *watch) notified(world *world, revision int64, common bool) error {
 	if common && w.next > revision+1 {
 		return fmt.Errorf("a notice for all at %d, but it stands at %d", revision, w.next)
 	}

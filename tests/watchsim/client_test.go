@@ -264,7 +264,7 @@ func (s *session) took(r *pb.WatchResponse) (*watch, error) {
 	case r.GetWatchId() == -1:
 		for _, w := range s.byID {
 			if !w.cancelling {
-				if err := w.told(world, r.GetHeader().GetRevision(), true); err != nil {
+				if err := w.notified(world, r.GetHeader().GetRevision(), true); err != nil {
 					return w, err
 				}
 			}
@@ -291,7 +291,7 @@ func (s *session) took(r *pb.WatchResponse) (*watch, error) {
 		return w, nil
 	case len(r.GetEvents()) == 0:
 		s.client.sim.saw("notices")
-		return w, w.told(world, r.GetHeader().GetRevision(), false)
+		return w, w.notified(world, r.GetHeader().GetRevision(), false)
 	}
 	s.client.sim.saw("events")
 	return w, w.took(world, r, proto.Size(r))

@@ -146,7 +146,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		if err := stream.Send(topology); err != nil {
 			return err
 		}
-		tell := time.After(time.Second)
+		resend := time.After(time.Second)
 		for waiting := true; waiting; {
 			select {
 			case <-changed:
@@ -156,7 +156,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 				case <-ctx.Done():
 				}
 				waiting = false
-			case <-tell:
+			case <-resend:
 				waiting = false
 			case <-ctx.Done():
 				return ctx.Err()

@@ -119,7 +119,7 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 		do      func(*crowd)
 		want    []int
 	}{
-		"processors to spare": {100, func(c *crowd) { c.spare.Store(true); c.puts(1) }, []int{1}},
+		"spare CPUs":          {100, func(c *crowd) { c.spare.Store(true); c.puts(1) }, []int{1}},
 		"no leader":           {100, func(c *crowd) { c.following.Store(true); c.puts(1) }, []int{1}},
 		"few writers":         {propose.LingerWritersMin - 1, func(c *crowd) { c.puts(1) }, []int{1}},
 		"an urgent write":     {100, func(c *crowd) { c.puts(3); c.submit(propose.Write{Command: revoke}) }, []int{4}},
@@ -151,6 +151,6 @@ func TestAnEntryIsExpectedForAMomentAfterWritersWaitedForEachOther(t *testing.T)
 		require.False(t, c.packer.Expects())
 		c.spare.Store(true)
 		c.puts(propose.LingerWritersMin)
-		require.False(t, c.packer.Expects(), "processors are not saturated")
+		require.False(t, c.packer.Expects(), "the CPUs are not saturated")
 	})
 }

@@ -58,7 +58,7 @@ func TestVoteIsDurableBeforeItLeaves(t *testing.T) {
 func TestTermWrittenWithoutSyncIsDurableBeforeALaterAnswer(t *testing.T) {
 	a, w := newAppender(t)
 	require.NoError(t, a.round(appendMsg(3, 2, 0, nil)))
-	require.Zero(t, w.log.syncs, "nobody is told of it yet")
+	require.Zero(t, w.log.syncs, "no response depends on it yet")
 	require.NoError(t, a.round(appendWork{msg: &raftpb.Message{Responses: []*raftpb.Message{response(raftpb.MsgAppResp, 2, 3, 0)}}}))
 	require.Len(t, w.sent, 1)
 	require.Equal(t, uint64(3), w.then[0].hard.GetTerm())
@@ -96,14 +96,14 @@ func TestAcknowledgementIsRepeatedWhenAskedAgain(t *testing.T) {
 		require.Equal(t, 0, sent(ack(2, 3, 7)))
 		require.Equal(t, 1, sent(ack(2, 3, 7)))
 	}
-	require.Equal(t, 1, sent(ack(3, 3, 7)), "another member has not been told")
+	require.Equal(t, 1, sent(ack(3, 3, 7)), "another member has not received it")
 	require.Equal(t, 1, sent(ack(2, 3, 8)))
 	require.Equal(t, 0, sent(ack(2, 3, 8)))
 	require.Equal(t, 1, sent(ack(2, 3, 9)), "news go at once")
 	require.Equal(t, 1, sent(ack(2, 4, 9)), "another term has heard nothing")
 	require.Equal(t, 1, sent(refusal()))
 	require.Equal(t, 1, sent(refusal()), "refusals always go")
-	require.Equal(t, 1, sent(ack(2, 4, 9)), "after a refusal nothing counts as told")
+	require.Equal(t, 1, sent(ack(2, 4, 9)), "a rejection resets what counts as sent")
 }
 
 func TestReplacedEntriesAreWrittenAfterThoseTheyReplace(t *testing.T) {

@@ -122,7 +122,7 @@ func (w *network) node(id uint64) *Node {
 	return nil
 }
 
-func (l *link) SendSnapshot(ctx context.Context, m *raftpb.Message, img DBSnapshot, urgent func() bool) error {
+func (l *link) SendSnapshot(ctx context.Context, m *raftpb.Message, snap DBSnapshot, urgent func() bool) error {
 	w := l.net
 	w.mu.Lock()
 	lost, to, dbSnapshot, held := w.cut[[2]uint64{l.from, m.GetTo()}], w.nodes[m.GetTo()], w.dbSnapshot, w.held
@@ -148,7 +148,7 @@ func (l *link) SendSnapshot(ctx context.Context, m *raftpb.Message, img DBSnapsh
 	if err != nil {
 		return err
 	}
-	if _, err := img.WriteTo(f); err != nil {
+	if _, err := snap.WriteTo(f); err != nil {
 		return err
 	}
 	if err := f.Close(); err != nil {

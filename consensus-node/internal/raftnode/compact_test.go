@@ -20,21 +20,21 @@ func TestCutTarget(t *testing.T) {
 		sending                        map[uint64]uint64
 		want                           uint64
 	}{
-		"too few":                       {count: 50, catchUp: 60, bytes: 1 << 20, durable: 100, want: 0},
-		"keeps what may be caught up":   {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, want: 80},
-		"not above the durable index":   {count: 50, catchUp: 20, bytes: 1 << 20, durable: 33, want: 33},
-		"an image is under way":         {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, sending: map[uint64]uint64{2: 70}, want: 70},
-		"an image is about to be":       {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, sending: map[uint64]uint64{2: 0}, want: 0},
-		"the next image waits":          {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, sending: map[uint64]uint64{2: nothingHeld}, want: 80},
-		"too many bytes":                {count: 500, catchUp: 500, bytes: 60_000, durable: 100, want: 70},
-		"too many bytes for the images": {count: 500, catchUp: 500, bytes: 60_000, durable: 100, sending: map[uint64]uint64{2: 3}, want: 70},
-		"more than is kept":             {count: 500, catchUp: 500, kept: 30_000, bytes: 120_000, durable: 100, want: 85},
-		"more, but images are on":       {count: 500, catchUp: 500, kept: 30_000, bytes: 120_000, durable: 100, sending: map[uint64]uint64{2: 3}, want: 0},
-		"too many bytes, not durable":   {count: 500, catchUp: 500, bytes: 60_000, durable: 10, want: 10},
-		"every member has them":         {count: 500, catchUp: 500, bytes: 1 << 20, durable: 100, everywhere: 90, want: 90},
-		"all have them, not durable":    {count: 500, catchUp: 500, bytes: 1 << 20, durable: 80, everywhere: 90, want: 80},
-		"all have too few for a cut":    {count: 500, catchUp: 500, bytes: 1 << 20, durable: 100, everywhere: 60, want: 0},
-		"too few of them are durable":   {count: 500, catchUp: 500, bytes: 1 << 20, durable: 60, everywhere: 90, want: 0},
+		"too few":                      {count: 50, catchUp: 60, bytes: 1 << 20, durable: 100, want: 0},
+		"keeps what may be caught up":  {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, want: 80},
+		"not above the durable index":  {count: 50, catchUp: 20, bytes: 1 << 20, durable: 33, want: 33},
+		"a snapshot is in transit":     {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, sending: map[uint64]uint64{2: 70}, want: 70},
+		"a snapshot is starting":       {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, sending: map[uint64]uint64{2: 0}, want: 0},
+		"the next snapshot waits":      {count: 50, catchUp: 20, bytes: 1 << 20, durable: 100, sending: map[uint64]uint64{2: nothingHeld}, want: 80},
+		"too many bytes":               {count: 500, catchUp: 500, bytes: 60_000, durable: 100, want: 70},
+		"too many bytes for snapshots": {count: 500, catchUp: 500, bytes: 60_000, durable: 100, sending: map[uint64]uint64{2: 3}, want: 70},
+		"more than is kept":            {count: 500, catchUp: 500, kept: 30_000, bytes: 120_000, durable: 100, want: 85},
+		"more, but snapshots are sent": {count: 500, catchUp: 500, kept: 30_000, bytes: 120_000, durable: 100, sending: map[uint64]uint64{2: 3}, want: 0},
+		"too many bytes, not durable":  {count: 500, catchUp: 500, bytes: 60_000, durable: 10, want: 10},
+		"every member has them":        {count: 500, catchUp: 500, bytes: 1 << 20, durable: 100, everywhere: 90, want: 90},
+		"all have them, not durable":   {count: 500, catchUp: 500, bytes: 1 << 20, durable: 80, everywhere: 90, want: 80},
+		"all have too few for a cut":   {count: 500, catchUp: 500, bytes: 1 << 20, durable: 100, everywhere: 60, want: 0},
+		"too few of them are durable":  {count: 500, catchUp: 500, bytes: 1 << 20, durable: 60, everywhere: 90, want: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			state := &testState{}

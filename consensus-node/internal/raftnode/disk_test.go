@@ -251,7 +251,7 @@ func (s *testState) InstallSnapshot(_ context.Context, meta *raftpb.SnapshotMeta
 		return err
 	}
 	if t.Index != meta.GetIndex() || t.Term != meta.GetTerm() {
-		return fmt.Errorf("image of %d, message of %d", t.Index, meta.GetIndex())
+		return fmt.Errorf("snapshot at index %d, message at index %d", t.Index, meta.GetIndex())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

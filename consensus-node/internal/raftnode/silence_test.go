@@ -166,7 +166,7 @@ func successorsRun(t *testing.T, seed uint64, size int) {
 	for term, at := range successors {
 		for _, r := range rounds {
 			if r.term < term && r.began > at {
-				t.Errorf("term %d was told %v, and term %d confirmed what began at %v", term, at, r.term, r.began)
+				t.Errorf("term %d inherited %v, but term %d confirmed a round that began at %v", term, at, r.term, r.began)
 			}
 		}
 		early++

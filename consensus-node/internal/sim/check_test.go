@@ -178,7 +178,7 @@ func (c *checker) stored(m *machine, b *store.Batch) uint64 {
 func (c *checker) installs(m *machine, meta *raftpb.SnapshotMetadata) {
 	index := meta.GetIndex()
 	if index > c.last() || c.log[index-1].GetTerm() != meta.GetTerm() {
-		c.w.fail("%v installs an image of entry %d, term %d, which was not applied", m, index, meta.GetTerm())
+		c.w.fail("%v installs a snapshot of entry %d, term %d, which was not applied", m, index, meta.GetTerm())
 	}
 }
 
@@ -283,7 +283,7 @@ func (c *checker) changed(mc *journalv1.MemberContext, o propose.Outcome) {
 }
 
 // acknowledged checks the apply outcome of a write and returns its index.
-func (c *checker) acknowledged(op *operation, told apply.Outcome) uint64 {
+func (c *checker) acknowledged(op *operation, got apply.Outcome) uint64 {
 	id := op.command.GetId()
 	index := c.at[id]
 	want := c.outcomes[id]
@@ -292,9 +292,9 @@ func (c *checker) acknowledged(op *operation, told apply.Outcome) uint64 {
 		c.w.fail("call %d is acknowledged, and was not committed", op.number)
 	case index <= op.least:
 		c.w.fail("call %d is entry %d, but began after %d was acknowledged", op.number, index, op.least)
-	case told.Revision != want.Revision, fmt.Sprint(told.Err) != fmt.Sprint(want.Err),
-		told.Response != nil && !proto.Equal(told.Response, want.Response):
-		c.w.fail("call %d is answered with %+v instead of %+v", op.number, told, want)
+	case got.Revision != want.Revision, fmt.Sprint(got.Err) != fmt.Sprint(want.Err),
+		got.Response != nil && !proto.Equal(got.Response, want.Response):
+		c.w.fail("call %d is answered with %+v instead of %+v", op.number, got, want)
 	}
 	c.known = max(c.known, index)
 	return index

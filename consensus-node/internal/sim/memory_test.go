@@ -39,7 +39,7 @@ type database interface {
 	crash(landed int)
 	// payload reads a snapshot for sending. receive stores it durably beside the database and
 	// returns its path. discard removes it.
-	payload(img raftnode.DBSnapshot) (any, error)
+	payload(snap raftnode.DBSnapshot) (any, error)
 	receive(index uint64, payload any) (string, error)
 	discard(path string)
 }
@@ -167,7 +167,7 @@ func (m *memory) Install(path string) error {
 	p := m.dbSnapshots[path]
 	switch {
 	case p == nil:
-		return fmt.Errorf("no image %s", path)
+		return fmt.Errorf("no snapshot %s", path)
 	case p.index <= m.now.index:
 		return fmt.Errorf("%w: index %d, applied %d", store.ErrStale, p.index, m.now.index)
 	}
@@ -224,7 +224,7 @@ func (m *memory) crash(landed int) {
 	m.now, m.waiting = m.committed.clone(), nil
 }
 
-func (m *memory) payload(img raftnode.DBSnapshot) (any, error) { return img.(pictureSnapshot).p, nil }
+func (m *memory) payload(snap raftnode.DBSnapshot) (any, error) { return snap.(pictureSnapshot).p, nil }
 
 func (m *memory) receive(index uint64, payload any) (string, error) {
 	path := raftnode.IncomingSnapshot("", index)

@@ -72,10 +72,10 @@ func (d *onDisk) Apply(b store.Batch) error {
 
 // DBSnapshot implements node.Store. It commits first, as the real one does.
 func (d *onDisk) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
-	img, err := d.Store.DBSnapshot(ctx)
+	snap, err := d.Store.DBSnapshot(ctx)
 	d.waiting = 0
 	d.m.refresh()
-	return img, err
+	return snap, err
 }
 
 // Install implements node.Store.
@@ -127,9 +127,9 @@ func (d *onDisk) crash(landed int) {
 	d.real, d.waiting = nil, 0
 }
 
-func (d *onDisk) payload(img raftnode.DBSnapshot) (any, error) {
+func (d *onDisk) payload(snap raftnode.DBSnapshot) (any, error) {
 	var b bytes.Buffer
-	_, err := img.WriteTo(&b)
+	_, err := snap.WriteTo(&b)
 	return b.Bytes(), err
 }
 

@@ -182,13 +182,13 @@ func (m *machine) stepSnapshots() (bool, error) {
 	}
 	s := &sending{m.outgoing[0], m, m.run}
 	m.outgoing = m.outgoing[1:]
-	msg, img, err := s.Open()
+	msg, snap, err := s.Open()
 	if err != nil {
 		return true, errors.Join(err, s.Done(err))
 	}
 	m.work = true
-	payload, err := m.db.payload(img)
-	if err := errors.Join(err, img.Close()); err != nil {
+	payload, err := m.db.payload(snap)
+	if err := errors.Join(err, snap.Close()); err != nil {
 		return true, err
 	}
 	m.w.note(m, evSnapshot, s.To(), msg.GetSnapshot().GetMetadata().GetIndex(), 0)

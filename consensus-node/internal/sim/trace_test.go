@@ -49,7 +49,7 @@ const (
 )
 
 var kindNames = [...]string{
-	"", "tick", "deliver", "send", "lose", "append", "mark", "answer", "apply", "batch", "commit", "install", "ask", "propose", "image", "receive",
+	"", "tick", "deliver", "send", "lose", "append", "mark", "answer", "apply", "batch", "commit", "install", "ask", "propose", "snapshot", "receive",
 	"compact", "start", "refuse", "crash", "point", "fault", "invoke", "return", "read", "lead", "member", "prepare", "flip", "heal",
 }
 

@@ -154,7 +154,7 @@ func TestSnapshotAfterClose(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	require.ErrorIs(t, s.Close(ctx), context.DeadlineExceeded, "the image is still open")
+	require.ErrorIs(t, s.Close(ctx), context.DeadlineExceeded, "the snapshot is still open")
 	dbSnapshot.Close()
 	dbSnapshot.Close()
 	require.NoError(t, s.Close(t.Context()))

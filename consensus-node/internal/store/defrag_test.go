@@ -66,11 +66,11 @@ func TestDefragment(t *testing.T) {
 	require.Greater(t, size, 2*inUse)
 
 	commits := int(before.Generation() - opened)
-	require.Eventually(t, func() bool { return len(reported()) == commits }, 10*time.Second, time.Millisecond, "each commit is told, the last one perhaps after Flush")
+	require.Eventually(t, func() bool { return len(reported()) == commits }, 10*time.Second, time.Millisecond, "every commit is reported, the last possibly after Flush")
 	require.NoError(t, s.Defragment(t.Context()))
 	require.LessOrEqual(t, s.Size(), inUse+inUse/4)
 	require.LessOrEqual(t, s.SizeInUse(), s.Size())
-	require.Equal(t, []uint64{entries}, reported()[commits:], "those who publish Readers are told to take a new one")
+	require.Equal(t, []uint64{entries}, reported()[commits:], "publishers of Readers are notified to take a new one")
 	require.NoFileExists(t, s.path+copySuffix)
 	after := reader(t, s)
 	require.Greater(t, after.Generation(), before.Generation())

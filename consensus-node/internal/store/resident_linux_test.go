@@ -19,7 +19,7 @@ func readsAround(t *testing.T, path string) bool {
 	_, after, found := strings.Cut(string(maps), path+"\n")
 	require.True(t, found)
 	_, flags, found := strings.Cut(after, "VmFlags:")
-	require.True(t, found, "the kernel does not tell")
+	require.True(t, found, "the kernel reports no VmFlags")
 	flags, _, _ = strings.Cut(flags, "\n")
 	return !strings.Contains(flags+" ", " rr ")
 }

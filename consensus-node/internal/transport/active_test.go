@@ -46,7 +46,7 @@ func TestRemovedMemberIsEvicted(t *testing.T) {
 	select {
 	case <-notified:
 	case <-time.After(settleMax):
-		require.Fail(t, "not told")
+		require.Fail(t, "no removal notification")
 	}
 	in.Evict(1) // nobody is left
 }

@@ -112,7 +112,7 @@ func (s *state) InstallSnapshot(_ context.Context, meta *raftpb.SnapshotMetadata
 		return err
 	}
 	if s.now.Index != meta.GetIndex() {
-		return fmt.Errorf("image of %d, message of %d", s.now.Index, meta.GetIndex())
+		return fmt.Errorf("snapshot at index %d, message at index %d", s.now.Index, meta.GetIndex())
 	}
 	s.durable = s.now.Index
 	s.installs++

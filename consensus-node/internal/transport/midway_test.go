@@ -95,8 +95,8 @@ func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 			targets, err := parseTargets([]string{w.url})
 			require.NoError(t, err)
 			peer.move(targets)
-			img := &bytesSnapshot{data: data, size: int64(len(data))}
-			require.Error(t, out.SendSnapshot(t.Context(), snapMessage(), img, calm))
+			snap := &bytesSnapshot{data: data, size: int64(len(data))}
+			require.Error(t, out.SendSnapshot(t.Context(), snapMessage(), snap, calm))
 			eventually(t, "nothing is left", func() bool {
 				names, err := os.ReadDir(dir)
 				require.NoError(t, err)
@@ -105,7 +105,7 @@ func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 			require.Empty(t, n.dbSnapshots)
 
 			require.NoError(t, out.AddPeer(2, []string{url}))
-			eventually(t, "the next attempt", func() bool { return out.SendSnapshot(t.Context(), snapMessage(), img, calm) == nil })
+			eventually(t, "the next attempt", func() bool { return out.SendSnapshot(t.Context(), snapMessage(), snap, calm) == nil })
 			require.Equal(t, data, n.dbSnapshots[0])
 		})
 	}
@@ -206,11 +206,11 @@ func TestALaterLeadersSnapshotComesFirst(t *testing.T) {
 	require.NoError(t, next.AddPeer(2, []string{url}))
 	m := snapMessage()
 	m.From = new(uint64(3))
-	img := &bytesSnapshot{data: data[:1], size: 1}
-	require.ErrorContains(t, next.SendSnapshot(t.Context(), m, img, calm), "another snapshot is being received")
+	snap := &bytesSnapshot{data: data[:1], size: 1}
+	require.ErrorContains(t, next.SendSnapshot(t.Context(), m, snap, calm), "another snapshot is being received")
 	m.Term = new(m.GetTerm() + 1)
 	began := time.Now()
-	require.NoError(t, next.SendSnapshot(t.Context(), m, img, calm))
+	require.NoError(t, next.SendSnapshot(t.Context(), m, snap, calm))
 	require.Less(t, time.Since(began), 5*time.Second)
 	old.Close()
 	require.Error(t, <-ended)

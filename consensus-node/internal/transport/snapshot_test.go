@@ -83,7 +83,7 @@ func TestRefusedSnapshotIsRemovedAndAnyOtherIsKept(t *testing.T) {
 
 func TestSnapshotThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
 	for name, tc := range map[string]struct {
-		img  *bytesSnapshot
+		snap *bytesSnapshot
 		says string
 	}{
 		"too long":     {&bytesSnapshot{data: noise(2 * chunkBytes), size: 100}, "longer than the 100 bytes announced"},
@@ -97,7 +97,7 @@ func TestSnapshotThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
 			out := New(Config{ID: 1, ClusterID: cluster})
 			defer out.Close()
 			require.NoError(t, out.AddPeer(2, []string{url}))
-			require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), tc.img, calm), tc.says)
+			require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), tc.snap, calm), tc.says)
 			stop() // waits for the handler
 			names, err := os.ReadDir(dir)
 			require.NoError(t, err)

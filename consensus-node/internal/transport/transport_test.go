@@ -426,7 +426,7 @@ func TestRemovedMemberLearnsIt(t *testing.T) {
 	select {
 	case <-notified:
 	case <-time.After(5 * time.Second):
-		require.Fail(t, "not told")
+		require.Fail(t, "no removal notification")
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// TestSystemdIsToldOfReadiness: etcd's own unit is of Type=notify, and systemd ends what does not say READY=1 in time.
-func TestSystemdIsToldOfReadiness(t *testing.T) {
+// etcd's unit has Type=notify, and systemd stops a service that does not send READY=1 in time.
+func TestSystemdIsNotifiedOfReadiness(t *testing.T) {
 	for name, socket := range map[string]string{"path": filepath.Join(t.TempDir(), "notify"), "abstract": "@" + t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
 			systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})

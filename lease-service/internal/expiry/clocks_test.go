@@ -184,7 +184,7 @@ func TestSweepForgetsWhatALoadDidNotName(t *testing.T) {
 	clocks.Sweep()
 	require.Equal(t, 3, clocks.Len())
 	lease, _ := clocks.Get(4)
-	require.Equal(t, expiry.Foreign, lease.State, "granted anew")
+	require.Equal(t, expiry.Foreign, lease.State, "granted again")
 	lease, _ = clocks.Get(3)
 	require.Equal(t, expiry.Live, lease.State)
 	require.EqualValues(t, 6, lease.TTLS)

@@ -70,7 +70,7 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.NoError(t, nodes.heard("a:1", topology(3, 3, "a", "b", "c")))
 	require.Equal(t, "c:1", preferred(t, nodes))
 	require.NoError(t, nodes.heard("a:1", topology(2, 1, "a", "b", "c")))
-	require.Equal(t, "c:1", preferred(t, nodes), "an older term tells nothing")
+	require.Equal(t, "c:1", preferred(t, nodes), "an older term is ignored")
 
 	node, err := nodes.Node()
 	require.NoError(t, err)

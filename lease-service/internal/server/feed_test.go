@@ -46,7 +46,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 				Epoch: 3, Instances: []*feedv1.Instance{a}, Departed: []*feedv1.Departed{{Name: "b", Incarnation: 2, Released: true}},
 			}}},
 		},
-		"granted anew": {
+		"granted again": {
 			{Sequence: 2, Change: &feedv1.LeaseChange_Revoked{Revoked: &feedv1.LeaseRevoked{Ids: []int64{id}}}},
 			{Sequence: 3, Change: &feedv1.LeaseChange_Granted{Granted: &feedv1.LeaseGranted{Id: id, TtlS: ttl}}},
 		},

@@ -77,7 +77,7 @@ func TestVeryManyWatchesComeBackInPieces(t *testing.T) {
 			take()
 		}
 		if sentRevision < watches {
-			require.False(t, c.Idle(), "%d of %d were told, %d are suspended", sentRevision, watches, c.Suspended())
+			require.False(t, c.Idle(), "%d of %d received the revision, %d are suspended", sentRevision, watches, c.Suspended())
 		}
 		for response, ok := c.Next(); ok; response, ok = c.Next() {
 			if response.Events > 0 || response.Head.Canceled {

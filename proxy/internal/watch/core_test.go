@@ -20,7 +20,7 @@ import (
 
 // transcript drives one Core. Each command prints the resulting effects and responses. After "hold"
 // the client does not read until "read"; "read n=1" reads one response. Progress requests are
-// answered immediately or, after "new patient", by "answer".
+// answered immediately or, after "new manual", by "answer".
 type transcript struct {
 	core  *Core
 	feeds map[string]*Position
@@ -105,7 +105,7 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		tr.core = NewCore(limits, func() uint64 { last++; return last })
 		tr.feeds, tr.watches = map[string]*Position{}, map[uint64]*Watch{}
-		tr.hold, tr.manualProgress = false, d.HasArg("patient")
+		tr.hold, tr.manualProgress = false, d.HasArg("manual")
 		return ""
 	case "create":
 		req := &pb.WatchCreateRequest{

@@ -77,7 +77,7 @@ func TestBoundAndRelief(t *testing.T) {
 			require.False(t, q.Lagging())
 		}
 	}
-	require.Equal(t, 1, relieved, "told once")
+	require.Equal(t, 1, relieved, "notified once")
 	q.Leave()
 	r, _ := q.Take()
 	require.True(t, r.GetLeaving())

@@ -22,20 +22,20 @@ func TestHistoryReadsShareOnePause(t *testing.T) {
 	const readers, reading = 10, time.Millisecond
 	const read = readers * reading
 	for name, test := range map[string]struct {
-		come, covered      int64 // revisions, with each reading
-		events, processors int
-		want               time.Duration
+		come, covered int64 // revisions, with each reading
+		events, cpus  int
+		want          time.Duration
 	}{
 		"while many entries come":                {10, 1000, 1000, 1, read + (readers-1)*pauseMax},
-		"with more processors":                   {10, 1000, 1000, 5, read + (readers-1)*pauseMax/5},
+		"with more CPUs":                         {10, 1000, 1000, 5, read + (readers-1)*pauseMax/5},
 		"where it took long to find little":      {10, 1000, 1, 1, read + (readers-1)*(pauseFactorMin*reading+pausePerEvent+100*pausePerByte)},
-		"while as many come as one reader tells": {1000, 1000, 1000, 1, read},
+		"while writes keep pace with one reader": {1000, 1000, 1000, 1, read},
 		"while few come":                         {1, 1000, 1000, 1, read + busyWindow/pauseMax*pauseMax},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				head := int64(1)
-				p := newThrottle(func() int64 { return head }, test.processors)
+				p := newThrottle(func() int64 { return head }, test.cpus)
 				p.seen = head
 				began := time.Now()
 				var all sync.WaitGroup

@@ -78,7 +78,7 @@ func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
 			}
 			require.NoError(t, l.ended(1, removal, refused(rpctypes.ErrGRPCRequestTooManyRequests)), "it never happens")
 			heartbeat(1)
-			require.Nil(t, l.due(1, view), "decided anew")
+			require.Nil(t, l.due(1, view), "the removal is reconsidered")
 
 			now *= 2
 			removal = l.due(1, view)
