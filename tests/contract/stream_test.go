@@ -201,7 +201,7 @@ func streamErrorsSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface)
 		},
 		{
 			call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}),
-			codes.Unimplemented, "METHOD_PUT is no call with a streamed answer",
+			codes.Unimplemented, "METHOD_PUT is not a streaming method",
 		},
 		{&consensusv1.Call{Method: consensusv1.Method_METHOD_SNAPSHOT, MinRevision: 1 << 40, TimeoutMs: 1}, codes.Unavailable, "etcdserver: request timed out"},
 	} {

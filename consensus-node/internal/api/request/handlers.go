@@ -98,7 +98,7 @@ func (d *Dispatcher) parse(call *consensusv1.Call) (work, error) {
 	if parse := d.handler(call.GetMethod()).parse; parse != nil {
 		return parse(call)
 	}
-	return work{}, status.Errorf(codes.Unimplemented, "%s is not implemented yet", call.GetMethod())
+	return work{}, status.Errorf(codes.Unimplemented, "%s is not supported by this consensus-node", call.GetMethod())
 }
 
 // parseCheck parses another call without running it. It reports only errors in the request itself,

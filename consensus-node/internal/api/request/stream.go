@@ -39,7 +39,7 @@ func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, se
 		if stream := d.handler(call.GetMethod()).stream; stream != nil {
 			err = stream(ctx, call, d.whilePermitted(call, send))
 		} else {
-			err = status.Errorf(codes.Unimplemented, "%s is no call with a streamed answer", call.GetMethod())
+			err = status.Errorf(codes.Unimplemented, "%s is not a streaming method", call.GetMethod())
 		}
 	}
 	return d.backend.MapError(ctx, call.GetMethod().String(), err)
