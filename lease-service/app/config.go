@@ -81,16 +81,14 @@ func (c *Config) processFlags() process.Flags {
 
 // Finish fills in derived settings and validates the configuration. Errors are of kind
 // failure.Config.
-func (c *Config) Finish() error {
+func (c *Config) Finish() (err error) {
 	if len(c.ConsensusEndpoints) == 0 && c.endpoints != nil {
 		c.ConsensusEndpoints = c.endpoints.Strings()
 	}
 	if c.Name == "" {
-		host, err := config.HostName("--name")
-		if err != nil {
+		if c.Name, err = config.HostName("--name"); err != nil {
 			return err
 		}
-		c.Name = host
 	}
 	if drift := assignment.Drift(min(c.DriftPercent, 100)); drift < assignment.DriftLeast || drift > assignment.DriftMost {
 		return failure.New(failure.Config, fmt.Sprintf("--lease-clock-drift-percent is %d: must be %d to %d", c.DriftPercent,

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
@@ -35,7 +36,7 @@ func (w *Workload) KV(ctx context.Context, c Client, pause time.Duration) {
 	for ctx.Err() == nil {
 		op := w.Do(ctx, c, k.request())
 		k.learn(&op)
-		if !sleep(ctx, pause/2+time.Duration(k.rng.Int64N(int64(pause)))) {
+		if clock.Pause(ctx, pause/2+time.Duration(k.rng.Int64N(int64(pause)))) != nil {
 			return
 		}
 	}

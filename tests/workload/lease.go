@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
@@ -24,7 +25,7 @@ func (w *Workload) HoldLeases(ctx context.Context, c Client) {
 		ttl := 3*time.Second + time.Duration(rng.Int64N(int64(LeaseTTLMax/time.Second)-2))*time.Second
 		l, ok := w.grant(ctx, c, rng, ttl)
 		if !ok {
-			sleep(ctx, pauseAfterFailure)
+			_ = clock.Pause(ctx, pauseAfterFailure)
 			continue
 		}
 		w.hang(ctx, c, l)
@@ -74,7 +75,7 @@ func (w *Workload) renew(ctx context.Context, c Client, l *history.Lease, every,
 		if w.stream(ctx, c, l, every, until) {
 			return
 		}
-		sleep(ctx, pauseAfterFailure)
+		_ = clock.Pause(ctx, pauseAfterFailure)
 	}
 }
 
@@ -104,7 +105,7 @@ func (w *Workload) stream(ctx context.Context, c Client, l *history.Lease, every
 			return true
 		}
 		l.Renew(r)
-		if !sleep(ctx, every) || w.Now() >= until {
+		if clock.Pause(ctx, every) != nil || w.Now() >= until {
 			return true
 		}
 	}

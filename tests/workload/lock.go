@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
@@ -26,7 +27,7 @@ func (w *Workload) Locks(ctx context.Context, c Client, locks int, note func(his
 	rng := w.rand(c.Name)
 	for ctx.Err() == nil {
 		if !w.lockOnce(ctx, c, rng, fmt.Sprintf("lock%d", rng.IntN(locks)), note) {
-			sleep(ctx, pauseAfterFailure)
+			_ = clock.Pause(ctx, pauseAfterFailure)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
@@ -40,7 +41,7 @@ func (w *Workload) Watch(ctx context.Context, c Client, h *history.Watch, progre
 	responses := c.Client.Watch(ctx, h.Key, options...)
 	if progress != 0 {
 		go func() {
-			for sleep(ctx, progress) {
+			for clock.Pause(ctx, progress) == nil {
 				_ = c.RequestProgress(ctx) // an individual request may go unanswered
 			}
 		}()
@@ -112,7 +113,7 @@ func (w *Workload) Bare(ctx context.Context, c Client, prev bool, ended func(err
 			ended(err)
 		}
 		next = h.Next()
-		sleep(ctx, pauseAfterFailure)
+		_ = clock.Pause(ctx, pauseAfterFailure)
 	}
 }
 
@@ -155,7 +156,7 @@ func (w *Workload) bare(ctx context.Context, c Client, h *history.Watch) (create
 func (w *Workload) Compact(ctx context.Context, c Client, every time.Duration, watches []*history.Watch) {
 	const behind = 100
 	last := int64(0)
-	for sleep(ctx, every) {
+	for clock.Pause(ctx, every) == nil {
 		to := w.Newest() - behind
 		for _, h := range watches {
 			seen, _ := h.Seen()

@@ -49,18 +49,6 @@ func (w *Workload) rand(client string) *rand.Rand {
 	return rand.New(rand.NewPCG(w.seed, stream))
 }
 
-// sleep sleeps for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // outcome classifies an operation by its error. Only a rejection, of an invalid request or one that
 // the server would not accept, means that it was not done.
 func outcome(err error) history.Outcome {

@@ -80,16 +80,14 @@ func (c *Config) processFlags() process.Flags {
 
 // Finish fills in derived settings and validates the configuration. Errors are of kind
 // failure.Config.
-func (c *Config) Finish() error {
+func (c *Config) Finish() (err error) {
 	if len(c.ConsensusEndpoints) == 0 && c.endpoints != nil {
 		c.ConsensusEndpoints = c.endpoints.Strings()
 	}
 	if c.Name == "" {
-		host, err := config.HostName("--name")
-		if err != nil {
+		if c.Name, err = config.HostName("--name"); err != nil {
 			return err
 		}
-		c.Name = host
 	}
 	switch {
 	case len(c.ConsensusEndpoints) == 0:

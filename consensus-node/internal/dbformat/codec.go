@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/protofield"
 )
 
 // Fields of mvccpb.KeyValue.
@@ -27,24 +29,24 @@ func Encode(kv *mvccpb.KeyValue) []byte {
 
 // EncodedSize returns the length of Encode(kv).
 func EncodedSize(kv *mvccpb.KeyValue) int {
-	return sizeBytes(kv.GetKey()) + sizeInt(kv.GetCreateRevision()) + sizeInt(kv.GetModRevision()) +
-		sizeInt(kv.GetVersion()) + sizeBytes(kv.GetValue()) + sizeInt(kv.GetLease())
+	return protofield.BytesSize(len(kv.GetKey())) + protofield.IntSize(kv.GetCreateRevision()) + protofield.IntSize(kv.GetModRevision()) +
+		protofield.IntSize(kv.GetVersion()) + protofield.BytesSize(len(kv.GetValue())) + protofield.IntSize(kv.GetLease())
 }
 
 // AppendEncoded appends Encode(kv) to dst.
 func AppendEncoded(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendBytes(dst, fieldKey, kv.GetKey())
-	dst = appendInt(dst, fieldCreate, kv.GetCreateRevision())
-	dst = appendInt(dst, fieldMod, kv.GetModRevision())
-	dst = appendInt(dst, fieldVersion, kv.GetVersion())
+	dst = protofield.AppendInt(dst, fieldCreate, kv.GetCreateRevision())
+	dst = protofield.AppendInt(dst, fieldMod, kv.GetModRevision())
+	dst = protofield.AppendInt(dst, fieldVersion, kv.GetVersion())
 	dst = appendBytes(dst, fieldValue, kv.GetValue())
-	return appendInt(dst, fieldLease, kv.GetLease())
+	return protofield.AppendInt(dst, fieldLease, kv.GetLease())
 }
 
 // Share points kv's key and value into encoded, which must be Encode(kv), so that kv no longer keeps
 // their previous memory alive.
 func Share(kv *mvccpb.KeyValue, encoded []byte) {
-	keyEnd, valueEnd := sizeBytes(kv.Key), len(encoded)-sizeInt(kv.Lease)
+	keyEnd, valueEnd := protofield.BytesSize(len(kv.Key)), len(encoded)-protofield.IntSize(kv.Lease)
 	kv.Key = encoded[keyEnd-len(kv.Key) : keyEnd : keyEnd]
 	if len(kv.Value) == 0 {
 		kv.Value = nil
@@ -56,30 +58,15 @@ func Share(kv *mvccpb.KeyValue, encoded []byte) {
 // DeletedSize returns the encoded size of the key-value in a delete event, which holds only the key
 // and the revision.
 func DeletedSize(key string, rev int64) int {
-	return 1 + protowire.SizeBytes(len(key)) + sizeInt(rev)
+	return 1 + protowire.SizeBytes(len(key)) + protofield.IntSize(rev)
 }
 
 // FillDeleted writes the key-value of a delete event into the spare capacity of dst, which must be
 // at least DeletedSize. It returns the stored form of the deletion, the prefix that holds the key.
 func FillDeleted(dst []byte, key string, rev int64) (stored []byte) {
 	stored = protowire.AppendString(protowire.AppendTag(dst, fieldKey, protowire.BytesType), key)
-	appendInt(stored, fieldMod, rev)
+	protofield.AppendInt(stored, fieldMod, rev)
 	return slices.Clip(stored)
-}
-
-// All field numbers are below 16, so a tag takes one byte. proto3 omits zero values.
-func sizeBytes(b []byte) int {
-	if len(b) == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeBytes(len(b))
-}
-
-func sizeInt(v int64) int {
-	if v == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeVarint(uint64(v))
 }
 
 func appendBytes(dst []byte, field protowire.Number, b []byte) []byte {
@@ -87,14 +74,6 @@ func appendBytes(dst []byte, field protowire.Number, b []byte) []byte {
 		return dst
 	}
 	return protowire.AppendBytes(protowire.AppendTag(dst, field, protowire.BytesType), b)
-}
-
-func appendInt(dst []byte, field protowire.Number, v int64) []byte {
-	if v == 0 {
-		return dst
-	}
-	dst = protowire.AppendTag(dst, field, protowire.VarintType)
-	return protowire.AppendVarint(dst, uint64(v))
 }
 
 // Decode decodes a key-value written by Encode or by etcd. The result's key and value alias data.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/protofield"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -45,20 +46,12 @@ func RowKey(id int64) []byte {
 // Row returns a lease's key and value in Bucket. The value is etcd's leasepb.Lease with two extra
 // fields.
 func Row(l Lease) (key, value []byte) {
-	value = appendField(nil, fieldID, l.ID)
-	value = appendField(value, fieldTTL, l.TTLS)
-	value = appendField(value, fieldRemaining, l.RemainingTTLS)
-	value = appendField(value, fieldGranted, int64(l.GrantedSequence))
-	value = appendField(value, fieldCheckpoint, int64(l.CheckpointSequence))
+	value = protofield.AppendInt(nil, fieldID, l.ID)
+	value = protofield.AppendInt(value, fieldTTL, l.TTLS)
+	value = protofield.AppendInt(value, fieldRemaining, l.RemainingTTLS)
+	value = protofield.AppendInt(value, fieldGranted, int64(l.GrantedSequence))
+	value = protofield.AppendInt(value, fieldCheckpoint, int64(l.CheckpointSequence))
 	return RowKey(l.ID), value
-}
-
-func appendField(dst []byte, field protowire.Number, v int64) []byte {
-	if v == 0 {
-		return dst
-	}
-	dst = protowire.AppendTag(dst, field, protowire.VarintType)
-	return protowire.AppendVarint(dst, uint64(v))
 }
 
 // ParseRow is the inverse of Row. It skips unknown fields and returns ErrRow, wrapped, for a

@@ -7,6 +7,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/protofield"
 )
 
 // Encoded extends Values with access to the stored form of a key-value, which is also its protobuf
@@ -68,7 +70,7 @@ func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded
 		return nil, Ops{}, err
 	}
 	defer e.forget()
-	head := appendNumber(appendHeader(make([]byte, 0, headMax), header), txnSucceeded, protowire.EncodeBool(b.succeeded))
+	head := protofield.AppendInt(appendHeader(make([]byte, 0, int64(headMax)), header), txnSucceeded, protowire.EncodeBool(b.succeeded))
 	rangeHead := appendHeader(make([]byte, 0, headMax), &pb.ResponseHeader{Revision: v.rev})
 	size := len(head)
 	for _, op := range b.ops {
@@ -103,7 +105,7 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, er
 		}
 		e.stored = append(e.stored, data)
 	}
-	f.to, f.size = len(e.stored), numberSize(protowire.EncodeBool(f.more))+numberSize(uint64(f.count))
+	f.to, f.size = len(e.stored), protofield.IntSize(int64(protowire.EncodeBool(f.more)))+protofield.IntSize(f.count)
 	for _, data := range e.stored[f.from:] {
 		f.size += fieldSize(len(data))
 	}
@@ -111,8 +113,8 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, er
 }
 
 func (e *Encoder) appendFound(b []byte, f found) ([]byte, error) {
-	b = appendNumber(b, responseMore, protowire.EncodeBool(f.more))
-	b = appendNumber(b, responseCount, uint64(f.count))
+	b = protofield.AppendInt(b, responseMore, int64(protowire.EncodeBool(f.more)))
+	b = protofield.AppendInt(b, responseCount, f.count)
 	for _, data := range e.stored[f.from:f.to] {
 		if e.Ended != nil {
 			if err := e.Ended(); err != nil {
@@ -150,10 +152,10 @@ const headMax = 48
 func appendHeader(b []byte, header *pb.ResponseHeader) []byte {
 	b = beginField(b, responseHeader, 0)
 	start := len(b)
-	b = appendNumber(b, headerCluster, header.ClusterId)
-	b = appendNumber(b, headerMember, header.MemberId)
-	b = appendNumber(b, headerRevision, uint64(header.Revision))
-	b = appendNumber(b, headerTerm, header.RaftTerm)
+	b = protofield.AppendInt(b, headerCluster, int64(header.ClusterId))
+	b = protofield.AppendInt(b, headerMember, int64(header.MemberId))
+	b = protofield.AppendInt(b, headerRevision, header.Revision)
+	b = protofield.AppendInt(b, headerTerm, int64(header.RaftTerm))
 	b[start-1] = byte(len(b) - start)
 	return b
 }
@@ -165,20 +167,6 @@ func beginField(b []byte, field protowire.Number, bytes int) []byte {
 }
 
 func fieldSize(bytes int) int { return 1 + protowire.SizeBytes(bytes) }
-
-func numberSize(value uint64) int {
-	if value == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeVarint(value)
-}
-
-func appendNumber(b []byte, field protowire.Number, value uint64) []byte {
-	if value == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), value)
-}
 
 // keptMax is the largest scratch capacity, in key-values, that is retained between calls.
 const keptMax = 1 << 16

@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/protofield"
 )
 
 // Field tags of feedv1.Revision and feedv1.Event. Each is one byte.
@@ -28,12 +30,12 @@ type Event struct {
 }
 
 // Size returns the encoded size of the event within a revision, in bytes.
-func (e Event) Size() int { return bytesSize(e.body()) }
+func (e Event) Size() int { return protofield.BytesSize(e.body()) }
 
 func (e Event) body() int {
-	n := bytesSize(e.KeyLen) + bytesSize(e.KVLen) + intSize(e.PreviousModRevision) + bytesSize(e.PreviousKVLen)
+	n := protofield.BytesSize(e.KeyLen) + protofield.BytesSize(e.KVLen) + protofield.IntSize(e.PreviousModRevision) + protofield.BytesSize(e.PreviousKVLen)
 	if e.Deleted {
-		n += intSize(1)
+		n += protofield.IntSize(1)
 	}
 	return n
 }
@@ -67,7 +69,7 @@ type Ahead struct{ Revisions, Bytes int }
 // Revision starts the next consecutive revision, which must be positive. The caller must then add
 // one or more events whose Sizes sum to eventBytes. span may be empty.
 func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahead) {
-	body := intSize(revision) + bytesSize(len(span)) + eventBytes
+	body := protofield.IntSize(revision) + protofield.BytesSize(len(span)) + eventBytes
 	size := protowire.SizeBytes(body)
 	if n := len(w.runs); n == 0 || cap(w.runs[n-1].data)-len(w.runs[n-1].data) < size {
 		// Later revisions are usually the same size, apart from the lengths of their varints.
@@ -112,18 +114,4 @@ func appendInt(b []byte, tag byte, v int64) []byte {
 		return b
 	}
 	return protowire.AppendVarint(append(b, tag), uint64(v))
-}
-
-func intSize(v int64) int {
-	if v == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeVarint(uint64(v))
-}
-
-func bytesSize(n int) int {
-	if n == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeBytes(n)
 }

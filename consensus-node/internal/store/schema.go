@@ -80,17 +80,8 @@ func writable(bucket string, key []byte) bool {
 
 // ScheduledCompact returns the row that records a scheduled compaction at rev. It must be in the
 // batch of the entry that schedules it, so that it survives a restart.
-func ScheduledCompact(rev int64) Row { return compactRow(keyScheduledCompact, rev) }
-
-// FinishedCompact returns the row that records that the compaction at rev has removed all obsolete
-// revisions.
-func FinishedCompact(rev int64) Row { return compactRow(keyFinishedCompact, rev) }
-
-func compactRow(key string, rev int64) Row {
-	return Row{
-		Bucket: BucketMeta, Key: []byte(key),
-		Value: mvcc.AppendBucketKey(nil, mvcc.Revision{Main: rev}, false),
-	}
+func ScheduledCompact(rev int64) Row {
+	return Row{Bucket: BucketMeta, Key: []byte(keyScheduledCompact), Value: mvcc.AppendBucketKey(nil, mvcc.Revision{Main: rev}, false)}
 }
 
 // encodeConfState encodes cs as etcd does, with encoding/json. protojson would encode the numbers

@@ -27,7 +27,7 @@ func TestFileHasEtcdsSchema(t *testing.T) {
 		ConfState: &raftpb.ConfState{Voters: []uint64{1, 0xfedcba9876543210}, Learners: []uint64{3}, AutoLeave: new(false)},
 		Writes:    []mvcc.Write{{Rev: rev(258, 0), KV: kv}, deleteAt(rev(258, 1), "gone")},
 		Rows: []Row{
-			ScheduledCompact(17), FinishedCompact(16),
+			ScheduledCompact(17), finishedCompact(16),
 			{Bucket: BucketLease, Key: []byte("lease row"), Value: []byte("x")},
 			{Bucket: BucketMembers, Key: []byte("abc"), Value: []byte("{}")},
 			{Bucket: BucketAlarm, Key: []byte("alarm")},
@@ -81,7 +81,7 @@ func TestMetaIsReadBack(t *testing.T) {
 	conf := &raftpb.ConfState{
 		Voters: []uint64{1, 2}, VotersOutgoing: []uint64{3}, LearnersNext: []uint64{3}, AutoLeave: new(true),
 	}
-	require.NoError(t, s.Apply(Batch{Index: 9, Term: 2, ConfState: conf, Rows: []Row{ScheduledCompact(8), FinishedCompact(3)}}))
+	require.NoError(t, s.Apply(Batch{Index: 9, Term: 2, ConfState: conf, Rows: []Row{ScheduledCompact(8), finishedCompact(3)}}))
 	require.NoError(t, s.Apply(Batch{Index: 10, Term: 3})) // an entry that changes nothing counts too
 	require.NoError(t, s.Close(t.Context()))
 
@@ -90,4 +90,11 @@ func TestMetaIsReadBack(t *testing.T) {
 	require.Equal(t, [2]uint64{10, 3}, [2]uint64{meta.Index, meta.Term})
 	require.Equal(t, int64(8), meta.CompactRevision())
 	require.True(t, proto.Equal(conf, meta.ConfState), "%v", meta.ConfState)
+}
+
+// finishedCompact returns the row that apply writes when the compaction at rev is complete.
+func finishedCompact(rev int64) Row {
+	row := ScheduledCompact(rev)
+	row.Key = []byte(keyFinishedCompact)
+	return row
 }

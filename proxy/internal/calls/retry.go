@@ -179,7 +179,7 @@ func (a *attempts) message() *consensusv1.Call {
 }
 
 // wait pauses before the next attempt, or until the topology changes. It returns false if the call
-// has timed out. Even a Patient call times out while no node is working on it.
+// has timed out. Even a NoServerTimeout call times out while no node is working on it.
 func (a *attempts) wait(pause time.Duration, changed <-chan struct{}) bool {
 	if pause == 0 {
 		return true
