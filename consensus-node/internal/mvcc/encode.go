@@ -70,7 +70,7 @@ func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded
 		return nil, Ops{}, err
 	}
 	defer e.forget()
-	head := protofield.AppendInt(appendHeader(make([]byte, 0, int64(headMax)), header), txnSucceeded, protowire.EncodeBool(b.succeeded))
+	head := protofield.AppendInt(appendHeader(make([]byte, 0, int64(headMax)), header), txnSucceeded, int64(protowire.EncodeBool(b.succeeded)))
 	rangeHead := appendHeader(make([]byte, 0, headMax), &pb.ResponseHeader{Revision: v.rev})
 	size := len(head)
 	for _, op := range b.ops {
