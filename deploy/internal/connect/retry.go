@@ -3,9 +3,11 @@ package connect
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -58,6 +60,22 @@ func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func
 			return err
 		}
 	}
+}
+
+// Check returns an error unless an endpoint answers and accepts the credentials. It tries each endpoint
+// once, so that a command can fail on wrong flags before it starts to retry.
+func (c *Client) Check(ctx context.Context) (err error) {
+	for range c.conns {
+		attempt, cancel := context.WithTimeout(ctx, CallTimeout)
+		_, err = pb.NewClusterClient(c).MemberList(attempt, &pb.MemberListRequest{})
+		if cancel(); !Transient(err) {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot use the cluster: %w", cluster.Cause(err))
+	}
+	return nil
 }
 
 // CallTimeout limits each attempt of [Call].

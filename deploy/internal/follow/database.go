@@ -44,6 +44,16 @@ func ParseEvent(key, value []byte) (*mvccpb.Event, error) {
 	return event, nil
 }
 
+// EventKey returns the key in BucketKey of a revision's event number sub.
+func EventKey(sub int, event *mvccpb.Event) []byte {
+	key := binary.BigEndian.AppendUint64(make([]byte, 0, revisionBytes+1), uint64(event.GetKv().GetModRevision()))
+	key = binary.BigEndian.AppendUint64(append(key, '_'), uint64(sub))
+	if event.GetType() == mvccpb.Event_DELETE {
+		key = append(key, 't')
+	}
+	return key
+}
+
 // ViewDatabase calls read with a transaction on a snapshot file that has BucketKey. It returns an
 // error, instead of panicking, if a page is damaged.
 func ViewDatabase(path string, read func(*bbolt.Tx) error) (err error) {
@@ -114,13 +124,15 @@ func parseLease(value []byte) (id, ttl int64, _ error) {
 	return id, ttl, nil
 }
 
-// readRevision sets the state's revision and digest. A compaction may have removed the last
+// readRevision sets the state's revision, digest and index. A compaction may have removed the last
 // revisions, so the compact revision counts too.
 func readRevision(tx *bbolt.Tx, state *State) error {
 	state.Revision = 1
 	for _, row := range readRows(tx, BucketMeta) {
 		if name := string(row.Key); (name == "scheduledCompactRev" || name == "finishedCompactRev") && len(row.Value) >= revisionBytes {
 			state.Revision = max(state.Revision, int64(binary.BigEndian.Uint64(row.Value)))
+		} else if name == "consistent_index" && len(row.Value) == 8 {
+			state.Index = binary.BigEndian.Uint64(row.Value)
 		}
 	}
 	var events []*mvccpb.Event

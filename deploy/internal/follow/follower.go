@@ -21,8 +21,8 @@ var (
 	// ErrDiverged is returned, wrapped, if the source is another cluster, or was restored to an earlier
 	// state.
 	ErrDiverged = errors.New("the source's history is not the one that was copied")
-	// errStopped is returned by Sync after Run has returned.
-	errStopped = errors.New("the follower has stopped")
+	// ErrStopped is returned by Sync after Run has returned.
+	ErrStopped = errors.New("the follower has stopped")
 )
 
 // Options holds the minimum times between polls. A poll that takes long is followed by a longer
@@ -183,7 +183,7 @@ func (f *Follower) submit(ctx context.Context, revision int64, deliver func() er
 		case <-found.done:
 			return nil
 		case <-f.stopped:
-			return errStopped
+			return ErrStopped
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -21,8 +21,8 @@ const (
 	KindRevoke Kind = 3
 	// KindAuth replaces all users, roles and the auth setting with Auth.
 	KindAuth Kind = 4
-	// KindProgress changes nothing. It says that every revision committed before Time has been
-	// delivered. One follows each poll.
+	// KindProgress says that every revision committed before Time has been delivered.
+	// One follows each poll.
 	KindProgress Kind = 5
 )
 
@@ -35,8 +35,12 @@ type Record struct {
 	Time time.Time
 	// Events are in the order of their sub-revisions. They have no previous values.
 	Events []*mvccpb.Event
-	Lease  Lease
-	Auth   *Auth
+	// Revokes is set if the revision is known to be the end of a lease. The next record revokes it.
+	Revokes bool
+	Lease   Lease
+	Auth    *Auth
+	// Index, in a progress record, is the new State.Index.
+	Index uint64
 }
 
 // Lease is a lease with its granted TTL in seconds.
@@ -55,6 +59,8 @@ type State struct {
 	Revision  int64
 	// Digest is the [Digest] of Revision. If it is 0, a follower does not compare it with the source.
 	Digest uint32
+	// Index is a Raft index up to which Leases and Auth include every change, or 0.
+	Index uint64
 	// Leases maps the ID of each lease to its granted TTL in seconds.
 	Leases map[int64]int64
 	// Auth may be nil, in which case a follower delivers the source's.
@@ -82,6 +88,7 @@ func (s *State) Apply(r Record) {
 	case KindAuth:
 		s.Auth = r.Auth
 	case KindProgress:
+		s.Index = r.Index
 	}
 }
 

@@ -40,10 +40,16 @@ type Reporter struct {
 // New returns a Reporter that draws on w if it is a terminal, and otherwise logs to logger.
 func New(w io.Writer, logger *slog.Logger) *Reporter {
 	r := &Reporter{logger: logger}
-	if file, ok := w.(interface{ Fd() uintptr }); ok && term.IsTerminal(int(file.Fd())) && os.Getenv("TERM") != "dumb" {
+	if IsTerminal(w) {
 		r.terminal = w
 	}
 	return r
+}
+
+// IsTerminal reports whether w is a terminal that can redraw a line.
+func IsTerminal(w io.Writer) bool {
+	file, ok := w.(interface{ Fd() uintptr })
+	return ok && term.IsTerminal(int(file.Fd())) && os.Getenv("TERM") != "dumb"
 }
 
 // Task is one step of a command. Its methods are cheap and safe for concurrent use.

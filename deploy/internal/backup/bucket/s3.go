@@ -1,0 +1,170 @@
+package bucket
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+// s3 is a bucket in S3-compatible storage.
+type s3 struct {
+	client *minio.Client
+	bucket string
+	// prefix is empty or ends with a slash.
+	prefix string
+}
+
+// s3Attempts is how often the library tries a request.
+const s3Attempts = 4
+
+func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return nil, errors.New("its parameters are malformed")
+	}
+	for name := range query {
+		if !slices.Contains([]string{"endpoint", "region", "use_path_style", "credentials"}, name) {
+			return nil, fmt.Errorf("unknown parameter %q: use endpoint, region, use_path_style or credentials", name)
+		}
+	}
+	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
+		return nil, err
+	}
+	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
+		return nil, errors.New("the endpoint must be http://HOST[:PORT] or https://HOST[:PORT]")
+	}
+	lookup, ok := map[string]minio.BucketLookupType{
+		"": minio.BucketLookupAuto, "true": minio.BucketLookupPath, "false": minio.BucketLookupDNS,
+	}[query.Get("use_path_style")]
+	if !ok {
+		return nil, errors.New("use_path_style must be true or false")
+	}
+	creds, err := s3Credentials(query.Get("credentials"), getenv)
+	if err != nil {
+		return nil, err
+	}
+	client, err := minio.New(endpoint.Host, &minio.Options{
+		Creds: creds, Secure: endpoint.Scheme == "https", BucketLookup: lookup, MaxRetries: s3Attempts,
+		Region: cmp.Or(query.Get("region"), getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION")),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &s3{client: client, bucket: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/")}, nil
+}
+
+// s3Credentials returns the chosen source of credentials. There is no fallback from one to the next,
+// so a metadata service is contacted only on request.
+func s3Credentials(source string, getenv func(string) string) (*credentials.Credentials, error) {
+	switch source {
+	case "", "env":
+		id, secret := getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY")
+		if id == "" || secret == "" {
+			return nil, errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add credentials=file or credentials=iam to the URL")
+		}
+		return credentials.NewStaticV4(id, secret, getenv("AWS_SESSION_TOKEN")), nil
+	case "file":
+		return credentials.NewFileAWSCredentials(getenv("AWS_SHARED_CREDENTIALS_FILE"), getenv("AWS_PROFILE")), nil
+	case "iam":
+		return credentials.NewIAM(""), nil
+	}
+	return nil, errors.New("credentials must be env, file or iam")
+}
+
+// translate maps the service's errors to those of Bucket.
+func translate(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	switch response := minio.ToErrorResponse(err); {
+	case response.Code == "NoSuchKey":
+		err = fs.ErrNotExist
+	case response.StatusCode == http.StatusPreconditionFailed:
+		err = fs.ErrExist
+	case response.Code == "NoSuchBucket", slices.Contains([]int{
+		http.StatusMovedPermanently, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotImplemented,
+	}, response.StatusCode):
+		return fmt.Errorf("%w: %s: %w", ErrRefused, name, err)
+	}
+	return fmt.Errorf("%s: %w", name, err)
+}
+
+// putOptions has the service check an MD5 of each request. Not every service accepts the alternative,
+// a signature for each chunk.
+func putOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true, DisableContentSha256: true}
+}
+
+func (s *s3) Create(ctx context.Context, name string, data []byte) error {
+	options := putOptions()
+	options.DisableMultipart = true
+	options.SetMatchETagExcept("*")
+	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)), options)
+	return translate(name, err)
+}
+
+func (s *s3) Upload(ctx context.Context, name string, file *os.File) error {
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	_, err = s.client.PutObject(ctx, s.bucket, s.prefix+name, io.NewSectionReader(file, 0, info.Size()), info.Size(), putOptions())
+	return translate(name, err)
+}
+
+func (s *s3) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
+	return body, translate(name, err)
+}
+
+func (s *s3) List(ctx context.Context, dir, after string) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		options := minio.ListObjectsOptions{Prefix: s.prefix + dir + "/", Recursive: true}
+		if after != "" {
+			options.StartAfter = s.prefix + after
+		}
+		for object := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+			if !yield(Object{strings.TrimPrefix(object.Key, s.prefix), object.Size}, translate(dir, object.Err)) || object.Err != nil {
+				return
+			}
+		}
+		if err := ctx.Err(); err != nil { // the library then ends the listing without an error
+			yield(Object{}, err)
+		}
+	}
+}
+
+func (s *s3) Delete(ctx context.Context, names ...string) error {
+	objects := func(yield func(minio.ObjectInfo) bool) {
+		for _, name := range names {
+			if !yield(minio.ObjectInfo{Key: s.prefix + name}) {
+				return
+			}
+		}
+	}
+	results, err := s.client.RemoveObjectsWithIter(ctx, s.bucket, objects, minio.RemoveObjectsOptions{})
+	if err != nil {
+		return err
+	}
+	for result := range results {
+		if failed := translate(result.ObjectName, result.Err); err == nil && !errors.Is(failed, fs.ErrNotExist) {
+			err = failed
+		}
+	}
+	return cmp.Or(err, ctx.Err())
+}

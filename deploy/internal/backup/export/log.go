@@ -1,0 +1,126 @@
+package export
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+)
+
+// A segment repeats the leases and users after so many segments or bytes. That limits what a restart
+// has to read.
+const (
+	stateEverySegments = 256
+	stateEveryBytes    = 64 << 20
+)
+
+// segmentLog appends segments. One goroutine appends; others may call end and snapshotStored.
+type segmentLog struct {
+	*Exporter
+	// appended is when the last segment was stored, without a monotonic reading, so that a suspended
+	// machine counts the time.
+	appended   time.Time
+	sinceState int
+
+	// mu guards at.snapshot, sinceSnapshot, and changes of at.header.
+	mu sync.Mutex
+	at position
+	// sinceSnapshot counts the bytes of changes.
+	sinceSnapshot int64
+}
+
+// end returns the last header, the newest snapshot, and the bytes stored since that.
+func (l *segmentLog) end() (segment.Header, archive.Snapshot, int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.at.header, l.at.snapshot, l.sinceSnapshot
+}
+
+func (l *segmentLog) snapshotStored(s archive.Snapshot) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.at.snapshot, l.sinceSnapshot = s, 0
+	l.Metrics.snapshotStored(s.Time)
+}
+
+// begin stores the first segment of a timeline, which holds the snapshot's state.
+func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot) error {
+	last := l.at.header
+	l.at.state = from.State
+	return l.store(ctx, &segment.Segment{State: &from.State, Header: segment.Header{
+		Sequence: last.Sequence + 1, StateSequence: last.Sequence + 1, Timeline: last.Timeline + 1, Reason: l.at.broken,
+		ClusterID: from.ClusterID, Writer: last.Writer, AfterRevision: from.Revision, LastRevision: from.Revision,
+		Index: from.Index, Time: from.Time.UnixNano(),
+	}}, 0)
+}
+
+// append stores the changes as the next segment.
+func (l *segmentLog) append(ctx context.Context, c changes) error {
+	s := &segment.Segment{Header: l.at.header, Records: c.records}
+	s.Sequence, s.Previous, s.AfterRevision = s.Sequence+1, l.at.sum, s.LastRevision
+	if s.Sequence-s.StateSequence >= stateEverySegments || l.sinceState >= stateEveryBytes {
+		s.StateSequence, s.State, l.sinceState = s.Sequence, &l.at.state, 0
+	}
+	if c.progress.Kind == follow.KindProgress {
+		s.Index, s.Time = c.progress.Index, max(s.Time, c.progress.Time.UnixNano())
+	}
+	for _, r := range c.records {
+		s.LastRevision, s.Time = r.Revision, max(s.Time, r.Time.UnixNano())
+	}
+	if err := l.store(ctx, s, c.bytes); err != nil {
+		return err
+	}
+	for _, r := range c.records {
+		l.at.state.Apply(r)
+	}
+	l.sinceState += c.bytes
+	return nil
+}
+
+func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes int) error {
+	data, err := s.Encode(l.Archive.Keys)
+	if err != nil {
+		return err
+	}
+	err = l.retry(ctx, "store a segment", false, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, transferTimeout(int64(len(data))))
+		defer cancel()
+		if err := l.checkNotOvertaken(ctx, s.Sequence); err != nil {
+			return err
+		}
+		return l.Archive.Append(ctx, s.Sequence, data)
+	})
+	if err != nil {
+		return err
+	}
+	l.appended = time.Now().Round(0)
+	l.Metrics.active.Set(1)
+	l.Metrics.storedBytes.Add(float64(len(data)))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.at.header, l.at.sum, l.at.broken = s.Header, segment.SumOf(data), 0
+	l.sinceSnapshot += int64(changedBytes)
+	return nil
+}
+
+// checkNotOvertaken returns ErrTaken if the log has grown past sequence during a long pause. Retention
+// may have freed that name again, so creating it would not fail.
+func (l *segmentLog) checkNotOvertaken(ctx context.Context, sequence uint64) error {
+	if time.Since(l.appended) < l.TakeoverTimeout {
+		return nil
+	}
+	last, err := l.Archive.Last(ctx, sequence+1)
+	if err == nil && last != 0 {
+		return archive.ErrTaken
+	}
+	return err
+}
+
+// transferTimeout is the time after which an upload counts as hung.
+func transferTimeout(bytes int64) time.Duration {
+	const base, bytesPerSecondMin = 15 * time.Second, 256 << 10
+	return base + time.Duration(bytes/bytesPerSecondMin)*time.Second
+}

@@ -1,0 +1,137 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+)
+
+// At shutdown, the last changes get syncTimeout to arrive and until stopTimeout to be stored.
+const (
+	syncTimeout = 3 * time.Second
+	stopTimeout = 8 * time.Second
+)
+
+// session extends one timeline.
+type session struct {
+	*Exporter
+	log      *segmentLog
+	pending  *pending
+	follower *follow.Follower
+}
+
+func newSession(e *Exporter, at position) *session {
+	return &session{Exporter: e, log: &segmentLog{Exporter: e, at: at}, pending: newPending()}
+}
+
+// run follows the source until ctx ends or an error occurs. It stores what it has received in either
+// case.
+func (s *session) run(ctx context.Context) error {
+	first, err := s.open(ctx)
+	if err != nil {
+		return err
+	}
+	storing, stopStoring := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopStoring()
+	following, stopFollowing := context.WithCancel(storing)
+	defer stopFollowing()
+	s.follower = follow.New(s.Source, s.log.at.state, follow.Options{})
+	s.Metrics.follower.Store(s.follower)
+	defer context.AfterFunc(ctx, func() {
+		time.AfterFunc(stopTimeout, stopStoring)
+		syncing, cancel := context.WithTimeout(following, syncTimeout)
+		defer cancel()
+		_, _ = s.follower.Sync(syncing) // the next start continues where this one stops
+		stopFollowing()
+	})()
+
+	var tasks sync.WaitGroup
+	var followErr error
+	followed, begun := make(chan struct{}), s.log.at.header
+	tasks.Go(func() {
+		defer close(followed)
+		followErr = s.follower.Run(following, func(r follow.Record) error { return s.pending.add(following, r) })
+	})
+	tasks.Go(func() {
+		if first != nil { // the timeline needs it even if the session ends
+			s.report(storing, "store a snapshot", s.storeSnapshot(storing, first, begun))
+		}
+		s.maintain(following)
+	})
+	err = s.flushUntil(storing, followed)
+	stopFollowing()
+	tasks.Wait()
+	if ctx.Err() != nil && err != nil {
+		s.Logger.WarnContext(storing, "stopped before the last changes were stored", "last_revision", s.log.at.header.LastRevision, "error", err)
+	}
+	return cmp.Or(err, followErr)
+}
+
+// open begins a timeline if necessary, and then returns its first snapshot.
+func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
+	at := &s.log.at
+	reason := at.broken
+	if reason == 0 {
+		s.Logger.InfoContext(ctx, "continuing the backup", "timeline", at.header.Timeline, "revision", at.header.LastRevision)
+		if at.snapshot.Timeline == at.header.Timeline {
+			s.Metrics.snapshotStored(at.snapshot.Time)
+			s.Metrics.covered(at.header.LastRevision, time.Unix(0, at.header.Time))
+		}
+		return nil, nil
+	}
+	first, err := s.Source.Download(ctx, "", s.Reporter)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.log.begin(ctx, first); err != nil {
+		return nil, errors.Join(err, os.Remove(first.Path))
+	}
+	s.Metrics.clusterID.Store(first.ClusterID)
+	if reason != segment.First {
+		s.Metrics.lastGap.SetToCurrentTime()
+	}
+	s.Logger.InfoContext(ctx, "started a timeline", "timeline", at.header.Timeline, "revision", first.Revision, "reason", reason.String())
+	return first, nil
+}
+
+// flushUntil stores the pending changes regularly, and a last time once followed is closed.
+func (s *session) flushUntil(ctx context.Context, followed <-chan struct{}) error {
+	ticker := time.NewTicker(s.FlushInterval)
+	defer ticker.Stop()
+	for last := false; !last; {
+		select {
+		case <-ticker.C:
+		case <-s.pending.full:
+		case <-followed:
+			last = true
+		}
+		if err := s.flush(ctx, last); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *session) flush(ctx context.Context, last bool) error {
+	const heartbeatsPerTimeout = 3
+	c := s.pending.take()
+	// An empty segment shows that this instance is alive and that nothing changed until its time. It needs
+	// a fresh progress record, so an instance that has lost the source lets a standby take over.
+	heartbeat := c.progress.Time.After(time.Unix(0, s.log.at.header.Time)) &&
+		(last || time.Since(s.log.appended) >= s.TakeoverTimeout/heartbeatsPerTimeout)
+	if len(c.records) > 0 || heartbeat {
+		if err := s.log.append(ctx, c); err != nil {
+			return err
+		}
+	}
+	if header, snapshot, _ := s.log.end(); snapshot.Timeline == header.Timeline {
+		s.Metrics.covered(header.LastRevision, c.progress.Time)
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+const (
+	// snapshotAfterBytes is the amount of changes that makes a snapshot due early, unless the last
+	// snapshot was larger. It limits the time of a restore and the size of its file.
+	snapshotAfterBytes = 512 << 20
+	// retryAfter is the pause after a failed snapshot, and pruneEvery the longest time between prunes.
+	retryAfter = 30 * time.Second
+	pruneEvery = 10 * time.Minute
+)
+
+// maintain takes snapshots and applies the retention until ctx ends.
+func (s *session) maintain(ctx context.Context) {
+	var pruned time.Time
+	for pause := time.Duration(0); clock.Pause(ctx, pause) == nil; {
+		pause = min(s.FlushInterval, s.SnapshotInterval)
+		header, newest, changedBytes := s.log.end()
+		if newest.Timeline != header.Timeline || time.Since(newest.Time) >= s.SnapshotInterval || changedBytes >= max(snapshotAfterBytes, newest.Size) {
+			if !s.report(ctx, "store a snapshot", s.takeSnapshot(ctx, header)) {
+				pause = min(retryAfter, s.SnapshotInterval)
+			}
+			pruned = time.Time{}
+		}
+		if s.Retention > 0 && time.Since(pruned) >= min(pruneEvery, s.Retention) {
+			s.report(ctx, "delete expired objects", s.prune(ctx))
+			pruned = time.Now()
+		}
+	}
+}
+
+// report logs and counts the failure of a task that will be repeated. It returns whether err is nil.
+func (s *session) report(ctx context.Context, action string, err error) bool {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, follow.ErrStopped) {
+		s.Metrics.errors.Inc()
+		s.Logger.ErrorContext(ctx, "cannot "+action, "error", err)
+	}
+	return err == nil
+}
+
+func (s *session) prune(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, pruneEvery) // the next one continues
+	defer cancel()
+	deleted, err := s.Archive.Prune(ctx, time.Now().Add(-s.Retention))
+	if deleted > 0 {
+		s.Logger.InfoContext(ctx, "deleted expired objects", "objects", deleted)
+	}
+	return err
+}
+
+// takeSnapshot stores a snapshot that is no older than the segment before.
+func (s *session) takeSnapshot(ctx context.Context, before segment.Header) error {
+	snapshot, err := s.Source.Download(ctx, "", s.Reporter)
+	if err != nil {
+		return err
+	}
+	if err := s.awaitLogged(ctx, snapshot, before); err != nil {
+		return errors.Join(err, os.Remove(snapshot.Path))
+	}
+	return s.storeSnapshot(ctx, snapshot, before)
+}
+
+// awaitLogged waits until the log has reached the snapshot, which shows that both have one history.
+func (s *session) awaitLogged(ctx context.Context, snapshot *follow.Snapshot, before segment.Header) error {
+	revision, err := s.follower.Sync(ctx)
+	if err != nil {
+		return err
+	}
+	if snapshot.ClusterID != before.ClusterID || snapshot.Revision < before.LastRevision || snapshot.Revision > revision {
+		s.Source.Client.Reset()
+		return fmt.Errorf("the member sent revision %d of cluster %x, but the backup was between revisions %d and %d of cluster %x",
+			snapshot.Revision, snapshot.ClusterID, before.LastRevision, revision, before.ClusterID)
+	}
+	for {
+		if header, _, _ := s.log.end(); header.LastRevision >= snapshot.Revision {
+			return nil
+		}
+		if err := clock.Pause(ctx, s.FlushInterval/2); err != nil {
+			return err
+		}
+	}
+}
+
+// storeSnapshot uploads a snapshot that is no older than the segment before, and removes its file.
+func (s *session) storeSnapshot(ctx context.Context, snapshot *follow.Snapshot, before segment.Header) error {
+	encoded, err := s.encodeSnapshot(snapshot)
+	if err != nil {
+		return err
+	}
+	defer encoded.Close()
+	stored := archive.Snapshot{Sequence: before.StateSequence, Timeline: before.Timeline, Revision: snapshot.Revision, Time: snapshot.Time}
+	if stored.Size, err = encoded.Seek(0, io.SeekEnd); err != nil {
+		return err
+	}
+	err = s.retry(ctx, "store a snapshot", false, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, transferTimeout(stored.Size))
+		defer cancel()
+		return s.Archive.Bucket.Upload(ctx, stored.Name(), encoded)
+	})
+	if err != nil {
+		return err
+	}
+	s.log.snapshotStored(stored)
+	s.Metrics.storedBytes.Add(float64(stored.Size))
+	s.Logger.InfoContext(ctx, "stored a snapshot", "name", stored.Name(), "revision", stored.Revision, "bytes", stored.Size)
+	return nil
+}
+
+// encodeSnapshot returns a temporary file with the stored form. It unlinks both files at once, so that a
+// crash leaves neither behind.
+func (s *session) encodeSnapshot(snapshot *follow.Snapshot) (*os.File, error) {
+	file, err := os.Open(snapshot.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	if err := os.Remove(snapshot.Path); err != nil {
+		return nil, err
+	}
+	encoded, err := os.CreateTemp(s.Source.TempDir, "holdfast-snapshot-*.tmp")
+	if err != nil {
+		return nil, err
+	}
+	task := s.Reporter.Start("compressing the snapshot", progress.Bytes, snapshot.Size)
+	defer task.End()
+	if err := errors.Join(os.Remove(encoded.Name()), segment.EncodeSnapshot(encoded, io.TeeReader(file, task), s.Archive.Keys)); err != nil {
+		return nil, errors.Join(err, encoded.Close())
+	}
+	return encoded, nil
+}

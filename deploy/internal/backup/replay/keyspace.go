@@ -1,0 +1,79 @@
+package replay
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+)
+
+// keyspace is a summary of the keys at one revision. Its hash covers each key's value, version, lease,
+// and create and mod revision. Unlike HashKV it does not depend on compaction.
+type keyspace struct {
+	keys map[[16]byte]keySummary
+	// hash is the sum of the keys' hashes.
+	hash uint64
+}
+
+type keySummary struct {
+	hash            uint64
+	create, version int64
+}
+
+func newKeyspace() *keyspace { return &keyspace{keys: map[[16]byte]keySummary{}} }
+
+// readKeyspace summarizes a snapshot's database.
+func readKeyspace(path string) (*keyspace, error) {
+	k := newKeyspace()
+	return k, follow.ViewDatabase(path, func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte(follow.BucketKey)).ForEach(func(key, value []byte) error {
+			event, err := follow.ParseEvent(key, value)
+			if len(event.GetKv().GetKey()) > 0 { // a revision bump stores an empty key
+				k.set(event)
+			}
+			return err
+		})
+	})
+}
+
+// set applies an event and returns the key's previous summary, which is zero for a new key.
+func (k *keyspace) set(event *mvccpb.Event) keySummary {
+	kv := event.GetKv()
+	name, value := sha256.Sum256(kv.GetKey()), sha256.Sum256(kv.GetValue())
+	id := [16]byte(name[:])
+	previous := k.keys[id]
+	if k.hash -= previous.hash; event.GetType() == mvccpb.Event_DELETE {
+		delete(k.keys, id)
+		return previous
+	}
+	fields := append(name[:], value[:]...)
+	for _, n := range [...]int64{kv.GetCreateRevision(), kv.GetModRevision(), kv.GetVersion(), kv.GetLease()} {
+		fields = binary.BigEndian.AppendUint64(fields, uint64(n))
+	}
+	sum := sha256.Sum256(fields)
+	k.keys[id] = keySummary{binary.BigEndian.Uint64(sum[:]), kv.GetCreateRevision(), kv.GetVersion()}
+	k.hash += binary.BigEndian.Uint64(sum[:])
+	return previous
+}
+
+// advance applies a revision. It returns an error if an event does not follow from the earlier ones.
+func (k *keyspace) advance(r follow.Record, leases map[int64]int64) error {
+	for i, event := range r.Events {
+		kv, previous := event.GetKv(), k.set(event)
+		if previous.version == 0 {
+			previous.create = r.Revision
+		}
+		_, granted := leases[kv.GetLease()]
+		switch put := event.GetType() == mvccpb.Event_PUT; {
+		case put && (kv.GetVersion() != previous.version+1 || kv.GetCreateRevision() != previous.create):
+			return fmt.Errorf("event %d of revision %d does not follow the key's previous version", i, r.Revision)
+		case put && kv.GetLease() != 0 && !granted:
+			return fmt.Errorf("event %d of revision %d uses lease %x, which was not granted", i, r.Revision, kv.GetLease())
+		}
+	}
+	return nil
+}

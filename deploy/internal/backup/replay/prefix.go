@@ -1,0 +1,230 @@
+package replay
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+
+	"go.etcd.io/bbolt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+)
+
+// PutBack describes how to put a prefix back into a running cluster.
+type PutBack struct {
+	Client *connect.Client
+	// Prefix must not be empty.
+	Prefix []byte
+	// DeleteExtra deletes the keys under the prefix that did not exist at the target.
+	DeleteExtra bool
+	// DryRun only counts.
+	DryRun bool
+	// TempDir holds the restored database; empty means the system's directory.
+	TempDir string
+}
+
+// Counts are numbers of keys under the prefix.
+type Counts struct {
+	// Written were missing or different. Extra did not exist at the target.
+	Written, Unchanged, Extra int
+}
+
+// PutBack writes the keys that a prefix had at the target, with their values and leases, as new
+// revisions. It is not atomic, and it is safe to repeat. It keeps the prefix's keys in memory.
+func (r *Replayer) PutBack(ctx context.Context, t Target, plan PutBack) (result Result, counts Counts, err error) {
+	file, err := os.CreateTemp(plan.TempDir, "holdfast-restore-*.tmp")
+	if err != nil {
+		return result, counts, err
+	}
+	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // a temporary file
+	if result, err = r.build(ctx, t, file); err != nil {
+		return result, counts, err
+	}
+	w := &prefixWriter{plan: plan, logger: r.Logger, kv: pb.NewKVClient(plan.Client), leases: result.Leases, opsMax: txnOpsMax}
+	err = follow.ViewDatabase(file.Name(), func(tx *bbolt.Tx) error {
+		w.rows = tx.Bucket([]byte(follow.BucketKey))
+		if err := w.index(); err != nil {
+			return err
+		}
+		task := r.Reporter.Start("putting keys back", progress.Keys, int64(len(w.wanted)))
+		defer task.End()
+		return w.run(ctx, task)
+	})
+	return result, w.counts, err
+}
+
+// A transaction stays below etcd's default limits, and shrinks if the cluster's are lower.
+const (
+	txnOpsMax   = 128
+	txnBytesMax = 512 << 10
+)
+
+type prefixWriter struct {
+	plan   PutBack
+	logger *slog.Logger
+	kv     pb.KVClient
+	rows   *bbolt.Bucket
+	// wanted maps the keys that are left to write to their rows.
+	wanted map[string][]byte
+	// leases holds the TTL of each lease at the target.
+	leases map[int64]int64
+	counts Counts
+
+	ops           []*pb.RequestOp
+	bytes, opsMax int
+}
+
+func (w *prefixWriter) index() error {
+	w.wanted = map[string][]byte{}
+	return w.rows.ForEach(func(row, value []byte) error {
+		event, err := follow.ParseEvent(row, value)
+		switch key := event.GetKv().GetKey(); {
+		case !bytes.HasPrefix(key, w.plan.Prefix):
+		case event.GetType() == mvccpb.Event_DELETE:
+			delete(w.wanted, string(key))
+		default:
+			w.wanted[string(key)] = row
+		}
+		return err
+	})
+}
+
+func (w *prefixWriter) stored(key string) (*mvccpb.KeyValue, error) {
+	row := w.wanted[key]
+	event, err := follow.ParseEvent(row, w.rows.Get(row))
+	return event.GetKv(), err
+}
+
+// run compares the cluster with the backup before it writes anything.
+func (w *prefixWriter) run(ctx context.Context, task *progress.Task) error {
+	var extra [][]byte
+	err := scan(ctx, w.logger, w.kv, w.plan.Prefix, 0, func(live *mvccpb.KeyValue) error {
+		key := string(live.GetKey())
+		if w.wanted[key] == nil {
+			extra = append(extra, live.GetKey())
+			return nil
+		}
+		kv, err := w.stored(key)
+		if bytes.Equal(kv.GetValue(), live.GetValue()) && kv.GetLease() == live.GetLease() {
+			delete(w.wanted, key)
+			w.counts.Unchanged++
+			task.Add(1)
+		}
+		return err
+	})
+	if w.counts.Written, w.counts.Extra = len(w.wanted), len(extra); err != nil || w.plan.DryRun {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(w.wanted)) {
+		if err := w.put(ctx, key); err != nil {
+			return err
+		}
+		task.Add(1)
+	}
+	for i := 0; w.plan.DeleteExtra && i < len(extra); i++ {
+		op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: extra[i]}}}
+		if err := w.add(ctx, op, len(extra[i])); err != nil {
+			return err
+		}
+	}
+	return w.commit(ctx)
+}
+
+func (w *prefixWriter) put(ctx context.Context, key string) error {
+	kv, err := w.stored(key)
+	if err != nil {
+		return err
+	}
+	put := &pb.PutRequest{Key: kv.GetKey(), Value: kv.GetValue(), Lease: kv.GetLease()}
+	return w.add(ctx, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}, len(key)+len(kv.GetValue()))
+}
+
+func (w *prefixWriter) add(ctx context.Context, op *pb.RequestOp, size int) error {
+	if len(w.ops) >= w.opsMax || w.bytes+size > txnBytesMax {
+		if err := w.commit(ctx); err != nil {
+			return err
+		}
+	}
+	w.ops, w.bytes = append(w.ops, op), w.bytes+size
+	return nil
+}
+
+// commit sends the collected operations.
+func (w *prefixWriter) commit(ctx context.Context) error {
+	for granted := false; len(w.ops) > 0; {
+		batch := w.ops[:min(len(w.ops), w.opsMax)]
+		_, err := connect.Call(ctx, w.logger, "write keys", w.kv.Txn, &pb.TxnRequest{Success: batch})
+		switch {
+		case err == nil:
+			w.ops, granted = w.ops[len(batch):], false
+		case errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) && !granted:
+			err, granted = w.grant(ctx, batch), true
+		case (errors.Is(err, rpctypes.ErrGRPCTooManyOps) || errors.Is(err, rpctypes.ErrGRPCRequestTooLarge)) && len(batch) > 1:
+			err, w.opsMax = nil, len(batch)/2
+		}
+		if err != nil {
+			return fmt.Errorf("the prefix may be partly restored; run the command again after fixing this: %w", err)
+		}
+	}
+	w.bytes = 0
+	return nil
+}
+
+// grant grants those leases of a batch that have ended, with their old IDs and TTLs.
+func (w *prefixWriter) grant(ctx context.Context, batch []*pb.RequestOp) error {
+	done := map[int64]bool{0: true}
+	for _, op := range batch {
+		if id := op.GetRequestPut().GetLease(); !done[id] {
+			done[id] = true
+			_, err := connect.Call(ctx, w.logger, "grant a lease", pb.NewLeaseClient(w.plan.Client).LeaseGrant, &pb.LeaseGrantRequest{ID: id, TTL: w.leases[id]})
+			if err != nil && !errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// scan visits the keys with a prefix, which may be empty, at a revision, or at the current one for 0.
+func scan(ctx context.Context, logger *slog.Logger, kv pb.KVClient, prefix []byte, revision int64, visit func(*mvccpb.KeyValue) error) error {
+	const pageKeys = 256
+	request := &pb.RangeRequest{Key: prefix, RangeEnd: prefixEnd(prefix), Limit: pageKeys, Revision: revision}
+	if len(prefix) == 0 {
+		request.Key = []byte{0}
+	}
+	for {
+		page, err := connect.Call(ctx, logger, "read keys", kv.Range, request)
+		if err != nil {
+			return err
+		}
+		for _, live := range page.GetKvs() {
+			if err := visit(live); err != nil {
+				return err
+			}
+			request.Key = append(bytes.Clone(live.GetKey()), 0)
+		}
+		if !page.GetMore() {
+			return nil
+		}
+	}
+}
+
+// prefixEnd returns the range end that selects the keys with a prefix.
+func prefixEnd(prefix []byte) []byte {
+	for i, b := range slices.Backward(prefix) {
+		if b != 0xff {
+			return append(bytes.Clone(prefix[:i]), b+1)
+		}
+	}
+	return []byte{0}
+}

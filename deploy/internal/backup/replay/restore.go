@@ -1,0 +1,188 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+)
+
+// Result describes a restored state.
+type Result struct {
+	follow.State
+	Timeline uint32
+	// Time is that of the last change, or of the snapshot if that is later.
+	Time time.Time
+	// Replayed counts the revisions after the snapshot.
+	Replayed int64
+}
+
+// Restore writes the target's state to a new snapshot file. The file appears only when it is complete.
+// Memory depends on the size of segments and the number of leases, but not on the length of the backup.
+func (r *Replayer) Restore(ctx context.Context, t Target, path string) (Result, error) {
+	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+		return Result{}, fmt.Errorf("%s already exists or cannot be used: choose another --output", path)
+	}
+	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part")
+	if err != nil {
+		return Result{}, err
+	}
+	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // synced and renamed, or useless
+	result, err := r.build(ctx, t, file)
+	if err != nil {
+		return Result{}, err
+	}
+	if err := appendHash(file); err != nil {
+		return Result{}, err
+	}
+	return result, os.Rename(file.Name(), path)
+}
+
+// build fills file with the target's database. If a snapshot is damaged it tries the one before.
+func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, error) {
+	timeline, err := r.choose(ctx, t)
+	if err != nil {
+		return Result{}, err
+	}
+	var problems []error
+	for _, base := range t.bases(timeline) {
+		// An earlier snapshot needs the same segments. Only one at the target revision needs none.
+		if _, cut := errors.AsType[*cutShort](err); cut && base.Revision != t.Revision {
+			continue
+		}
+		if err != nil {
+			r.Logger.WarnContext(ctx, "trying another snapshot", "snapshot", base.Name(), "error", err)
+		}
+		var result Result
+		if result, err = r.buildFrom(ctx, t, timeline, base, file); err == nil {
+			return result, nil
+		}
+		if problems = append(problems, err); !archive.IsFault(err) {
+			break
+		}
+	}
+	return Result{}, errors.Join(problems...)
+}
+
+// cutShort is the error for a replay that a missing or damaged segment has ended.
+type cutShort struct {
+	fault    error
+	revision int64
+}
+
+func (c *cutShort) Error() string {
+	return fmt.Sprintf("%v; the last revision that can be restored before it is %d", c.fault, c.revision)
+}
+
+func (c *cutShort) Unwrap() error { return c.fault }
+
+// fetch replaces the contents of file with a snapshot's database, and returns its state.
+func (r *Replayer) fetch(ctx context.Context, s archive.Snapshot, file *os.File) (follow.State, error) {
+	task := r.Reporter.Start("reading the snapshot", progress.Bytes, s.Size)
+	defer task.End()
+	if err := file.Truncate(0); err != nil {
+		return follow.State{}, err
+	}
+	if err := r.Archive.ReadSnapshot(ctx, s, io.NewOffsetWriter(file, 0), task); err != nil {
+		return follow.State{}, err
+	}
+	state, err := follow.ReadState(file.Name())
+	if err == nil && state.Revision != s.Revision {
+		err = archive.Damaged(s.Name(), "it holds revision %d", state.Revision)
+	}
+	return state, err
+}
+
+func (r *Replayer) buildFrom(ctx context.Context, t Target, timeline archive.Timeline, base archive.Snapshot, file *os.File) (_ Result, err error) {
+	state, err := r.fetch(ctx, base, file)
+	if err != nil {
+		return Result{}, err
+	}
+	db, err := openDatabase(file.Name())
+	if err != nil {
+		return Result{}, err
+	}
+	defer func() { err = errors.Join(err, db.close()) }()
+	result := Result{State: state, Timeline: timeline.ID, Time: base.Time}
+	if base.Revision != t.Revision {
+		task := r.Reporter.Start("replaying", progress.Revisions, max(t.Revision-base.Revision, 0))
+		defer task.End()
+		p := &pass{target: t, base: base, db: db, task: task, result: &result}
+		if err := p.run(ctx, r.Archive, timeline); err != nil {
+			return Result{}, err
+		}
+	}
+	return result, db.finish(result.State)
+}
+
+// pass replays segments onto a snapshot. The keys come from the snapshot and the later revisions. The
+// leases and users come from the segments alone, which begin with a state from before the snapshot.
+type pass struct {
+	target Target
+	base   archive.Snapshot
+	db     *database
+	task   *progress.Task
+	result *Result
+	// revoking is set between a revision and the revocation that caused it.
+	revoking bool
+}
+
+func (p *pass) run(ctx context.Context, a *archive.Archive, timeline archive.Timeline) error {
+	covered, next := time.Time{}, p.base.Sequence
+	for s, err := range a.Segments(ctx, timeline, next) {
+		if archive.IsFault(err) {
+			return &cutShort{err, max(p.result.Revision, p.base.Revision)}
+		} else if err != nil {
+			return err
+		}
+		if s.Sequence == p.base.Sequence {
+			p.result.State = *s.State
+		}
+		for _, record := range s.Records {
+			if p.result.Revision >= p.base.Revision && p.target.excludes(record, p.result.Revision, p.revoking) {
+				return nil
+			}
+			if err := p.apply(record); err != nil {
+				return err
+			}
+		}
+		covered, next = time.Unix(0, s.Time), s.Sequence+1
+		if p.result.Revision >= p.base.Revision && p.reached(covered) {
+			return nil
+		}
+	}
+	switch {
+	case p.result.Revision < p.base.Revision:
+		return &cutShort{&archive.Fault{Name: archive.SegmentName(next), Cause: archive.ErrMissing}, p.base.Revision}
+	case p.target.Revision == 0 && p.target.Time.IsZero():
+		return nil
+	}
+	return fmt.Errorf("%s is not in the backup: the last revision that can be restored in timeline %d is %d, as of %s, and %s does not continue it%s",
+		p.target, timeline.ID, p.result.Revision, FormatTime(covered), archive.SegmentName(next), seeList)
+}
+
+// reached reports whether no later segment is needed, given the time that the earlier ones cover.
+func (p *pass) reached(covered time.Time) bool {
+	return p.result.Revision == p.target.Revision || !p.target.Time.IsZero() && !covered.Before(p.target.Time)
+}
+
+func (p *pass) apply(record follow.Record) error {
+	p.result.Apply(record)
+	if p.revoking = record.Revokes; record.Time.After(p.result.Time) {
+		p.result.Time = record.Time
+	}
+	if record.Kind != follow.KindRevision || record.Revision <= p.base.Revision {
+		return nil
+	}
+	p.result.Replayed++
+	p.task.Add(1)
+	return p.db.add(record.Events)
+}

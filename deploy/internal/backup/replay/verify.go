@@ -1,0 +1,195 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+)
+
+// Verified is the result of replaying from one snapshot as far as possible.
+type Verified struct {
+	Timeline                    uint32
+	FirstRevision, LastRevision int64
+	Segments                    int
+	// Compared counts the later snapshots whose hash equals that of the replay.
+	Compared int
+	// Keys and Hash describe the key space at LastRevision.
+	Keys int
+	Hash uint64
+}
+
+// Report is the result of Verify.
+type Report struct {
+	// Ranges are sorted oldest first.
+	Ranges []Verified
+	// Problems name the objects that are missing, damaged or inconsistent.
+	Problems []error
+}
+
+// Verify reads every object that a restore could need. It replays each timeline, and compares the hash
+// of the key space with each snapshot on the way. After a problem it continues from the next snapshot.
+// Its memory grows with the number of keys, and it needs room for one snapshot in tempDir.
+func (r *Replayer) Verify(ctx context.Context, tempDir string) (Report, error) {
+	timelines, err := r.Archive.Timelines(ctx)
+	if err == nil && len(timelines) == 0 {
+		err = ErrEmpty
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	file, err := os.CreateTemp(tempDir, "holdfast-verify-*.tmp")
+	if err != nil {
+		return Report{}, err
+	}
+	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // a temporary file
+	v := &verifier{Replayer: Replayer{Archive: r.Archive}, file: file, task: r.Reporter.Start("verifying", progress.Revisions, 0)}
+	defer v.task.End()
+	for _, v.timeline = range timelines {
+		for v.ahead = v.timeline.Snapshots; len(v.ahead) > 0; {
+			if err := v.verifyRange(ctx); err != nil {
+				return Report{}, err
+			}
+		}
+	}
+	return v.report, nil
+}
+
+type verifier struct {
+	Replayer
+	file   *os.File
+	task   *progress.Task
+	report Report
+
+	timeline archive.Timeline
+	// ahead holds the timeline's snapshots that have not been read yet.
+	ahead []archive.Snapshot
+	// current, keys and state describe the replay. The state may be behind current.LastRevision at first.
+	current Verified
+	keys    *keyspace
+	state   *follow.State
+}
+
+// note records a problem, unless it is the same as the last.
+func (v *verifier) note(problem error) {
+	if n := len(v.report.Problems); n == 0 || v.report.Problems[n-1].Error() != problem.Error() {
+		v.report.Problems = append(v.report.Problems, problem)
+	}
+}
+
+// nextSnapshot reads the next snapshot. It returns nil if that has a problem, which it records.
+func (v *verifier) nextSnapshot(ctx context.Context) (*keyspace, error) {
+	s := v.ahead[0]
+	v.ahead = v.ahead[1:]
+	if _, err := v.fetch(ctx, s, v.file); archive.IsFault(err) {
+		v.note(err)
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return readKeyspace(v.file.Name())
+}
+
+func (v *verifier) verifyRange(ctx context.Context) (err error) {
+	base := v.ahead[0]
+	if v.keys, err = v.nextSnapshot(ctx); v.keys == nil || err != nil {
+		return err
+	}
+	v.current, v.state = Verified{Timeline: base.Timeline, FirstRevision: base.Revision, LastRevision: base.Revision}, nil
+	if err = v.replay(ctx, base); archive.IsFault(err) {
+		v.note(&cutShort{err, v.current.LastRevision})
+		err = nil
+	}
+	v.current.Keys, v.current.Hash = len(v.keys.keys), v.keys.hash
+	v.report.Ranges = append(v.report.Ranges, v.current)
+	return err
+}
+
+func (v *verifier) replay(ctx context.Context, base archive.Snapshot) error {
+	next := base.Sequence
+	for s, err := range v.Archive.Segments(ctx, v.timeline, next) {
+		if err == nil {
+			err = v.verifySegment(ctx, s)
+		}
+		if err != nil {
+			return err
+		}
+		v.current.Segments++
+		next++
+	}
+	if len(v.ahead) > 0 || v.state == nil || v.state.Revision < base.Revision { // a snapshot is stored after its segments
+		return &archive.Fault{Name: archive.SegmentName(next), Cause: archive.ErrMissing}
+	}
+	return nil
+}
+
+func (v *verifier) verifySegment(ctx context.Context, s *segment.Segment) error {
+	name := archive.SegmentName(s.Sequence)
+	if v.state == nil {
+		v.state = s.State
+	} else if s.State != nil && (s.State.Digest != v.state.Digest || !maps.Equal(s.State.Leases, v.state.Leases) || !s.State.Auth.Equal(v.state.Auth)) {
+		return archive.Damaged(name, "its leases or users differ from those of the replay")
+	}
+	for _, record := range s.Records {
+		if err := v.compareSnapshots(ctx); err != nil {
+			return err
+		}
+		if v.state.Apply(record); record.Kind != follow.KindRevision || record.Revision <= v.current.LastRevision {
+			continue
+		}
+		if err := v.keys.advance(record, v.state.Leases); err != nil {
+			return archive.Damaged(name, "%v", err)
+		}
+		v.current.LastRevision = record.Revision
+		v.task.Add(1)
+	}
+	return v.compareSnapshots(ctx)
+}
+
+// compareSnapshots compares the replay with the snapshots at its revision.
+func (v *verifier) compareSnapshots(ctx context.Context) error {
+	for len(v.ahead) > 0 && v.ahead[0].Revision <= v.current.LastRevision {
+		s := v.ahead[0]
+		switch keys, err := v.nextSnapshot(ctx); {
+		case err != nil:
+			return err
+		case keys == nil:
+		case keys.hash == v.keys.hash:
+			v.current.Compared++
+		default:
+			v.note(fmt.Errorf("%s has the hash %016x, but replaying from revision %d to %d gives %016x",
+				s.Name(), keys.hash, v.current.FirstRevision, v.current.LastRevision, v.keys.hash))
+			v.keys = keys
+		}
+	}
+	return nil
+}
+
+// Compare returns an error unless a running cluster had the range's hash at its last revision.
+func (r *Replayer) Compare(ctx context.Context, client *connect.Client, v Verified) error {
+	task := r.Reporter.Start("reading the cluster", progress.Keys, int64(v.Keys))
+	defer task.End()
+	live := newKeyspace()
+	err := scan(ctx, r.Logger, pb.NewKVClient(client), nil, v.LastRevision, func(kv *mvccpb.KeyValue) error {
+		live.set(&mvccpb.Event{Kv: kv})
+		task.Add(1)
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("cannot read the cluster at revision %d: %w", v.LastRevision, err)
+	}
+	if live.hash != v.Hash {
+		return fmt.Errorf("at revision %d the cluster has %d keys with the hash %016x, but the backup has %d with %016x",
+			v.LastRevision, len(live.keys), live.hash, v.Keys, v.Hash)
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/export"
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// runFlags are the flags of "backup run".
+type runFlags struct {
+	cluster     *connect.Flags
+	to          *location
+	tempDir     *string
+	metricsURLs *config.URLs
+	export.Settings
+}
+
+func declareRun(f *pflag.FlagSet) action {
+	r := &runFlags{
+		cluster: connect.Declare(f, "", "127.0.0.1:2379"), to: declareLocation(f, "to"), tempDir: declareTempDir(f),
+		metricsURLs: config.NewURLs(config.Listen),
+	}
+	f.Var(r.metricsURLs, "listen-metrics-urls", "http or unix URLs to serve /metrics and /health on.")
+	f.DurationVar(&r.FlushInterval, "flush-interval", 400*time.Millisecond, "Time between segments while the cluster changes. Losing the cluster loses a little more than this.")
+	f.DurationVar(&r.SnapshotInterval, "snapshot-interval", time.Hour, "Time between full snapshots.")
+	f.DurationVar(&r.Retention, "retention", 7*24*time.Hour, "How far back restores must stay possible. Older objects are deleted; 0 keeps all.")
+	f.DurationVar(&r.TakeoverTimeout, "takeover-timeout", 30*time.Second, "Time without a new segment after which a standby instance takes over.")
+	return r.run
+}
+
+func (r *runFlags) check() error {
+	const flushesPerTimeoutMin = 3
+	switch {
+	case r.FlushInterval <= 0 || r.SnapshotInterval <= 0:
+		return badInput("--flush-interval and --snapshot-interval must be positive")
+	case r.Retention < 0:
+		return badInput("--retention is %v: must not be negative", r.Retention)
+	case r.TakeoverTimeout/flushesPerTimeoutMin < r.FlushInterval:
+		return badInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
+	}
+	if err := prepareTempDir(*r.tempDir); err != nil {
+		return badInput("--temp-dir: %v", err)
+	}
+	return nil
+}
+
+// prepareTempDir checks that dir is writable, and removes the downloads that crashes have left there.
+func prepareTempDir(dir string) error {
+	const pattern, abandonedAfter = "holdfast-snapshot-*.tmp", time.Hour
+	probe, err := os.CreateTemp(dir, pattern)
+	if err != nil {
+		return err
+	}
+	dir = filepath.Dir(probe.Name())
+	entries, _ := os.ReadDir(dir) // cleaning up is optional
+	for _, entry := range entries {
+		ours, _ := filepath.Match(pattern, entry.Name())
+		if info, err := entry.Info(); ours && err == nil && time.Since(info.ModTime()) > abandonedAfter {
+			_ = os.Remove(filepath.Join(dir, entry.Name()))
+		}
+	}
+	return errors.Join(probe.Close(), os.Remove(probe.Name()))
+}
+
+func (r *runFlags) run(ctx context.Context, c console) (err error) {
+	a, err := r.to.open()
+	if err != nil {
+		return err
+	}
+	if err := r.check(); err != nil {
+		return err
+	}
+	client, err := r.cluster.Connect(c.logger)
+	if err != nil {
+		return err
+	}
+	listening := network.New(c.logger)
+	defer func() { err = errors.Join(err, client.Close(), listening.Close()) }()
+	registry := telemetry.NewRegistry("backup")
+	exporter := &export.Exporter{
+		Settings: r.Settings, Archive: a, Source: &follow.Source{Client: client, Logger: c.logger, TempDir: *r.tempDir},
+		Logger: c.logger, Reporter: c.reporter, Metrics: export.NewMetrics(registry),
+	}
+	listeners, err := listening.ListenMetrics(ctx, r.metricsURLs)
+	if err != nil {
+		return err
+	}
+	var parts []lifecycle.Part
+	if len(listeners) > 0 {
+		mux := http.NewServeMux()
+		mux.Handle("GET /metrics", telemetry.MetricsHandler(registry))
+		mux.Handle("GET /health", health.Handler(func() error { return r.healthy(exporter.Metrics.Lag()) }))
+		parts = append(parts, listening.Serve(grpcserver.Config{Logger: c.logger, HTTP: mux}, listeners...).Part("metrics"))
+	}
+	const stopWithin = 15 * time.Second
+	return lifecycle.NewGroup(c.logger, stopWithin, append(parts, lifecycle.Part{Name: "backup", Run: exporter.Run})...).Run(ctx)
+}
+
+// healthy allows for the time that a takeover needs.
+func (r *runFlags) healthy(lag time.Duration) error {
+	if lag > 2*r.TakeoverTimeout {
+		return fmt.Errorf("the backup is %v behind", lag.Round(time.Second))
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+)
+
+func declareVerify(f *pflag.FlagSet) action {
+	from, cluster, tempDir := declareLocation(f, "from"), connect.Declare(f, ""), declareTempDir(f)
+	f.Lookup("endpoints").Usage = "Client URLs of a cluster with which to compare the backup's last revision. Optional."
+	return func(ctx context.Context, c console) error {
+		replayer, err := from.replayer(c)
+		if err != nil {
+			return err
+		}
+		report, err := replayer.Verify(ctx, *tempDir)
+		if err != nil {
+			return err
+		}
+		for _, v := range report.Ranges {
+			fmt.Fprintf(c.stdout, "Timeline %d, revisions %d-%d: %d segments replayed, %d later snapshots match, %d keys, hash %016x.\n",
+				v.Timeline, v.FirstRevision, v.LastRevision, v.Segments, v.Compared, v.Keys, v.Hash)
+		}
+		if len(cluster.Endpoints) > 0 && len(report.Ranges) > 0 {
+			report.Problems = append(report.Problems, compare(ctx, c, replayer, cluster, report.Ranges[len(report.Ranges)-1]))
+		}
+		if err := errors.Join(report.Problems...); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(c.stdout, "The backup is intact.")
+		return err
+	}
+}
+
+func compare(ctx context.Context, c console, replayer *replay.Replayer, cluster *connect.Flags, last replay.Verified) (err error) {
+	client, err := cluster.Connect(c.logger)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, client.Close()) }()
+	if err := client.Check(ctx); err != nil {
+		return err
+	}
+	if err := replayer.Compare(ctx, client, last); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(c.stdout, "The cluster has the same hash at revision %d.\n", last.LastRevision)
+	return err
+}
