@@ -38,32 +38,35 @@ help:
 .PHONY: build
 build: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service
 
+# The directory of the programs and tools. deploy/images changes it to cross-compile.
+OUT := bin
+
 # These targets are phony because go build decides what is out of date.
 .PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs bin/enable-auth
 bin/holdfast:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/holdfast
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./deploy/holdfast
 bin/proxy:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./proxy/cmd/proxy
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./proxy/cmd/proxy
 bin/consensus-node:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./consensus-node/cmd/consensus-node
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./consensus-node/cmd/consensus-node
 bin/watch-hub:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./watch-hub/cmd/watch-hub
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./watch-hub/cmd/watch-hub
 bin/lease-service:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./lease-service/cmd/lease-service
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./lease-service/cmd/lease-service
 bin/health:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/health
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./deploy/health
 bin/enable-auth:
-	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $@ ./deploy/enableauth
+	@$(GO_BUILD) -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./deploy/enableauth
 bin/cluster:
-	@$(GO_BUILD) -o $@ ./deploy/cluster
+	@$(GO_BUILD) -o $(OUT)/$(@F) ./deploy/cluster
 bin/certs:
-	@$(GO_BUILD) -o $@ ./deploy/certs
+	@$(GO_BUILD) -o $(OUT)/$(@F) ./deploy/certs
 
 # A tool is rebuilt when its go.mod or go.sum changes.
 define tool # name of the program, directory in tools/, package
-bin/$(1): tools/$(2)/go.mod tools/$(2)/go.sum
+$(OUT)/$(1): tools/$(2)/go.mod tools/$(2)/go.sum
 	@echo "building $$@"
-	@cd tools/$(2) && $(TOOL_BUILD) -o ../../bin/$(1) $(3)
+	@cd tools/$(2) && $(TOOL_BUILD) -o ../../$$@ $(3)
 	@touch $$@
 endef
 $(eval $(call tool,etcdctl,etcdctl,go.etcd.io/etcd/etcdctl/v3))
@@ -161,15 +164,27 @@ cross-check:
 
 OURS := holdfast proxy consensus-node watch-hub lease-service
 
-## images: Build container images of the five programs
+## images: Build Linux container images of the programs, compiled on this host
 .PHONY: images
-images: build bin/health bin/enable-auth
-	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS)
+images:
+	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS) enable-auth
 
 ## images-offline: Build images of NATS, Jaeger, HAProxy and Prometheus without a registry
 .PHONY: images-offline
-images-offline: bin/nats-server bin/jaeger bin/health
+images-offline:
 	@deploy/images/offline.sh
+
+# The base images of third-party services in the container tests: offline needs Debian 12's
+# HAProxy package, and official needs a registry.
+BASE_IMAGES ?= $(if $(shell LC_ALL=C apt-cache policy haproxy 2>/dev/null | grep 'Candidate: 2\.6\.'),offline,official)
+THIRD_PARTY_IMAGES = deploy/images/$(BASE_IMAGES).sh $(if $(filter offline,$(BASE_IMAGES)),--missing)
+# The tests have their own tag, so that they do not replace the images of a running system.
+test-compose compose-ci: export HOLDFAST_TAG := test
+
+## manifests: Regenerate deploy/kubernetes from the Helm chart
+.PHONY: manifests
+manifests:
+	cd tools/manifests-check && GOWORK=off go test -count=1 -run TestGeneratedFiles . -rewrite
 
 # ---- Checking -----------------------------------------------------------------------------------
 
@@ -240,12 +255,14 @@ compat-check: bin/apidiff bin/buf bin/released
 	bin/buf breaking proto --against bin/released/src/proto
 	tools/api-check.sh bin/released/src $(MODULES)
 
-## compose-check: Validate docker-compose.yml and its override, if docker-compose is installed
+## compose-check: Validate docker-compose.yml and its override, if Compose is installed
 .PHONY: compose-check
 compose-check:
-	@if command -v docker-compose >/dev/null; then docker-compose -f docker-compose.yml config -q && \
-	docker-compose -f docker-compose.yml -f docker-compose.secure.yml config -q && echo 'the Compose files are valid'; \
-	else echo 'docker-compose is not installed: docker-compose.yml not checked'; fi
+	@if command -v docker-compose >/dev/null; then compose=docker-compose; \
+	elif docker compose version >/dev/null 2>&1; then compose='docker compose'; \
+	else echo 'Compose is not installed: docker-compose.yml not checked'; exit; fi; \
+	$$compose -f docker-compose.yml config -q; $$compose -f docker-compose.yml -f docker-compose.secure.yml config -q; \
+	echo 'the Compose files are valid'
 
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
@@ -254,9 +271,16 @@ bench: build bin/cluster bin/nats-server bin/etcd bin/released
 
 ## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose
-test-compose: images bin/certs bin/nats-server bin/jaeger
-	@deploy/images/offline.sh --missing nats jaeger haproxy
+test-compose: images bin/certs
+	@$(THIRD_PARTY_IMAGES) nats jaeger haproxy
 	cd tests && go test -count=1 -v -timeout 20m ./compose -compose $(COMPOSE_TEST_FLAGS)
+
+## test-dockerfile: Test `docker-compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
+.PHONY: test-dockerfile
+test-dockerfile:
+	@deploy/images/builder.sh
+	@HOLDFAST_TAG=test deploy/images/offline.sh --missing nats
+	cd tests && go test -count=1 -v -timeout 40m -tags dockerfile -run TestBuildFromSource ./compose -compose
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; installs both from Debian if they are missing
 .PHONY: test-patroni
@@ -275,16 +299,20 @@ test-packages:
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
 rules-check:
-	@if [ ! -e bin/promtool ] && ! command -v apt-get >/dev/null; then echo 'promtool is not available: skipping the alert rule checks'; \
+	@if [ ! -e bin/promtool ] && ! command -v promtool >/dev/null && ! command -v apt-get >/dev/null; then \
+	echo 'promtool is not available: skipping the alert rule checks'; \
 	else $(MAKE) --no-print-directory bin/promtool && cd deploy/prometheus && ../../bin/promtool check config prometheus.yml && \
 	../../bin/promtool test rules alerts_test.yml; fi
+# Debian 12 has promtool in the package prometheus; later releases have a package of that name.
 bin/promtool:
-	@work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; mkdir -p bin; cd "$$work"; \
-	apt-get download -qq -o APT::Sandbox::User=root prometheus; dpkg-deb -x prometheus_*.deb .; cp usr/bin/promtool '$(CURDIR)/bin/promtool'
+	@mkdir -p bin; if command -v promtool >/dev/null; then ln -s "$$(command -v promtool)" $@; exit; fi; \
+	work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; cd "$$work"; \
+	package=$$(apt-cache show promtool 2>/dev/null | grep -q '^Package:' && echo promtool || echo prometheus); \
+	apt-get download -qq -o APT::Sandbox::User=root $$package; dpkg-deb -x ./*.deb .; cp usr/bin/promtool '$(CURDIR)/bin/promtool'
 
-## manifests-check: Check the Kubernetes manifests and docker-compose.yml with kustomize and the Compose loader
+## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
-manifests-check: bin/certs
+manifests-check: build bin/certs
 	cd tools/manifests-check && GOWORK=off go test -count=1 ./...
 
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
@@ -292,7 +320,7 @@ manifests-check: bin/certs
 .PHONY: compose-ci
 compose-ci:
 	@if ! docker version >/dev/null 2>&1; then echo 'Docker is not available: skipping the container tests'; \
-	else $(MAKE) --no-print-directory images bin/certs bin/nats-server && deploy/images/offline.sh --missing nats haproxy && \
+	else $(MAKE) --no-print-directory images bin/certs && $(THIRD_PARTY_IMAGES) nats haproxy && \
 	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false; fi
 
 # The tests run last, so that their results end the output.
@@ -307,7 +335,7 @@ ci:
 	$(MAKE) --no-print-directory compat-check
 	$(MAKE) --no-print-directory build
 	$(MAKE) --no-print-directory cross-check
-	$(MAKE) --no-print-directory test-packages
+	if command -v dpkg-deb >/dev/null; then $(MAKE) --no-print-directory test-packages; else echo 'dpkg-deb is not available: skipping the package tests'; fi
 	$(MAKE) --no-print-directory compose-ci
 	$(MAKE) --no-print-directory test
 

@@ -1,8 +1,8 @@
 # An override for docker-compose.yml: mutual TLS on every connection that carries keys, and
 # authentication enabled.
 #
-#   make images certs
-#   docker-compose -f docker-compose.yml -f docker-compose.secure.yml up -d
+#   make certs
+#   docker-compose -f docker-compose.yml -f docker-compose.secure.yml up --build -d
 #   bin/etcdctl --endpoints https://127.0.0.1:2379 --cacert certs/root/client-ca.crt \
 #     --cert certs/root/client.crt --key certs/root/client.key user list
 #
@@ -96,10 +96,15 @@ services:
     volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/proxy:/tls:ro"]
 
   # Creates the user root, who logs in with the certificate in certs/root, enables authentication
-  # and exits. It uses the proxy's image only as an empty file system.
+  # and exits.
   enable-auth:
-    image: holdfast/proxy:${HOLDFAST_TAG:-dev}
-    entrypoint: ["/enable-auth"]
+    image: holdfast/enable-auth:${HOLDFAST_TAG:-dev}
+    pull_policy: never
+    build:
+      context: .
+      dockerfile: deploy/images/Dockerfile
+      target: service
+      args: {GO_IMAGE: "${HOLDFAST_GO_IMAGE:-golang:1.26}", SERVICE: enableauth}
     command:
       - --endpoint=proxy:2379
       - --cacert=/tls/client-ca.crt
@@ -114,7 +119,6 @@ services:
     pids_limit: 512
     mem_limit: 128m
     volumes:
-      - ./bin/enable-auth:/enable-auth:ro
       - ${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro
     depends_on: [proxy]
 

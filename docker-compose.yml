@@ -1,7 +1,7 @@
 # The split system in containers: three consensus nodes and the stateless services in front of them,
 # which scale independently:
 #
-#   make images && docker-compose up -d --scale proxy=3 --scale watch-hub=2 --scale lease-service=2
+#   docker compose up --build -d --scale proxy=3 --scale watch-hub=2 --scale lease-service=2
 #
 # Clients connect to the load balancer at http://127.0.0.1:2379. Traces are at
 # http://127.0.0.1:16686, and HAProxy's status page is at http://127.0.0.1:8404.
@@ -9,10 +9,22 @@
 # Profiles: observe (Prometheus on 127.0.0.1:9090), grafana (Prometheus, plus Grafana on
 # 127.0.0.1:3000) and nats-cluster (three NATS servers).
 #
-# Without access to a registry, `make images-offline` builds the third-party images under the tags
-# used below. This file works with Compose 1.29 and 2.
+# Every holdfast/* image is built here and never pulled. Without access to a registry, run
+# `make images images-offline` and leave out --build. This file works with Compose 1.29 and 2.
+
+# Only one service builds each image, because Compose 2 can fail when two builds write the same tag.
+# The other services depend on that one: Compose 1.29 ignores pull_policy, and would otherwise pull
+# the image if they were started alone.
+x-build: &build
+  context: .
+  dockerfile: deploy/images/Dockerfile
+  target: service
+
+x-build-args: &build-args
+  GO_IMAGE: ${HOLDFAST_GO_IMAGE:-golang:1.26}
 
 x-service: &service
+  pull_policy: never
   restart: unless-stopped
   networks: [holdfast]
   # Read-only root file system, no capabilities and no privilege escalation.
@@ -71,23 +83,24 @@ x-with-consensus: &with-consensus [consensus-1, consensus-2, consensus-3]
 
 x-nats: &nats
   <<: *service
-  image: nats:2.15.2
+  image: holdfast/nats:${HOLDFAST_TAG:-dev}
   user: "65532:65532"
   entrypoint: ["/nats-server"]
   command: ["--config", "/etc/nats/nats.conf"]
-  # /health is a static binary that fetches a URL. The images have no shell or curl in common.
   healthcheck:
     test: ["CMD", "/health", "http://127.0.0.1:8222/healthz"]
     interval: 3s
     timeout: 5s
     retries: 20
-  volumes: &nats-volumes
+  volumes:
     - ./deploy/nats/nats.conf:/etc/nats/nats.conf:ro
-    - ./bin/health:/health:ro
 
 services:
   consensus-1:
     <<: *consensus
+    build:
+      <<: *build
+      args: {<<: *build-args, SERVICE: consensus-node}
     environment:
       <<: *consensus-environment
       ETCD_NAME: consensus-1
@@ -101,6 +114,7 @@ services:
       ETCD_NAME: consensus-2
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://consensus-2:2380
     volumes: ["data-2:/data"]
+    depends_on: [consensus-1]
 
   consensus-3:
     <<: *consensus
@@ -109,10 +123,14 @@ services:
       ETCD_NAME: consensus-3
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://consensus-3:2380
     volumes: ["data-3:/data"]
+    depends_on: [consensus-1]
 
   watch-hub:
     <<: *ours
     image: holdfast/watch-hub:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      args: {<<: *build-args, SERVICE: watch-hub}
     environment:
       <<: *inner
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
@@ -121,6 +139,9 @@ services:
   lease-service:
     <<: *ours
     image: holdfast/lease-service:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      args: {<<: *build-args, SERVICE: lease-service}
     environment:
       <<: *inner
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
@@ -129,6 +150,9 @@ services:
   proxy:
     <<: *ours
     image: holdfast/proxy:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      args: {<<: *build-args, SERVICE: proxy}
     environment:
       <<: *inner
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
@@ -143,12 +167,15 @@ services:
     healthcheck:
       <<: *ours-health
       test: ["CMD", "/health", "http://127.0.0.1:9100/health?exclude=NOSPACE&exclude=CORRUPT"]
-    volumes: ["./bin/health:/health:ro"]
     depends_on: [watch-hub, lease-service]
 
   haproxy:
     <<: *service
-    image: haproxy:2.6.12
+    image: holdfast/haproxy:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      target: haproxy
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_DEBIAN_IMAGE:-debian:12-slim}"}
     user: "99:99"
     entrypoint: ["haproxy"]
     command: ["-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
@@ -165,7 +192,6 @@ services:
       retries: 20
     volumes:
       - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
-      - ./bin/health:/health:ro
     ports:
       - "127.0.0.1:${HOLDFAST_CLIENT_PORT:-2379}:2379"
       - "127.0.0.1:${HOLDFAST_BALANCER_PORT:-8404}:8404"
@@ -173,20 +199,30 @@ services:
 
   nats:
     <<: *nats
+    build:
+      <<: *build
+      target: third-party
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-nats:2.14.2}"}
 
   nats-2:
     <<: *nats
     profiles: [nats-cluster]
     command: ["--config", "/etc/nats/nats.conf", "--routes", "nats://nats:6222"]
+    depends_on: [nats]
 
   nats-3:
     <<: *nats
     profiles: [nats-cluster]
     command: ["--config", "/etc/nats/nats.conf", "--routes", "nats://nats:6222"]
+    depends_on: [nats]
 
   jaeger:
     <<: *service
-    image: jaegertracing/jaeger:2.13.0
+    image: holdfast/jaeger:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      target: third-party
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_JAEGER_IMAGE:-jaegertracing/jaeger:2.13.0}"}
     user: "10001:10001"
     mem_limit: 1g
     cpu_shares: 256
@@ -200,14 +236,17 @@ services:
       retries: 20
     volumes:
       - ./deploy/jaeger/config.yaml:/etc/jaeger/config.yaml:ro
-      - ./bin/health:/health:ro
     tmpfs: [/tmp]
     ports: ["127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}:16686"]
 
   prometheus:
     <<: *service
     profiles: [observe, grafana]
-    image: prom/prometheus:v2.42.0
+    image: holdfast/prometheus:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      target: third-party
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}"}
     user: "65534:65534"
     cpu_shares: 256
     entrypoint: ["/bin/prometheus"]
@@ -222,7 +261,6 @@ services:
       retries: 20
     volumes:
       - ./deploy/prometheus:/etc/prometheus:ro
-      - ./bin/health:/health:ro
       - metrics:/prometheus
     ports: ["127.0.0.1:${HOLDFAST_PROMETHEUS_PORT:-9090}:9090"]
 
@@ -231,7 +269,11 @@ services:
   grafana:
     <<: *service
     profiles: [grafana]
-    image: grafana/grafana:11.6.0
+    image: holdfast/grafana:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      target: third-party
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_GRAFANA_IMAGE:-grafana/grafana:11.6.0}"}
     user: "472:0"
     cpu_shares: 256
     environment:
@@ -247,7 +289,6 @@ services:
     volumes:
       - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./deploy/grafana/dashboards:/var/lib/grafana/dashboards:ro
-      - ./bin/health:/health:ro
     tmpfs: ["/tmp", "/var/lib/grafana:uid=472,gid=0,mode=0770"]
     ports: ["127.0.0.1:${HOLDFAST_GRAFANA_PORT:-3000}:3000"]
     depends_on:

@@ -1,6 +1,6 @@
 // Command health fetches a URL and exits with 0 if the status is 200, and with 1 otherwise. It is
-// the health check for images without a shell or curl. docker-compose.yml mounts it into
-// third-party containers, so that their checks do not depend on the contents of the image.
+// the health check for images without a shell or curl. deploy/images/Dockerfile adds it to every
+// image, so that the checks in docker-compose.yml do not depend on the contents of a base image.
 package main
 
 import (

@@ -83,6 +83,9 @@ func TestWholeSystem(t *testing.T) {
 		}
 	}
 	l.finish(t)
+	for id := range strings.FieldsSeq(e.must(t, "docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+e.project)) {
+		e.healthy(t, id)
+	}
 	if *jaegerFlag { // last: the record holds all writes that there are
 		e.requestsAreFound(t)
 	}
@@ -142,7 +145,7 @@ func (e *engine) without(
 	gone := time.Since(begun)
 	mend()
 	l.progress(t, service+" is back, having been "+how)
-	e.healthy(t, container)
+	e.recovered(t, container)
 	t.Logf("%s %s: writes and watches went on within %v, and all was back after %v", service, how,
 		gone.Round(10*time.Millisecond), time.Since(begun).Round(10*time.Millisecond))
 }
@@ -218,7 +221,7 @@ func (e *engine) changesAreSentOnce(t *testing.T, l *load) {
 	calls.Wait()
 	e.must(t, "docker", "start", proxy)
 	l.progress(t, "after a proxy died with changes under way")
-	e.healthy(t, proxy)
+	e.recovered(t, proxy)
 
 	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
 	defer cancel()

@@ -34,7 +34,8 @@ type engine struct {
 	root, project string
 	compose       []string // the command
 	ports         map[string]int
-	env           []string // further variables for the Compose files
+	env           []string      // further variables for the Compose files
+	timeout       time.Duration // of one command
 }
 
 // newEngine picks a project's name and its ports on this host: the usual ones where they are free.
@@ -42,7 +43,7 @@ func newEngine(t *testing.T) *engine {
 	t.Helper()
 	root, err := framework.Root()
 	require.NoError(t, err)
-	e := &engine{root: root, project: fmt.Sprintf("holdfast-test-%d", os.Getpid()), ports: map[string]int{
+	e := &engine{root: root, timeout: commandTimeout, project: fmt.Sprintf("holdfast-test-%d", os.Getpid()), ports: map[string]int{
 		"HOLDFAST_CLIENT_PORT": 2379, "HOLDFAST_BALANCER_PORT": 8404, "HOLDFAST_JAEGER_PORT": 16686,
 	}}
 	e.compose = []string{"docker-compose"}
@@ -74,7 +75,7 @@ func (e *engine) address(port string) string {
 
 // run runs a command in the repository's folder and gives what it said.
 func (e *engine) run(ctx context.Context, command ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = e.root
@@ -101,7 +102,7 @@ func (e *engine) must(t *testing.T, command ...string) string {
 // up starts everything that does not run, in as many replicas, and removes what is too many.
 func (e *engine) up(t *testing.T, replicas scales) {
 	t.Helper()
-	command := append(append([]string{}, e.compose...), "up", "--detach", "--no-recreate")
+	command := append(append([]string{}, e.compose...), "up", "--detach", "--no-recreate", "--no-build")
 	for service, n := range replicas {
 		command = append(command, "--scale", fmt.Sprintf("%s=%d", service, n))
 	}
@@ -119,7 +120,7 @@ func (e *engine) down(t *testing.T) {
 		out, err := e.run(ctx, append(append([]string{}, e.compose...), "logs", "--no-color", "--tail", "40")...)
 		t.Log(out, err)
 	}
-	_, err := e.run(ctx, append(append([]string{}, e.compose...), "down", "--volumes", "--remove-orphans", "--timeout", "20")...)
+	_, err := e.run(ctx, append(append([]string{}, e.compose...), "down", "--volumes", "--remove-orphans", "--timeout", "0")...)
 	require.NoError(t, err)
 }
 
@@ -140,6 +141,22 @@ func (e *engine) healthy(t *testing.T, container string) {
 			return
 		}
 		require.True(t, time.Now().Before(deadline), "%s is %s after %v", container, state, healthTimeout)
+		time.Sleep(pollPause)
+	}
+}
+
+// recovered waits until the container's health check passes. After a restart Docker waits a whole
+// interval before its first check, so this runs the same command at once.
+func (e *engine) recovered(t *testing.T, container string) {
+	t.Helper()
+	check := strings.Fields(e.must(t, "docker", "inspect", "--format", `{{join (slice .Config.Healthcheck.Test 1) " "}}`, container))
+	deadline := time.Now().Add(healthTimeout)
+	for e.must(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", container) != "healthy" {
+		_, err := e.run(t.Context(), append([]string{"docker", "exec", container}, check...)...)
+		if err == nil {
+			return
+		}
+		require.True(t, time.Now().Before(deadline), "%s is not healthy after %v: %v", container, healthTimeout, err)
 		time.Sleep(pollPause)
 	}
 }

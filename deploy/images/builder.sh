@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# Builds replacements for the images that the Dockerfile starts from, to test it without a registry.
+# holdfast-offline/golang holds this host's Go toolchain and, as a file proxy, the modules that the
+# programs need. holdfast-offline/debian is a minimal Debian 12; making it needs root and debootstrap.
+set -euo pipefail
+. "$(dirname "$0")/common.sh"
+if [ "$(go env GOHOSTOS)/$(go env GOHOSTARCH)" != "linux/$arch" ]; then
+	echo "this host's Go toolchain cannot run in a linux/$arch container" >&2
+	exit 1
+fi
+
+# The first listing fills the host's module cache. The second copies from it only what is needed.
+packages=(./deploy/... ./consensus-node/cmd/... ./proxy/cmd/... ./watch-hub/cmd/... ./lease-service/cmd/...)
+goroot=$(go env GOROOT) cache=$(go env GOMODCACHE)
+go list -deps "${packages[@]}" >/dev/null
+GOPROXY=file://$cache/cache/download GOSUMDB=off GOMODCACHE=$work/modules GOFLAGS=-modcacherw \
+	quietly "$goroot/bin/go" list -deps "${packages[@]}"
+
+mkdir -p "$work/root/usr/local/go" "$work/root/tmp"
+cp -RL "$goroot"/{VERSION,go.env,bin,lib,pkg,src} "$work/root/usr/local/go/"
+mv "$work/modules/cache/download" "$work/root/modules"
+tar -C "$work/root" -c . | quietly docker import \
+	--change 'ENV PATH=/usr/local/go/bin HOME=/root GOTOOLCHAIN=local GOPROXY=file:///modules GOSUMDB=off' - holdfast-offline/golang
+echo holdfast-offline/golang
+
+if ! docker image inspect holdfast-offline/debian >/dev/null 2>&1; then
+	command -v debootstrap >/dev/null || { echo "debootstrap is missing: install the package of that name" >&2; exit 1; }
+	quietly debootstrap --variant=minbase bookworm "$work/debian"
+	tar -C "$work/debian" -c . | quietly docker import - holdfast-offline/debian
+fi
+echo holdfast-offline/debian

@@ -1,0 +1,46 @@
+# Shared by the scripts in this directory, which source it. It changes to the root of the repository.
+# shellcheck shell=bash
+cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
+
+tag=${HOLDFAST_TAG:-dev}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# Images hold Linux programs for the Docker engine's architecture. If those are also the host's
+# programs they share bin/, so that nothing is linked twice.
+arch=$(docker version --format '{{.Server.Arch}}')
+programs=bin
+[ "$(go env GOOS)/$(go env GOARCH)" = "linux/$arch" ] || programs=bin/linux_$arch
+
+make_for_linux() { GOOS=linux GOARCH=$arch make --silent --no-print-directory OUT="$programs" "$1"; }
+# compile NAME, compile_tool NAME: build one of Holdfast's programs, or one from tools/, as $programs/NAME.
+compile() { make_for_linux "bin/$1"; }
+compile_tool() { make_for_linux "$programs/$1"; }
+
+# quietly COMMAND...: prints the command's output only if it fails.
+quietly() {
+	local output
+	output=$("$@" 2>&1) || { echo "$output" >&2; return 1; }
+}
+
+# assemble STAGE ARGUMENT...: builds a stage of the Dockerfile from the files in $work/context/out
+# instead of the output of its build stage. The arguments go to `docker build`.
+assemble() {
+	local stage=$1
+	shift
+	mkdir -p "$work/context/out/data"
+	cp "$programs/health" "$work/context/out/"
+	sed -e '/^FROM .* AS build$/,/^$/d' -e 's/--from=build //' deploy/images/Dockerfile >"$work/context/Dockerfile"
+	# The classic builder would also build the stages before the target.
+	if [ "$stage" != service ]; then
+		sed -i.all '/^FROM .* AS service$/,/^$/d' "$work/context/Dockerfile"
+	fi
+	quietly docker build --target "$stage" "$@" "$work/context"
+	rm -rf "$work/context"
+}
+
+# add_health NAME BASE [STAGE]: builds the image that Compose runs for the third-party service NAME.
+add_health() {
+	assemble "${3:-third-party}" --build-arg BASE_IMAGE="$2" --tag "holdfast/$1:$tag"
+	echo "holdfast/$1:$tag, from $2"
+}
