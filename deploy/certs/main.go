@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -30,6 +31,9 @@ func run(args []string, stdout io.Writer) error {
 	dir := flags.String("dir", "certs", "Directory to write to. Only its owner may have access.")
 	hosts := flags.StringSlice("host", nil, "Further host names and IP addresses for the servers' certificates.")
 	users := flags.StringSlice("user", nil, "Users besides root that get a client certificate, each in the directory user-NAME.")
+	var k release
+	flags.StringVar(&k.name, "release", "", "Name of the Helm release that the certificates are for. Default: the names in deploy/kubernetes.")
+	flags.StringVar(&k.namespace, "namespace", "holdfast", "Kubernetes namespace that the certificates are for.")
 	switch err := flags.Parse(args); {
 	case errors.Is(err, pflag.ErrHelp):
 		return nil
@@ -43,7 +47,10 @@ func run(args []string, stdout io.Writer) error {
 			return failure.New(failure.Config, fmt.Sprintf("--user %q must not be empty or contain a slash", name))
 		}
 	}
-	if err := write(*dir, plan(*hosts, *users)); err != nil {
+	if label := regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`); !label.MatchString(k.namespace) || !label.MatchString(k.prefixed("nats")) {
+		return failure.New(failure.Config, fmt.Sprintf("--release %q and --namespace %q must consist of lower-case letters, digits and hyphens", k.name, k.namespace))
+	}
+	if err := write(*dir, plan(*hosts, *users, k)); err != nil {
 		return err
 	}
 	fmt.Fprintf(stdout, "Wrote development certificates to %s. They are valid for one year.\n", *dir)

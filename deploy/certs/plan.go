@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/x509"
 	"slices"
 
@@ -24,16 +25,17 @@ type certificate struct {
 	request       issue.Request
 }
 
-// plan lists the certificates to issue. The host names are those of docker-compose.yml and
-// deploy/kubernetes.
-func plan(extraHosts, users []string) []certificate {
+// plan lists the certificates to issue. The host names are those of docker-compose.yml and of the
+// Helm chart, from which deploy/kubernetes is generated.
+func plan(extraHosts, users []string, k release) []certificate {
 	local := slices.Concat([]string{"localhost", "127.0.0.1", "::1"}, extraHosts)
-	nodes := slices.Concat(local, []string{"consensus-1", "consensus-2", "consensus-3"}, inKubernetes("*.consensus"))
-	proxies := slices.Concat(local, []string{"haproxy", "proxy"}, inKubernetes("holdfast"))
-	natsServers := slices.Concat(local, []string{"nats-2", "nats-3"}, inKubernetes("nats"), inKubernetes("*.nats-servers"))
+	nodes := slices.Concat(local, []string{"consensus-1", "consensus-2", "consensus-3"}, k.pods("consensus"), k.pods("member"))
+	proxies := slices.Concat(local, []string{"haproxy", "proxy"}, k.clientService())
+	natsServers := slices.Concat(local, []string{"nats", "nats-2", "nats-3"}, k.qualified(k.prefixed("nats")), k.pods("nats-servers"))
 
 	all := []certificate{
-		server("consensus-node", nodes), peer("consensus-node", nodes), natsClient("consensus-node"),
+		// Standalone members are behind the Service for clients.
+		server("consensus-node", slices.Concat(nodes, k.clientService())), peer("consensus-node", nodes), natsClient("consensus-node"),
 		server("proxy", proxies), peer("proxy", local),
 		peer("watch-hub", local), natsClient("watch-hub"),
 		peer("lease-service", local), natsClient("lease-service"),
@@ -47,10 +49,27 @@ func plan(extraHosts, users []string) []certificate {
 	return all
 }
 
-// inKubernetes returns the forms of a name in the namespace holdfast.
-func inKubernetes(name string) []string {
-	return []string{name, name + ".holdfast", name + ".holdfast.svc", name + ".holdfast.svc.cluster.local"}
+// release is an installation in Kubernetes. Without a name, it is that of deploy/kubernetes.
+type release struct{ name, namespace string }
+
+// prefixed returns the name of one of the release's resources.
+func (r release) prefixed(name string) string {
+	if r.name == "" {
+		return name
+	}
+	return r.name + "-" + name
 }
+
+// qualified returns the forms of a host name in the release's namespace.
+func (r release) qualified(name string) []string {
+	full := name + "." + r.namespace
+	return []string{name, full, full + ".svc", full + ".svc.cluster.local"}
+}
+
+// pods returns the host names of the pods behind a headless Service.
+func (r release) pods(service string) []string { return r.qualified("*." + r.prefixed(service)) }
+
+func (r release) clientService() []string { return r.qualified(cmp.Or(r.name, "holdfast")) }
 
 // server is not valid for clients, so that its common name cannot become a user.
 func server(service string, hosts []string) certificate {

@@ -6,6 +6,8 @@
 #
 # To upgrade a cluster that runs without TLS, first read the steps in docs/deployment.md.
 #
+# `make manifests` generates the resources, except the namespace, from deploy/helm/holdfast.
+#
 # Consensus nodes keep their volumes when the StatefulSet is deleted; everything else is stateless.
 # Build the images with `make images`, push them to your registry, and set newName and newTag below.
 apiVersion: kustomize.config.k8s.io/v1beta1
@@ -29,7 +31,7 @@ images:
   - {name: holdfast/proxy, newTag: dev}
   - {name: holdfast/watch-hub, newTag: dev}
   - {name: holdfast/lease-service, newTag: dev}
-  - {name: nats, newTag: 2.15.2}
+  - {name: nats, newTag: 2.14.2}
 # To export traces, uncomment the patch and set the address of an OTLP gRPC receiver.
 #patches:
 #  - target: {kind: Deployment|StatefulSet, name: consensus|proxy|watch-hub|lease-service}

@@ -18,6 +18,7 @@ kind: Pod
 metadata: {name: restore-MEMBER, namespace: holdfast}
 spec:
   restartPolicy: Never
+  enableServiceLinks: false
   securityContext:
     runAsNonRoot: true
     runAsUser: 65532

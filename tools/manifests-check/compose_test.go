@@ -57,8 +57,41 @@ func TestComposeFile(t *testing.T) {
 				t.Errorf("%s is published on %q", name, p.HostIP)
 			}
 		}
-		if image, tag, ok := strings.Cut(s.Image, ":"); !ok || tag == "latest" || strings.HasPrefix(image, "holdfast/") != (tag == "dev") {
-			t.Errorf("%s has the image %s", name, s.Image)
+	}
+}
+
+// TestImagesAreBuilt checks that a fresh clone needs nothing from bin/ and never pulls a holdfast/*
+// image, whichever service is started.
+func TestImagesAreBuilt(t *testing.T) {
+	services := compose(t, "docker-compose.secure.yml").Services
+	builders := map[string]string{} // by image
+	for name, s := range services {
+		if s.Build == nil {
+			continue
+		}
+		if other, ok := builders[s.Image]; ok {
+			t.Errorf("%s and %s both build %s", name, other, s.Image)
+		}
+		builders[s.Image] = name
+		for arg, image := range s.Build.Args {
+			if _, tag, _ := strings.Cut(*image, ":"); strings.HasSuffix(arg, "_IMAGE") && (tag == "" || tag == "latest") {
+				t.Errorf("%s is built from %s, which has no version", name, *image)
+			}
+		}
+	}
+	for name, s := range services {
+		if !strings.HasPrefix(s.Image, "holdfast/") || !strings.HasSuffix(s.Image, ":dev") || s.PullPolicy != types.PullPolicyNever {
+			t.Errorf("%s has the image %s with the pull policy %q", name, s.Image, s.PullPolicy)
+		}
+		if _, ok := s.DependsOn[builders[s.Image]]; !ok && s.Build == nil {
+			t.Errorf("%s neither builds its image nor depends on the service that does", name)
+		}
+	}
+	for name, s := range compose(t).Services {
+		for _, volume := range slices.Concat(s.Volumes, services[name].Volumes, services["enable-auth"].Volumes) {
+			if volume.Type == types.VolumeTypeBind && !strings.HasPrefix(volume.Source, "../../deploy/") && !strings.HasPrefix(volume.Source, "../../certs/") {
+				t.Errorf("%s mounts %s, which a fresh clone does not have", name, volume.Source)
+			}
 		}
 	}
 }

@@ -1,9 +1,11 @@
-// Package manifests checks what others read. It builds deploy/kubernetes as `kubectl apply -k` does, and decodes each object strictly into the type that
-// Kubernetes itself has for it: a field that does not exist, or is written twice, fails. It also holds what the objects must agree on.
+// Package manifests checks the files that other programs read: the Helm chart, deploy/kubernetes, the
+// Compose files and the GitHub workflows. It loads each with that program's own library and decodes
+// every object strictly, so an unknown or repeated field fails.
 package manifests
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"os"
 	"reflect"
@@ -20,7 +22,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 )
@@ -34,26 +35,13 @@ func objects(t *testing.T) []runtime.Object {
 	if err != nil {
 		t.Fatal(err)
 	}
-	scheme := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{
-		corev1.AddToScheme, appsv1.AddToScheme, autoscalingv2.AddToScheme, policyv1.AddToScheme, networkingv1.AddToScheme,
-	} {
-		if err := add(scheme); err != nil {
-			t.Fatal(err)
-		}
-	}
-	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
 	var list []runtime.Object
 	for _, resource := range built.Resources() {
 		text, err := resource.AsYAML()
 		if err != nil {
 			t.Fatal(err)
 		}
-		object, _, err := decoder.Decode(text, nil, nil)
-		if err != nil {
-			t.Fatalf("%v\n%s", err, text)
-		}
-		list = append(list, object)
+		list = append(list, decode(t, string(text))...)
 	}
 	return list
 }
@@ -146,6 +134,9 @@ func checkPod(t *testing.T, w workload) {
 	if s := pod.SecurityContext; s == nil || s.RunAsNonRoot == nil || !*s.RunAsNonRoot {
 		t.Errorf("%s may run as root", w.name)
 	}
+	if pod.EnableServiceLinks == nil || *pod.EnableServiceLinks {
+		t.Errorf("%s gets a variable for each Service", w.name)
+	}
 	for _, c := range pod.Containers {
 		s := c.SecurityContext
 		if s == nil || s.ReadOnlyRootFilesystem == nil || !*s.ReadOnlyRootFilesystem || s.AllowPrivilegeEscalation == nil || *s.AllowPrivilegeEscalation {
@@ -201,16 +192,7 @@ func TestRestore(t *testing.T) {
 			t.Errorf("restore.yaml does not have the members %s", e.Value)
 		}
 	}
-	scheme := runtime.NewScheme()
-	if err := corev1.AddToScheme(scheme); err != nil {
-		t.Fatal(err)
-	}
-	object, _, err := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer().
-		Decode(bytes.ReplaceAll(text, []byte("MEMBER"), []byte("consensus-0")), nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pod := object.(*corev1.Pod).Spec
+	pod := decode(t, strings.ReplaceAll(string(text), "MEMBER", "consensus-0"))[0].(*corev1.Pod).Spec
 	if !reflect.DeepEqual(pod.SecurityContext, consensus.SecurityContext) {
 		t.Error("restore.yaml runs as somebody else than the member")
 	}
@@ -282,6 +264,38 @@ func TestMemoryLimits(t *testing.T) {
 		soft, err := resource.ParseQuantity(strings.TrimSuffix(c.Env[i].Value, "B"))
 		if hard := c.Resources.Limits.Memory(); err != nil || soft.Cmp(*hard) >= 0 {
 			t.Errorf("%s: GOMEMLIMIT %s is not below the limit %s: %v", name, c.Env[i].Value, hard, err)
+		}
+	}
+}
+
+// TestIdentitiesAreStable checks that the manifests can be applied over the released ones: no resource
+// is renamed, and no field changes that Kubernetes keeps immutable.
+func TestIdentitiesAreStable(t *testing.T) {
+	var got []string
+	for _, object := range objects(t) {
+		line := identify(object)
+		switch o := object.(type) {
+		case *appsv1.Deployment:
+			line += " " + metav1.FormatLabelSelector(o.Spec.Selector)
+		case *appsv1.StatefulSet:
+			line += fmt.Sprint(" ", metav1.FormatLabelSelector(o.Spec.Selector), " ", o.Spec.ServiceName, " ", o.Spec.PodManagementPolicy)
+			for _, claim := range o.Spec.VolumeClaimTemplates {
+				line += fmt.Sprint(" ", claim.Name, claim.Labels, claim.Spec.AccessModes, claim.Spec.StorageClassName, claim.Spec.Resources.Requests.Storage())
+			}
+		case *corev1.Service:
+			line += strings.TrimRight(fmt.Sprint(" ", labels.Set(o.Spec.Selector), " ", o.Spec.ClusterIP), " ")
+		case *corev1.ConfigMap:
+			continue // kustomize names it after its content
+		}
+		got = append(got, line)
+	}
+	want, err := os.ReadFile("testdata/identities.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(want)) {
+		if line = strings.TrimSpace(line); !slices.Contains(got, line) {
+			t.Errorf("%q is missing from\n%s", line, strings.Join(got, "\n"))
 		}
 	}
 }

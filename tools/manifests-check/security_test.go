@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -16,14 +17,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
 )
 
 // makeCerts runs the program of `make certs` and returns its directory.
-func makeCerts(t *testing.T) string {
+func makeCerts(t *testing.T, flags ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "certs")
-	if out, err := exec.Command("../../bin/certs", "--dir", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("../../bin/certs", append(flags, "--dir", dir)...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return dir
@@ -59,22 +59,14 @@ func checkTLS(t *testing.T, service string, env map[string]string, exists func(f
 }
 
 // secrets returns the Secrets that secrets.sh prints, by name.
-func secrets(t *testing.T, dir string) map[string]*corev1.Secret {
+func secrets(t *testing.T, args ...string) map[string]*corev1.Secret {
 	t.Helper()
-	out, err := exec.Command(folder+"/secrets.sh", dir).Output()
+	out, err := exec.Command(folder+"/secrets.sh", args...).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	scheme := runtime.NewScheme()
-	if err := corev1.AddToScheme(scheme); err != nil {
-		t.Fatal(err)
-	}
 	found := map[string]*corev1.Secret{}
-	for document := range bytes.SplitSeq(out, []byte("\n---\n")) {
-		object, _, err := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer().Decode(document, nil, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, object := range decode(t, string(out)) {
 		if secret, ok := object.(*corev1.Secret); ok {
 			found[secret.Name] = secret
 		}
@@ -98,7 +90,8 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("%s: the keys must be readable by the pod's group only", name)
 		}
 		// A mount with a subPath would not receive renewed certificates.
-		if !slices.Contains(container.VolumeMounts, corev1.VolumeMount{Name: volume.Name, MountPath: "/tls", ReadOnly: true}) {
+		whole := corev1.VolumeMount{Name: volume.Name, MountPath: "/tls", ReadOnly: true}
+		if !slices.ContainsFunc(container.VolumeMounts, func(m corev1.VolumeMount) bool { return reflect.DeepEqual(m, whole) }) {
 			t.Errorf("%s does not mount its whole Secret at /tls", name)
 		}
 		env := map[string]string{}
@@ -177,6 +170,21 @@ func admits(t *testing.T, list []runtime.Object, from caller, to labels.Set, por
 	return !isolated
 }
 
+// reachable returns the ports that from can connect to, as a sorted list of WORKLOAD/PORT.
+func reachable(t *testing.T, list []runtime.Object, from caller) string {
+	t.Helper()
+	var reached []string
+	for _, w := range workloads(list) {
+		for _, port := range w.template.Spec.Containers[0].Ports {
+			if admits(t, list, from, w.template.Labels, port.ContainerPort) {
+				reached = append(reached, w.name+"/"+port.Name)
+			}
+		}
+	}
+	slices.Sort(reached)
+	return strings.Join(reached, " ")
+}
+
 // TestNetworkPolicies lists, for each kind of caller, every port that it can reach.
 func TestNetworkPolicies(t *testing.T) {
 	list := objects(t)
@@ -199,16 +207,7 @@ func TestNetworkPolicies(t *testing.T) {
 		"a lease-service": {app("lease-service"), "consensus/peer lease-service/peer nats/client"},
 		"a NATS server":   {app("nats"), "nats/cluster"},
 	} {
-		var reached []string
-		for _, w := range workloads(list) {
-			for _, port := range w.template.Spec.Containers[0].Ports {
-				if admits(t, list, c.from, w.template.Labels, port.ContainerPort) {
-					reached = append(reached, w.name+"/"+port.Name)
-				}
-			}
-		}
-		slices.Sort(reached)
-		if got := strings.Join(reached, " "); got != c.want {
+		if got := reachable(t, list, c.from); got != c.want {
 			t.Errorf("%s reaches %q, want %q", name, got, c.want)
 		}
 	}

@@ -1,0 +1,48 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the compatibility and upgrade tests build the released commit
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - run: sudo apt-get update -qq # the runner's package index can name versions that are gone
+      - run: .ci/run
+
+  # Builds the images in containers, as users do, and also checks traces in Jaeger.
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - name: Start the system as the manual says
+        run: |
+          docker compose up --build --detach --wait
+          curl --fail --retry 10 --retry-all-errors http://127.0.0.1:2379/health
+          docker compose down --volumes
+      - run: make test-compose BASE_IMAGES=official

@@ -1,0 +1,11 @@
+apiVersion: v2
+name: holdfast
+description: A distributed key-value store that speaks etcd's v3 API
+type: application
+version: 0.1.0
+# The default image tag. `make images` builds this one.
+appVersion: dev
+# The proxies use a sleep action in their preStop hook.
+kubeVersion: ">=1.30.0-0"
+keywords: [etcd, key-value, raft]
+sources: [https://github.com/holdfastdb/holdfast]

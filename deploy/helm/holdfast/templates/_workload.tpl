@@ -1,0 +1,192 @@
+{{/*
+The parts that workloads share. Each template takes a dict that describes one workload:
+  root      the root context
+  app       its label "app" and the suffix of its name
+  values    its section of the values
+  identity  the name of its certificates, as in the directories of `make certs`
+  certs     the certificates that it uses: server, peer and nats
+*/}}
+
+{{/* The metadata of a pod template and the start of its spec. */}}
+{{- define "holdfast.pod" -}}
+metadata:
+  labels: {{ include "holdfast.labels" (list .root .app) }}
+  {{- with merge (dict) (.annotations | default dict) (.values.podAnnotations | default dict) }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  # Service links would set variables such as HOLDFAST_PORT, which look like Holdfast's own settings.
+  enableServiceLinks: false
+  automountServiceAccountToken: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    fsGroup: 65532
+    seccompProfile: {type: RuntimeDefault}
+  {{- with .root.Values.image.pullSecrets }}
+  imagePullSecrets:
+    {{- range . }}
+    - name: {{ quote . }}
+    {{- end }}
+  {{- end }}
+  {{- with .values.priorityClassName }}
+  priorityClassName: {{ quote . }}
+  {{- end }}
+  {{- with .values.nodeSelector }}
+  nodeSelector: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with .values.tolerations }}
+  tolerations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
+
+{{- define "holdfast.spread" -}}
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: kubernetes.io/hostname
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
+{{- end }}
+
+{{/* The fields that all containers have. */}}
+{{- define "holdfast.container" -}}
+imagePullPolicy: {{ .root.Values.image.pullPolicy }}
+{{- with .values.envFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
+resources: {{- toYaml .values.resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* The entries of `env` for a dict of variables. */}}
+{{- define "holdfast.variables" -}}
+{{- range $name, $value := . }}
+- {name: {{ $name }}, value: {{ toJson $value }}}
+{{- end }}
+{{- end }}
+
+{{/*
+(list WORKLOAD VARIABLES PERCENT): the `env` of a Holdfast program. The user's variables override
+VARIABLES. GOMEMLIMIT is PERCENT of the memory limit, so that Go collects garbage before reaching it.
+*/}}
+{{- define "holdfast.env" -}}
+{{- $w := first . -}}
+{{- $ := $w.root -}}
+{{- $env := index . 1 -}}
+{{- $percent := last . -}}
+{{- $_ := set $env "ETCD_LISTEN_METRICS_URLS" "http://0.0.0.0:9100" }}
+{{- with dig "limits" "memory" "" $w.values.resources }}
+{{- $mebibytes := mul (regexFind "^[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
+{{- $_ := set $env "GOMEMLIMIT" (printf "%dMiB" (div (mul $mebibytes $percent) 100)) }}
+{{- end }}
+{{- if has "nats" $w.certs }}
+{{- $scheme := ternary "nats" "tls" (eq $.Values.tls.mode "none") }}
+{{- $_ := set $env "HOLDFAST_NATS_URL" (printf "%s://%s:4222" $scheme (include "holdfast.name" (list $ "nats"))) }}
+{{- end }}
+{{- range $more := list (include "holdfast.tls.env" $w | fromYaml) $.Values.env $w.values.env }}
+{{- range $name, $value := $more }}{{ $_ := set $env $name $value }}{{ end }}
+{{- end -}}
+env:
+  - name: ETCD_NAME
+    valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  {{- if contains "$(POD_IP)" (toJson $env) }}
+  - name: POD_IP
+    valueFrom: {fieldRef: {fieldPath: status.podIP}}
+  {{- end }}
+  {{- include "holdfast.variables" $env | trim | nindent 2 }}
+{{- end }}
+
+{{/* The start of a Deployment, up to its pod template. */}}
+{{- define "holdfast.deployment" -}}
+apiVersion: apps/v1
+kind: Deployment
+{{ include "holdfast.metadata" (list .root .app) }}
+spec:
+  {{- if not (dig "autoscaling" "enabled" false .values) }}
+  replicas: {{ .values.replicas }}
+  {{- end }}
+  selector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
+  strategy:
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+{{- end }}
+
+{{/* A workload's autoscaler and disruption budget, as further documents. */}}
+{{- define "holdfast.policies" -}}
+{{- if dig "autoscaling" "enabled" false .values }}
+{{- if gt (int .values.autoscaling.minReplicas) (int .values.autoscaling.maxReplicas) }}
+{{- fail (printf "%s: autoscaling.minReplicas is greater than maxReplicas" .app) }}
+{{- end }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+{{ include "holdfast.metadata" (list .root .app) }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ include "holdfast.name" (list .root .app) }}}
+  minReplicas: {{ .values.autoscaling.minReplicas }}
+  maxReplicas: {{ .values.autoscaling.maxReplicas }}
+  metrics:
+    - type: Resource
+      resource: {name: cpu, target: {type: Utilization, averageUtilization: {{ .values.autoscaling.cpuPercent }}}}
+  behavior:
+    # Scale down slowly, because the clients of each removed pod must reconnect.
+    scaleDown:
+      stabilizationWindowSeconds: 300
+      policies: [{type: Pods, value: 1, periodSeconds: 60}]
+{{- end }}
+{{- if .values.disruptionBudget.enabled }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "holdfast.metadata" (list .root .app) }}
+spec:
+  maxUnavailable: {{ .values.disruptionBudget.maxUnavailable }}
+  selector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
+{{- end }}
+{{- end }}
+
+{{/* A watch-hub or lease-service. Neither needs a Service: the nodes send their addresses to the proxies. */}}
+{{- define "holdfast.feedConsumer" -}}
+{{- $ := .root -}}
+{{- $_ := set . "identity" .app -}}
+{{- $_ := set . "certs" (list "peer" (ternary "nats" "" $.Values.nats.enabled) | compact) -}}
+{{- $scheme := include "holdfast.scheme" $ -}}
+{{- /* Proxies connect to the pod's IP address, because its name does not resolve from other pods. */ -}}
+{{- $env := dict
+  "ETCD_LISTEN_PEER_URLS" (print $scheme "://0.0.0.0:2380")
+  "HOLDFAST_ADVERTISE_PEER_URLS" (print $scheme "://$(POD_IP):2380")
+  "HOLDFAST_CONSENSUS_ENDPOINTS" (include "holdfast.peerURLs" (list $ false))
+-}}
+{{ include "holdfast.deployment" . }}
+  template:
+    {{- include "holdfast.pod" . | nindent 4 }}
+      terminationGracePeriodSeconds: 30
+      {{- include "holdfast.spread" . | nindent 6 }}
+      containers:
+        - name: {{ .app }}
+          image: {{ include "holdfast.image" (list $ .app) }}
+          {{- include "holdfast.container" . | nindent 10 }}
+          {{- include "holdfast.env" (list . $env 88) | nindent 10 }}
+          ports:
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 9100}
+          readinessProbe:
+            httpGet: {path: /health, port: metrics}
+            periodSeconds: 3
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /metrics, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+      {{- if ne $.Values.tls.mode "none" }}
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        {{- include "holdfast.tls.volume" . | nindent 8 }}
+      {{- end }}
+{{- include "holdfast.policies" . }}
+{{- end }}

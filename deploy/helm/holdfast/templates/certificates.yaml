@@ -1,0 +1,61 @@
+{{- if eq .Values.tls.mode "cert-manager" }}
+{{- $config := .Values.tls.certManager }}
+{{- $nats := include "holdfast.hasNATS" . }}
+{{- $selfSigned := include "holdfast.name" (list $ "self-signed") }}
+{{- $own := list }}
+{{- range list "client" "peer" (ternary "" "nats" (empty $nats)) | compact }}
+{{- if not (hasKey $config.issuers .) }}{{ $own = append $own . }}{{ end }}
+{{- end }}
+{{- if $own }}
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata: {name: {{ $selfSigned }}, namespace: {{ quote $.Release.Namespace }}, labels: {{ include "holdfast.releaseLabels" $ }}}
+spec: {selfSigned: {}}
+{{- end }}
+{{- range $own }}
+{{- $name := include "holdfast.name" (list $ (print . "-ca")) }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {name: {{ $name }}, namespace: {{ quote $.Release.Namespace }}, labels: {{ include "holdfast.releaseLabels" $ }}}
+spec:
+  isCA: true
+  secretName: {{ $name }}
+  issuerRef: {name: {{ $selfSigned }}}
+  commonName: {{ $name }}
+  duration: 87600h
+  # With a new key, the CA's renewal would invalidate every certificate that it has signed.
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata: {name: {{ $name }}, namespace: {{ quote $.Release.Namespace }}, labels: {{ include "holdfast.releaseLabels" $ }}}
+spec: {ca: {secretName: {{ $name }}}}
+{{- end }}
+
+{{- /* localhost is for kubectl port-forward. */}}
+{{- $peer := "peer.holdfast.internal" }}
+{{- $members := include "holdfast.tls.hosts" (list $ (print "*." (include "holdfast.members" $))) }}
+{{- $service := print (include "holdfast.tls.hosts" (list $ (include "holdfast.service" $))) " " (join " " $config.dnsNames) }}
+{{- include "holdfast.tls.certificate" (list $ "consensus-node-peer" "peer" "consensus-node" "server client" (print $peer $members)) }}
+{{- if eq .Values.shape "standalone" }}
+{{- include "holdfast.tls.certificate" (list $ "consensus-node-server" "client" "consensus-node" "server" (print "localhost" $members $service)) }}
+{{- else }}
+{{- include "holdfast.tls.certificate" (list $ "consensus-node-server" "client" "consensus-node" "server" (print "localhost" $members)) }}
+{{- include "holdfast.tls.certificate" (list $ "proxy-server" "client" "proxy" "server" (print "localhost" $service)) }}
+{{- range list "proxy" "watch-hub" "lease-service" }}
+{{- include "holdfast.tls.certificate" (list $ (print . "-peer") "peer" . "server client" $peer) }}
+{{- end }}
+{{- end }}
+{{- if $nats }}
+{{- $hosts := list $ (include "holdfast.name" (list $ "nats")) (print "*." (include "holdfast.name" (list $ "nats-servers"))) }}
+{{- include "holdfast.tls.certificate" (list $ "nats-nats" "nats" "nats" "server client" (include "holdfast.tls.hosts" $hosts)) }}
+{{- range list "consensus-node" "watch-hub" "lease-service" }}
+{{- include "holdfast.tls.certificate" (list $ (print . "-nats") "nats" . "client" "") }}
+{{- end }}
+{{- end }}
+{{- range $config.users }}
+{{- include "holdfast.tls.certificate" (list $ (print "user-" .) "client" . "client" "") }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,76 @@
+{{- if include "holdfast.hasNATS" . }}
+{{- $tls := ne .Values.tls.mode "none" }}
+{{- $name := include "holdfast.name" (list $ "nats") }}
+{{- $servers := include "holdfast.name" (list $ "nats-servers") }}
+{{- $checksum := dict "checksum/config" (.Files.Get (ternary "files/secure.conf" "files/nats.conf" $tls) | sha256sum) }}
+{{- $w := dict "root" $ "app" "nats" "values" .Values.nats "identity" "nats" "certs" (list "nats") "annotations" $checksum }}
+{{- $files := dict "NATS_CERT_FILE" "/tls/nats.crt" "NATS_KEY_FILE" "/tls/nats.key" "NATS_CA_FILE" "/tls/nats-ca.crt" -}}
+# The bus stores nothing. Without it, Holdfast keeps working with higher latency.
+apiVersion: v1
+kind: Service
+{{ include "holdfast.metadata" (list $ "nats") }}
+spec:
+  selector: {{ include "holdfast.selector" (list $ "nats") }}
+  ports:
+    - {name: client, port: 4222}
+---
+apiVersion: v1
+kind: Service
+{{ include "holdfast.metadata" (list $ "nats" "nats-servers") }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "holdfast.selector" (list $ "nats") }}
+  ports:
+    - {name: cluster, port: 6222}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "holdfast.metadata" (list $ "nats") }}
+spec:
+  serviceName: {{ $servers }}
+  replicas: {{ .Values.nats.replicas }}
+  podManagementPolicy: Parallel
+  selector: {matchLabels: {{ include "holdfast.selector" (list $ "nats") }}}
+  template:
+    {{- include "holdfast.pod" $w | nindent 4 }}
+      terminationGracePeriodSeconds: 45
+      {{- include "holdfast.spread" $w | nindent 6 }}
+      containers:
+        - name: nats
+          image: {{ .Values.nats.image }}
+          {{- include "holdfast.container" $w | nindent 10 }}
+          command: [/nats-server]
+          args:
+            - --config
+            - /etc/nats/nats.conf
+            - --routes
+            - {{ range $i := until (int .Values.nats.replicas) }}{{ if $i }},{{ end }}nats://{{ $name }}-{{ $i }}.{{ $servers }}:6222{{ end }}
+          {{- with merge (dict) (.Values.nats.env | default dict) (ternary $files dict $tls) }}
+          env:
+            {{- include "holdfast.variables" . | trim | nindent 12 }}
+          {{- end }}
+          ports:
+            - {name: client, containerPort: 4222}
+            - {name: cluster, containerPort: 6222}
+            - {name: monitor, containerPort: 8222}
+          readinessProbe:
+            httpGet: {path: /healthz, port: monitor}
+            periodSeconds: 3
+          livenessProbe:
+            httpGet: {path: /healthz, port: monitor}
+            periodSeconds: 10
+            failureThreshold: 6
+          volumeMounts:
+            - {name: config, mountPath: /etc/nats, readOnly: true}
+            {{- if $tls }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $name }}}
+        {{- if $tls }}
+        {{- include "holdfast.tls.volume" $w | nindent 8 }}
+        {{- end }}
+{{- include "holdfast.policies" $w }}
+{{- end }}

@@ -1,0 +1,51 @@
+{{- if .Values.networkPolicy.enabled }}
+{{- $admins := .Values.networkPolicy.admins | default list }}
+{{- $clients := include "holdfast.network.peers" (list 2379 (concat (.Values.networkPolicy.clients | default list) $admins)) }}
+{{- $metrics := include "holdfast.network.peers" (list 9100 .Values.networkPolicy.monitoring) -}}
+# Ingress is denied by default, and each port is open only to its intended callers. Probes come from
+# the pod's node, which every network plugin allows.
+#
+# With TLS, every port that carries keys also requires a certificate, so the store stays closed on a
+# network plugin that ignores these policies. The metrics ports do not.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "holdfast.name" (list $ "nobody-else") }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "holdfast.releaseLabels" . }}
+spec:
+  podSelector: {{ if .Values.prefixNames }}{matchLabels: {{ include "holdfast.releaseLabels" . }}}{{ else }}{}{{ end }}
+  policyTypes: [Ingress]
+
+{{- if eq .Values.shape "standalone" }}
+{{- include "holdfast.network.policy" (list $ "member") }}
+{{- include "holdfast.network.own" (list $ 2380 "member") }}
+{{- $clients }}
+{{- $metrics }}
+{{- else }}
+
+{{- include "holdfast.network.policy" (list $ "proxy") }}
+{{- $clients }}
+{{- $metrics }}
+
+{{- include "holdfast.network.policy" (list $ "consensus") }}
+{{- include "holdfast.network.own" (list $ 2380 "consensus" "proxy" "watch-hub" "lease-service") }}
+{{- include "holdfast.network.peers" (list 2381 $admins) }}
+{{- $metrics }}
+
+{{- include "holdfast.network.policy" (list $ "watch-hub") }}
+{{- include "holdfast.network.own" (list $ 2380 "proxy") }}
+{{- $metrics }}
+
+{{- include "holdfast.network.policy" (list $ "lease-service") }}
+    # An instance relays keepalives to another instance that a proxy cannot reach.
+{{- include "holdfast.network.own" (list $ 2380 "proxy" "lease-service") }}
+{{- $metrics }}
+
+{{- if .Values.nats.enabled }}
+{{- include "holdfast.network.policy" (list $ "nats") }}
+{{- include "holdfast.network.own" (list $ 4222 "consensus" "watch-hub" "lease-service") }}
+{{- include "holdfast.network.own" (list $ 6222 "nats") }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,66 @@
+{{- $split := eq .Values.shape "split" }}
+{{- $app := ternary "proxy" "member" $split -}}
+# The address for clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "holdfast.service" . }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "holdfast.labels" (list $ $app) }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{ include "holdfast.selector" (list $ $app) }}
+  ports:
+    - {name: clients, port: 2379}
+{{- if $split }}
+{{- $w := dict "root" $ "app" "proxy" "values" .Values.proxy "identity" "proxy" "certs" (list "server" "peer") }}
+{{- $env := dict
+  "ETCD_LISTEN_CLIENT_URLS" (print (include "holdfast.scheme" .) "://0.0.0.0:2379")
+  "ETCD_ADVERTISE_CLIENT_URLS" (include "holdfast.clientURL" .)
+  "ETCD_METRICS" "extensive"
+  "HOLDFAST_DRAIN_TIMEOUT" "20s"
+  "HOLDFAST_MAX_CONNECTION_AGE" "5m"
+  "HOLDFAST_CONSENSUS_ENDPOINTS" (include "holdfast.peerURLs" (list $ false))
+}}
+---
+# A Service balances connections, not requests, so each client is asked to reconnect periodically.
+# Pods added by the autoscaler then get their share of the load.
+{{ include "holdfast.deployment" $w }}
+  template:
+    {{- include "holdfast.pod" $w | nindent 4 }}
+      # The preStop sleep, plus --drain-timeout, plus a margin.
+      terminationGracePeriodSeconds: 45
+      {{- include "holdfast.spread" $w | nindent 6 }}
+      containers:
+        - name: proxy
+          image: {{ include "holdfast.image" (list $ "proxy") }}
+          {{- include "holdfast.container" $w | nindent 10 }}
+          {{- include "holdfast.env" (list $w $env 88) | nindent 10 }}
+          ports:
+            - {name: clients, containerPort: 2379}
+            - {name: metrics, containerPort: 9100}
+          lifecycle:
+            # A pod is removed from the Service concurrently with its termination, not before it.
+            preStop: {sleep: {seconds: 5}}
+          readinessProbe:
+            # Use a serializable check. Otherwise no proxy would be ready without a quorum, and
+            # serializable reads would fail too.
+            httpGet: {path: "/health?serializable=true&exclude=NOSPACE&exclude=CORRUPT", port: metrics}
+            periodSeconds: 3
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /version, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+      {{- if ne .Values.tls.mode "none" }}
+          volumeMounts:
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        {{- include "holdfast.tls.volume" $w | nindent 8 }}
+      {{- end }}
+{{- include "holdfast.policies" $w }}
+{{- end }}
