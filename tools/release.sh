@@ -65,4 +65,5 @@ grep -q '^## Unreleased$' CHANGELOG.md || edit CHANGELOG.md "s/^## $version /## 
 git commit --quiet --all --message "Resume development after $version" \
 	--message 'Between releases the modules use the sibling directories.'
 trap - EXIT
-echo "Tagged $version. To publish it: git push --atomic origin HEAD ${tags[*]}"
+# GitHub starts no workflow for a push of more than three tags, so the version's own tag goes alone.
+echo "Tagged $version. To publish it: git push --atomic origin HEAD ${tags[*]:1} && git push origin $version"

@@ -1,5 +1,6 @@
 # Publishes the packages of `make dist` for a version tag. The tags of single modules, such as
-# deploy/v1.2.3, do not match the pattern.
+# deploy/v1.2.3, do not match the pattern. Push the version tag alone: GitHub starts no workflow for
+# a push of more than three tags.
 name: Release
 
 on:
