@@ -71,6 +71,7 @@ x-consensus-environment: &consensus-environment
   ETCD_INITIAL_CLUSTER_TOKEN: holdfast-compose
   ETCD_ADVERTISE_CLIENT_URLS: "${HOLDFAST_ADVERTISE_CLIENT_URLS:-http://haproxy:2379}"
   HOLDFAST_LISTEN_ADMIN_URLS: http://0.0.0.0:2381
+  HOLDFAST_AUTO_DEFRAG: "true"
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9100
   HOLDFAST_NATS_URL: nats://nats:4222
   HOLDFAST_OTLP_ENDPOINT: jaeger:4317

@@ -78,13 +78,14 @@ func (n *Node) build() error {
 	}
 	n.buildAPI()
 	n.buildLoops()
+	n.buildAutoDefrag()
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
 	gates := n.cfg.Consistency.Gates
 	return n.metrics.Register(n.deps.Metrics, &metrics.Sources{
 		MemberID: n.memberID, QuotaBytes: n.space.QuotaBytes, Raft: n.raft, Packer: n.packer, Views: n.views, Levels: n.levels,
-		Store: n.disk.Store, Disk: n.volume,
+		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms,
 		Gates: map[string]bool{gateCompactHash: gates.Enabled(gateCompactHash), gateInitialCheck: n.cfg.Consistency.checksAtStart()},
 	})
 }

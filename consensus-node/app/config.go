@@ -51,6 +51,7 @@ type Config struct {
 	// Consistency schedules the comparison of the members' key spaces.
 	Consistency Consistency
 	storage     storageConfig
+	autoDefrag  autoDefragConfig
 	learnersMax uint32
 	discovery   initialcluster.Config
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
@@ -141,6 +142,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 	set.Group("Discovery", c.discovery.Declare)
 	c.storage.declare(set)
 	c.Space.declare(set)
+	c.autoDefrag.declare(set)
 	c.Auth.declare(set)
 	set.Group("Feed", func(f *pflag.FlagSet) {
 		f.UintVar(&c.FeedBufferBytes, "feed-buffer-bytes", c.FeedBufferBytes, "Bytes of recent changes kept in memory for watch-hubs.")
@@ -171,7 +173,8 @@ func (c *Config) finish(ctx context.Context) error {
 	flags := c.flags()
 	err := flags.Finish(ctx)
 	c.DataDir, c.etcdDataDir, c.InitialCluster = flags.Dir.Path, flags.Dir.EtcdDefault, flags.Cluster
-	return config.Join(c.checkRate(), c.checkRequestSize(), config.CheckElection(c.HeartbeatMs, c.ElectionMs), c.Consistency.check(), c.Space.finish(), err)
+	return config.Join(c.checkRate(), c.checkRequestSize(), config.CheckElection(c.HeartbeatMs, c.ElectionMs), c.Consistency.check(),
+		c.Space.finish(), c.autoDefrag.check(), err)
 }
 
 func (c *Config) checkRate() error {

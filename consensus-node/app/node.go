@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
@@ -67,6 +68,8 @@ type Node struct {
 	disk             *datadir.Disk
 	volume           *space.Monitor
 	storage          *storagehealth.Checker
+	defrag           *autodefrag.Loop
+	alarms           *autodefrag.Alarms
 	failed           chan error
 	durable, damaged chan struct{}
 
@@ -102,6 +105,7 @@ func (n *Node) Identity() (clusterID, memberID uint64) { return n.clusterID, n.m
 // Register registers the services for other members, proxies, watch-hubs and lease-services.
 func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 	peerv1.RegisterPeerServer(registrar, n.peerServer)
+	peerv1.RegisterStorageServer(registrar, n.defrag)
 	n.RegisterConsensus(registrar)
 }
 

@@ -30,7 +30,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Raft: n.raft, Always: n.deps.SpeakAlways,
 		Tracer: n.deps.Tracers.Tracer(Program),
 	}
-	return []lifecycle.Part{
+	return append([]lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
 		{Name: "startup memory", Run: freeStartMemory},
 		{Name: "initial corruption check", Start: n.initialCheck},
@@ -50,7 +50,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "leaders", Run: n.watchLeader},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
-	}
+	}, n.autoDefragParts()...)
 }
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while

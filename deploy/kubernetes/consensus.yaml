@@ -108,6 +108,7 @@ spec:
             - {name: ETCD_PEER_TRUSTED_CA_FILE, value: "/tls/peer-ca.crt"}
             - {name: ETCD_TRUSTED_CA_FILE, value: "/tls/client-ca.crt"}
             - {name: GOMEMLIMIT, value: "3072MiB"}
+            - {name: HOLDFAST_AUTO_DEFRAG, value: "true"}
             - {name: HOLDFAST_LISTEN_ADMIN_URLS, value: "https://0.0.0.0:2381"}
             - {name: HOLDFAST_NATS_CA_FILE, value: "/tls/nats-ca.crt"}
             - {name: HOLDFAST_NATS_CERT_FILE, value: "/tls/nats.crt"}

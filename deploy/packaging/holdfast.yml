@@ -23,5 +23,8 @@ initial-advertise-peer-urls: http://127.0.0.1:2380
 #  trusted-ca-file: /etc/holdfast/peer-ca.crt
 #  client-cert-auth: true
 
+# Defragment when much of the file is free, and clear NOSPACE when there is space again.
+auto-defrag: true
+
 # History grows until it is compacted. Kubernetes compacts by itself.
 #auto-compaction-retention: 1h

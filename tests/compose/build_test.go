@@ -67,7 +67,7 @@ func (e *engine) checkout(t *testing.T) string {
 		}
 		require.NoError(t, err)
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o755))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o644)) //nolint:gosec // containers read the mounted files as other users
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o644))
 	}
 	return dir
 }

@@ -237,6 +237,7 @@ func TestChartValuesTakeEffect(t *testing.T) {
 		{"initial members", strings.Count(environment(members)["ETCD_INITIAL_CLUSTER"], "="), 5},
 		{"consensus endpoints", strings.Count(environment(proxy)["HOLDFAST_CONSENSUS_ENDPOINTS"], "://"), 5},
 		{"storage", claim.Resources.Requests.Storage().String() + " " + *claim.StorageClassName, "1Ti fast"},
+		{"automatic defragmentation", environment(members)["HOLDFAST_AUTO_DEFRAG"], true},
 		{"GOMEMLIMIT", environment(members)["GOMEMLIMIT"], "6144MiB"},
 		{"a shared variable", environment(proxy)["ETCD_LOG_LEVEL"], "debug"},
 		{"a shared variable over the chart's", environment(proxy)["ETCD_LISTEN_METRICS_URLS"], "http://[::]:9100"},

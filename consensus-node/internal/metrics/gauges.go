@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
@@ -31,6 +32,8 @@ type Sources struct {
 	Levels peers.Levels
 	Store  *store.Store
 	Disk   *space.Monitor
+	Defrag *autodefrag.Loop
+	Alarms *autodefrag.Alarms
 }
 
 // Register registers all metrics. It does nothing if registerer is nil.
@@ -55,6 +58,7 @@ func (m *Metrics) Register(registerer prometheus.Registerer, n *Sources) error {
 	n.failureMetrics(counter)
 	n.storeMetrics(gauge)
 	n.diskMetrics(gauge)
+	n.autoDefragMetrics(gauge, counter)
 	fact("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", "server_version", version.API)
 	fact("etcd_cluster_version", "The cluster version that all members support.", "cluster_version", strings.TrimSuffix(version.ClusterAPI, ".0"))
 	fact("etcd_server_go_version", "Which Go version is running.", "server_go_version", runtime.Version())
@@ -210,4 +214,12 @@ func (n *Sources) lags() map[uint64]uint64 {
 		}
 	}
 	return lags
+}
+
+func (n *Sources) autoDefragMetrics(gauge func(name, help string, value func() float64), counter func(name, help string, value func() uint64)) {
+	counter("holdfast_auto_defrag_runs_total", "Automatic defragmentations that succeeded.", func() uint64 { return n.Defrag.Counts().Succeeded })
+	counter("holdfast_auto_defrag_failures_total", "Automatic defragmentations that failed.", func() uint64 { return n.Defrag.Counts().Failed })
+	gauge("holdfast_auto_defrag_waiting", "1 while an automatic defragmentation is due and waits for other members.",
+		func() float64 { return truth(n.Defrag.Counts().Waiting) })
+	counter("holdfast_auto_defrag_alarms_cleared_total", "NOSPACE alarms that this member cleared automatically.", n.Alarms.Cleared)
 }

@@ -9,12 +9,14 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -23,7 +25,7 @@ import (
 // QueryTimeout limits a short call to another member.
 const QueryTimeout = 2 * time.Second
 
-// Client calls the Consensus service of other members. These calls are rare, so each has its own
+// Client calls the Consensus and Storage services of other members. These calls are rare, so each has its own
 // connection.
 type Client struct {
 	// Network may be nil.
@@ -32,8 +34,13 @@ type Client struct {
 	Hello *consensusv1.Hello
 }
 
-// invoke runs call on a new connection. Closing the connection ends any stream that call opened.
-func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (none T, _ error) {
+// invoke is dial for the Consensus service.
+func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (T, error) {
+	return dial(c, peerURLs, func(conn grpc.ClientConnInterface) (T, error) { return call(consensusv1.NewConsensusClient(conn)) })
+}
+
+// dial runs call on a new connection. Closing the connection ends any stream that call opened.
+func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface) (T, error)) (none T, _ error) {
 	if len(peerURLs) == 0 {
 		return none, errors.New("the member to call is not known")
 	}
@@ -42,7 +49,16 @@ func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusC
 		return none, err
 	}
 	defer func() { _ = conn.Close() }()
-	return call(consensusv1.NewConsensusClient(conn))
+	return call(conn)
+}
+
+// StorageState returns a member's state for automatic defragmentation. It takes at most QueryTimeout.
+func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.StorageState, error) {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	return dial(c, of.PeerURLs, func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
+		return peerv1.NewStorageClient(conn).State(ctx, &peerv1.StorageStateRequest{})
+	})
 }
 
 // Topology returns the cluster as the member at peerURL sees it. It takes at most QueryTimeout.

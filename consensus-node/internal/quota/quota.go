@@ -87,4 +87,15 @@ func (u Usage) Fits(quota, cost int64) bool {
 // without waiting for a write.
 func (u Usage) Full(quota int64) bool { return !u.Fits(quota, 1) }
 
+// Recovered reports whether the database is far enough below its limits to clear NOSPACE. The alarm is
+// raised below the quota, by a write that does not fit, so the same write must fit now: the margin is a
+// twentieth of the quota or the largest request, whichever is more, but at most half of the quota.
+func (u Usage) Recovered(quota, requestBytesMax int64) bool {
+	margin := requestBytesMax + keyOverhead
+	if quota >= 0 {
+		margin = max(min(max(margin, quota/20), quota/2), 1)
+	}
+	return u.Fits(quota, margin)
+}
+
 func below(size, cost, bound int64) bool { return size < math.MaxInt64-cost && size+cost < bound }

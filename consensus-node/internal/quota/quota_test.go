@@ -61,3 +61,24 @@ func TestFits(t *testing.T) {
 	require.True(t, quota.Usage{InUse: 99}.Full(100))
 	require.False(t, quota.Usage{InUse: 98}.Full(100))
 }
+
+func TestRecovered(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		usage quota.Usage
+		quota int64
+		want  bool
+	}{
+		"just under the quota":         {quota.Usage{InUse: 96 * mib}, 100 * mib, false},
+		"a twentieth is free":          {quota.Usage{InUse: 94 * mib}, 100 * mib, true},
+		"the largest write is refused": {quota.Usage{InUse: 9 * mib}, 10 * mib, false},
+		"a quota below one write":      {quota.Usage{InUse: mib / 4}, mib, true},
+		"a quota of one byte":          {quota.Usage{InUse: mib}, 1, false},
+		"the file fills its map":       {quota.Usage{InUse: mib, File: 149 * mib, FileMax: 150 * mib}, 100 * mib, false},
+		"no quota":                     {quota.Usage{InUse: 100 * mib, File: 100 * mib, FileMax: 150 * mib}, -1, true},
+	} {
+		if got := c.usage.Recovered(c.quota, mib); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

@@ -38,9 +38,10 @@ type Guard struct {
 func (g *Guard) isLeader() bool { return g.Raft.Status().Leader == g.MemberID }
 
 // Full reports whether even the smallest write would exceed the quota.
-func (g *Guard) Full() bool { return g.usage().Full(g.QuotaBytes) }
+func (g *Guard) Full() bool { return g.Usage().Full(g.QuotaBytes) }
 
-func (g *Guard) usage() quota.Usage {
+// Usage returns the database's sizes, including the changes that are not committed yet.
+func (g *Guard) Usage() quota.Usage {
 	pending := g.Store.Pending()
 	return quota.Usage{InUse: g.Store.SizeInUse() + pending, File: g.Store.Size() + pending, FileMax: g.Store.SizeMax()}
 }
@@ -59,7 +60,7 @@ func (g *Guard) CheckSpace(cost int64) error {
 	if admits := g.DiskAdmits; cost > 0 && admits != nil && !admits(cost) {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	if g.usage().Fits(g.QuotaBytes, cost) || !g.isLeader() {
+	if g.Usage().Fits(g.QuotaBytes, cost) || !g.isLeader() {
 		return nil
 	}
 	return ErrFull

@@ -51,6 +51,8 @@ members:
   initialClusterState: new
   clusterToken: holdfast-kubernetes
   dataDir: /data/holdfast
+  # Defragment one member at a time, and clear NOSPACE when there is space again.
+  autoDefrag: true
   # required: one member per Kubernetes node. preferred: members may share a node.
   antiAffinity: required
   storage:

@@ -17,6 +17,7 @@
   "ETCD_INITIAL_CLUSTER" (include "holdfast.peerURLs" (list $ true))
   "ETCD_INITIAL_CLUSTER_STATE" $values.initialClusterState
   "ETCD_INITIAL_CLUSTER_TOKEN" $values.clusterToken
+  "HOLDFAST_AUTO_DEFRAG" (toString $values.autoDefrag)
 }}
 {{- if $split }}
 {{- $_ := set $env "ETCD_ADVERTISE_CLIENT_URLS" (include "holdfast.clientURL" .) }}
