@@ -94,7 +94,7 @@ func (s *Source) authIsCurrent(ctx context.Context, known *Auth, thorough bool) 
 	switch {
 	case status.Code(err) != codes.Unimplemented:
 		return now.GetEnabled() == known.Enabled() && max(now.GetAuthRevision(), 1) == known.Revision(), err
-	case thorough:
+	case thorough && len(known.Users) > 0: // without users there is no password, and auth is off
 		return false, nil
 	}
 	same, err := s.sameUsers(ctx, known.Users)

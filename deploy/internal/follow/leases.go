@@ -39,6 +39,23 @@ func (s *Source) lookUpLeases(ctx context.Context, ids []int64) (map[int64]int64
 	return ttls, group.Wait()
 }
 
+// Leases returns the granted TTL in seconds of every lease that existed throughout the call. Unlike a
+// poll, it looks up each of them.
+func (s *Source) Leases(ctx context.Context) (map[int64]int64, error) {
+	if _, err := s.Head(ctx); err != nil { // the list is not linearizable, so the member first catches up
+		return nil, err
+	}
+	list, err := connect.Call(ctx, s.Logger, "list the leases", pb.NewLeaseClient(s.Client).LeaseLeases, &pb.LeaseLeasesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	ids := make([]int64, len(list.GetLeases()))
+	for i, lease := range list.GetLeases() {
+		ids[i] = lease.GetID()
+	}
+	return s.lookUpLeases(ctx, ids)
+}
+
 // unknownLeases returns the leases that the revisions use and that have not been granted yet.
 func (f *Follower) unknownLeases(batch []Record) []int64 {
 	var ids []int64
