@@ -37,7 +37,7 @@ func TestImports(t *testing.T) {
 	}
 	pure := []string{
 		"internal/mvcc", "internal/apply", "internal/lease", "internal/member", "internal/liveness", "internal/quota", "internal/compactor",
-		"internal/unmarshal", "internal/packed", "internal/feature", "internal/dbformat", "internal/auth",
+		"internal/unmarshal", "internal/packed", "internal/feature", "internal/dbformat", "internal/auth", "internal/migration",
 	}
 	for _, banned := range []string{"net", "os", "context", "log/slog", "sync", "math/rand", "math/rand/v2"} {
 		rule := deptest.Rule{

@@ -11,6 +11,7 @@ const (
 	auth        = "etcdserverpb.Auth"
 	lock        = "v3lockpb.Lock"
 	election    = "v3electionpb.Election"
+	migration   = "holdfast.migration.v1.Migration"
 )
 
 var table = []Method{
@@ -71,6 +72,9 @@ var table = []Method{
 	{Service: election, Name: "Leader", Access: ByRequest},
 	{Service: election, Name: "Observe", ServerStreams: true, LongRunning: true, Access: ByRequest},
 	{Service: election, Name: "Resign", Writes: true, Access: ByRequest},
+
+	{Service: migration, Name: "Import", ID: consensusv1.Method_METHOD_IMPORT, Writes: true},
+	{Service: migration, Name: "ImportStatus", ID: consensusv1.Method_METHOD_IMPORT_STATUS},
 
 	{ID: consensusv1.Method_METHOD_FENCE},
 	{ID: consensusv1.Method_METHOD_CHECK, Access: Public},

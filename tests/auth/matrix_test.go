@@ -58,7 +58,10 @@ type cell struct{ method, request, caller string }
 // outcomes holds the code and text of each cell's result.
 type outcomes map[cell]string
 
-const succeeded = "OK"
+const (
+	succeeded        = "OK"
+	migrationService = "holdfast.migration.v1.Migration"
+)
 
 func describe(err error) string {
 	if err == nil || errors.Is(err, io.EOF) {
@@ -108,6 +111,9 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 		got := runMatrix(t, s, endpoint, callers)
 		require.Len(t, got, len(want))
 		for c, etcds := range want {
+			if serviceOf(c.method) == migrationService {
+				etcds = want[cell{"UserList", "", c.caller}] // etcd has no such service, and UserList also needs root
+			}
 			if expected := expectedOutcome(c, etcds, admin); got[c] != expected {
 				t.Errorf("%s (%s) by %s: got %q, want %q", c.method, c.request, c.caller, got[c], expected)
 			}
@@ -130,10 +136,12 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 
 // expectedOutcome applies the intended differences to etcd's outcome. admin selects a follower's admin port.
 func expectedOutcome(c cell, etcds string, admin bool) string {
-	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"}
+	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election", migrationService}
 	switch {
 	case admin && slices.Contains(proxyOnly, serviceOf(c.method)):
 		return "Unimplemented: unknown service " + serviceOf(c.method)
+	case c.method == "Import" && etcds == succeeded:
+		return "InvalidArgument: holdfast: invalid import step: it needs a claim and an action, and only a new claim has sequence 0"
 	case c == cell{"Txn", "empty", "no identity"}: // it would reveal the revision
 		return describe(rpctypes.ErrGRPCUserEmpty)
 	case admin && c.method == "MoveLeader" && c.caller == "root": // the oracle is a leader

@@ -7,6 +7,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/protobuf/proto"
+
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
 // The fixture of the matrix: the users' permissions cover matrixPrefix, and matrixLease has one key in it.
@@ -26,6 +28,8 @@ type requests map[string]proto.Message
 func rows(peerURL string) map[string]requests {
 	all := keyRows()
 	maps.Copy(all, lockRows())
+	all["Import"] = requests{"empty": &migrationv1.ImportRequest{}}
+	all["ImportStatus"] = requests{"": &migrationv1.ImportStatusRequest{}}
 	all["LeaseGrant"] = requests{"": &pb.LeaseGrantRequest{TTL: 600}}
 	all["LeaseRevoke"] = requests{"": &pb.LeaseRevokeRequest{ID: matrixLease}, "unknown": &pb.LeaseRevokeRequest{ID: unknownID}}
 	all["LeaseKeepAlive"] = requests{"": &pb.LeaseKeepAliveRequest{ID: matrixLease}, "unknown": &pb.LeaseKeepAliveRequest{ID: unknownID}}

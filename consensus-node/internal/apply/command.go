@@ -9,9 +9,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
 // ErrRequest is the outcome of a command whose request cannot be decoded. Every node produces the
@@ -111,14 +113,19 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	case *journalv1.Command_ExtendTokens:
 		s.m.auth.Extend(cmd.ExtendTokens, &s.res.Batch)
 		return s.done(nil), nil
+	case *journalv1.Command_ImportStep:
+		return decode(cmd.ImportStep, &migrationv1.ImportRequest{}, s.importStep)
 	}
 	return answer{}, ErrEntry
 }
 
-// barred returns an error if an active alarm forbids the command. CORRUPT forbids commands that
-// read or write keys; NOSPACE forbids commands that add data. A Txn is checked against NOSPACE
-// later, once it is decoded.
+// barred returns an error if an import or an active alarm forbids the command. CORRUPT forbids
+// commands that read or write keys; NOSPACE forbids commands that add data. A Txn is checked against
+// NOSPACE later, once it is decoded.
 func (s *step) barred(c *journalv1.Command) error {
+	if s.m.imports.Active() && !allowedDuringImport(c) {
+		return migration.ErrImporting
+	}
 	if len(s.m.alarms) == 0 {
 		return nil
 	}

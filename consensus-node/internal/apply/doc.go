@@ -1,6 +1,7 @@
 // Package apply is the replicated state machine of a consensus node. It applies committed Raft
 // entries in order and holds the resulting state: the key space, the lease table and lease-service
-// membership, the members, the alarms, the cluster version, and the users, roles and tokens.
+// membership, the members, the alarms, the cluster version, the users, roles and tokens, and the
+// state of an import.
 //
 // The package uses no files, goroutines, clocks or loggers. The effects of an entry are returned as
 // data: a Batch for the database, outcomes for the proposers, and changes for the feed.

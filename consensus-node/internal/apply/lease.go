@@ -146,11 +146,16 @@ func (s *step) changeView(cmd *journalv1.ViewChange) (answer, error) {
 	if err != nil {
 		return refused(err), nil
 	}
+	return s.done(change.GetView()), s.putView(change)
+}
+
+// putView publishes and stores a new lease-service membership.
+func (s *step) putView(change *feedv1.LeaseChange) error {
 	row, err := lease.ViewRow(change.GetView())
 	if err != nil {
-		return answer{}, err
+		return err
 	}
 	s.changed(change)
 	s.res.Batch.Put(lease.ClusterBucket, []byte(lease.ViewKey), row)
-	return s.done(change.GetView()), nil
+	return nil
 }

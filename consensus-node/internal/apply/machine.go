@@ -12,11 +12,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/unmarshal"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
 // EntryVersion is the version of an entry that uses no feature above feature.Base.
@@ -44,6 +46,7 @@ type Machine struct {
 	members *member.List
 	alarms  Alarms
 	auth    *auth.Table
+	imports migration.Import
 
 	// level is the highest feature level applied; supported is the highest allowed.
 	level, supported feature.Level
@@ -72,6 +75,8 @@ type View struct {
 	Members *member.List
 	Alarms  Alarms
 	Auth    *auth.View
+	// Import is the state of the import from another cluster, or nil if there has been none.
+	Import *migrationv1.State
 	// Level is the highest feature level of any entry.
 	Level feature.Level
 	// Index and Term identify the last applied entry.
@@ -83,7 +88,7 @@ func (m *Machine) View() *View {
 	if m.view == nil {
 		m.view = &View{
 			KV: m.kv.View(), Leases: m.leases.View(), Members: m.members, Alarms: m.alarms,
-			Auth: m.auth.View(), Level: m.level, Index: m.index, Term: m.term,
+			Auth: m.auth.View(), Import: m.imports.State(), Level: m.level, Index: m.index, Term: m.term,
 		}
 	}
 	return m.view
@@ -104,6 +109,10 @@ type Result struct {
 	Batch        dbformat.Batch
 	// Ops counts the key operations of all commands.
 	Ops mvcc.Ops
+	// Jumped is set if an import skipped revisions. Revisions then has gaps, and the feed must be reset.
+	Jumped bool
+	// AuthImported is set if an import replaced the users and roles.
+	AuthImported bool
 }
 
 // Outcome is the result of one command.

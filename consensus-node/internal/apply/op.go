@@ -22,6 +22,7 @@ const (
 	OpAuthChange
 	OpAuthenticate
 	OpExtendTokens
+	OpImport
 	// Ops is the number of kinds.
 	Ops
 )
@@ -32,7 +33,7 @@ func (o Op) String() string {
 		OpPut: "Put", OpDeleteRange: "DeleteRange", OpTxn: "Txn", OpCompaction: "Compaction", OpLeaseGrant: "LeaseGrant",
 		OpLeaseRevoke: "LeaseRevoke", OpLeaseExpire: "LeaseExpire", OpLeaseCheckpoint: "LeaseCheckpoint", OpLeaseView: "LeaseView",
 		OpAlarm: "Alarm", OpMemberAttributes: "ClusterMemberAttrSet", OpClusterVersion: "ClusterVersionSet",
-		OpAuthChange: "AuthChange", OpAuthenticate: "Authenticate", OpExtendTokens: "ExtendTokens",
+		OpAuthChange: "AuthChange", OpAuthenticate: "Authenticate", OpExtendTokens: "ExtendTokens", OpImport: "Import",
 	}[o]
 }
 
@@ -67,6 +68,8 @@ func opOf(c *journalv1.Command) Op {
 		return OpAuthenticate
 	case *journalv1.Command_ExtendTokens:
 		return OpExtendTokens
+	case *journalv1.Command_ImportStep:
+		return OpImport
 	default:
 		return OpPut
 	}

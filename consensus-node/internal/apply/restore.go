@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -47,7 +48,9 @@ func Restore(l Loader) (*Machine, error) {
 		return nil, fmt.Errorf("apply: restoring the key space: %w", err)
 	}
 	m.kv = keys.State()
-	for _, restore := range []func(Loader) error{m.restoreLeases, m.restoreMembers, m.restoreAlarms, m.restoreAuth, m.restoreLevel} {
+	for _, restore := range []func(Loader) error{
+		m.restoreLeases, m.restoreMembers, m.restoreAlarms, m.restoreAuth, m.restoreImport, m.restoreLevel,
+	} {
 		if err := restore(l); err != nil {
 			return nil, err
 		}
@@ -165,6 +168,11 @@ func (m *Machine) restoreAlarms(l Loader) error {
 
 func (m *Machine) restoreAuth(l Loader) (err error) {
 	m.auth, err = auth.Restore(l.Rows)
+	return err
+}
+
+func (m *Machine) restoreImport(l Loader) (err error) {
+	m.imports, err = migration.Restore(l.Rows)
 	return err
 }
 

@@ -30,6 +30,11 @@ func (s *step) store(eff mvcc.Effects) {
 		return
 	}
 	s.publish(eff)
+	s.keep(eff)
+}
+
+// keep is the part of store that does not concern the feed.
+func (s *step) keep(eff mvcc.Effects) {
 	s.res.Batch.Writes = joined(s.res.Batch.Writes, eff.Writes)
 	for _, d := range eff.Detach {
 		s.m.leases.Detach(d.ID, d.Key)

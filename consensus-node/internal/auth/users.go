@@ -52,14 +52,19 @@ func (t *Table) deleteUser(name string, b *dbformat.Batch) error {
 	if t.state.enabled && name == Root {
 		return rpctypes.ErrGRPCInvalidAuthMgmt
 	}
-	if _, ok := t.state.users.Delete(name); !ok {
+	if _, ok := t.state.users.Get(name); !ok {
 		return rpctypes.ErrGRPCUserNotFound
 	}
+	t.dropUser(name, b)
+	t.advance(b)
+	return nil
+}
+
+func (t *Table) dropUser(name string, b *dbformat.Batch) {
+	t.state.users.Delete(name)
 	b.Remove(UsersBucket, []byte(name))
 	b.Remove(passwordsBucket, []byte(name))
 	t.dropTokens(name, b)
-	t.advance(b)
-	return nil
 }
 
 func (t *Table) grantRole(r *pb.AuthUserGrantRoleRequest, b *dbformat.Batch) error {

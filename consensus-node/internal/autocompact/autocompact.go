@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Loop compacts the history while this member is the leader.
+// Loop compacts the history while this member is the leader. An import compacts as its source does instead.
 type Loop struct {
 	Mode compactor.Mode
 	// Retention is the result of compactor.ParseRetention; 0 disables automatic compaction.
@@ -48,7 +48,7 @@ func (l Loop) Run(ctx context.Context) error {
 			return nil
 		}
 		head, _ = l.Views.Revisions()
-		revision, due := schedule.Tick(boot.Now(), l.Leads(), head)
+		revision, due := schedule.Tick(boot.Now(), l.Leads() && !l.Views.Importing(), head)
 		if !due {
 			continue
 		}

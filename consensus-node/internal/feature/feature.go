@@ -30,8 +30,10 @@ const (
 	Base Level = 1
 	// Auth adds users, roles and tokens, commands that name their user, and more than one learner.
 	Auth Level = 2
+	// Import adds the steps and the state of an import from another cluster.
+	Import Level = 3
 	// Supported is the highest level that this program understands.
-	Supported = Auth
+	Supported = Import
 	// unknown is above every level, so a command that Of does not list is never proposed.
 	unknown = ^Level(0)
 )
@@ -55,6 +57,8 @@ func Of(c *journalv1.Command) Level {
 		return Base
 	case *journalv1.Command_Auth, *journalv1.Command_Login, *journalv1.Command_ExtendTokens:
 		return Auth
+	case *journalv1.Command_ImportStep:
+		return Import
 	}
 	return unknown
 }

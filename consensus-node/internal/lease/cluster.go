@@ -49,10 +49,27 @@ func (t *Table) ChangeView(vc *journalv1.ViewChange) (*feedv1.LeaseChange, error
 		Instances: instances,
 		Departed:  departed(t.cluster.Instances, instances, vc.GetDeparted()),
 		Lineage:   max(t.cluster.Lineage, vc.GetLineage()),
+
+		ExpiryPaused: t.cluster.ExpiryPaused,
 	}
+	return t.nextView(view), nil
+}
+
+// PauseExpiry changes the view to one with the same instances that pauses or resumes expiry. The new
+// epoch voids all decisions in flight. Resuming skips an epoch: an owner of any release treats that
+// as a missed view, and restarts the timer of every lease without a checkpoint at its full TTL.
+func (t *Table) PauseExpiry(paused bool) *feedv1.LeaseChange {
+	view := &feedv1.View{Epoch: t.cluster.Epoch + 1, Instances: t.cluster.Instances, Lineage: t.cluster.Lineage, ExpiryPaused: paused}
+	if !paused {
+		view.Epoch++
+	}
+	return t.nextView(view)
+}
+
+func (t *Table) nextView(view *feedv1.View) *feedv1.LeaseChange {
 	change := &feedv1.LeaseChange{Sequence: t.next(), Change: &feedv1.LeaseChange_View{View: view}}
 	t.setCluster(view)
-	return change, nil
+	return change
 }
 
 // setCluster installs a membership, which must not be modified afterwards.

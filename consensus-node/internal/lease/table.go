@@ -122,6 +122,15 @@ func (t *Table) Revoke(ids []int64, expired bool, revision int64) (*feedv1.Lease
 	return change, nil
 }
 
+// Remove removes an existing lease and leaves its keys attached to the ID. An import uses it, because
+// the source's revisions that delete those keys may arrive later.
+func (t *Table) Remove(id int64) *feedv1.LeaseChange {
+	t.leases.Delete(uint64(id))
+	return &feedv1.LeaseChange{
+		Sequence: t.next(), Change: &feedv1.LeaseChange_Revoked{Revoked: &feedv1.LeaseRevoked{Ids: []int64{id}}},
+	}
+}
+
 // Checkpoint records a lease's remaining TTL in seconds; 0 clears it. The caller must check that
 // the sender owns the lease. decided is the sequence number as of which the remaining TTL was
 // computed. A checkpoint that predates the latest grant or clearing is rejected, because it could

@@ -198,6 +198,7 @@ type round struct {
 	outcomes    [][]apply.Outcome
 	changed     bool // the member list, the lease-service membership or the auth version
 	confChanged bool // the Raft configuration
+	jumped      bool // an import skipped revisions
 }
 
 func (r *round) apply(entry *raftpb.Entry) error {
@@ -216,6 +217,7 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	r.revisions = append(r.revisions, result.Revisions...)
 	r.leases = append(r.leases, result.LeaseChanges...)
 	r.ops.Add(result.Ops)
+	r.jumped, r.changed = r.jumped || result.Jumped, r.changed || result.AuthImported
 	r.outcomes = append(r.outcomes, result.Outcomes)
 	return nil
 }
@@ -293,8 +295,11 @@ func decode(data []byte) (*journalv1.Entry, error) {
 func (r *round) finish() {
 	n := r.node
 	view := n.machine.View()
+	switch state := RingState(view); {
+	case r.jumped:
+		n.cfg.Ring.Reset(state)
 	// A compaction changes only the compact revision, and subscribers must learn of that too.
-	if state := RingState(view); len(r.revisions) > 0 || len(r.leases) > 0 || state != n.cfg.Ring.State() {
+	case len(r.revisions) > 0 || len(r.leases) > 0 || state != n.cfg.Ring.State():
 		n.cfg.Ring.Append(state, r.revisions, r.leases)
 	}
 	n.cfg.Observer.Applied(r.ops, r.leases)

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
@@ -79,6 +80,12 @@ func (v *Views) Auth() *auth.View {
 		return state.Auth
 	}
 	return nil
+}
+
+// Importing reports whether the cluster refuses client writes because it imports another one's data.
+func (v *Views) Importing() bool {
+	state := v.State()
+	return state != nil && migration.Active(state.Import)
 }
 
 // Keys returns the key index, or nil once the node has stopped.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
@@ -92,12 +93,29 @@ func checkContent(path string, source *store.Foreign) error {
 	if _, err := feature.Parse(level, feature.Supported); level != nil && err != nil {
 		return refuse("snapshot %s cannot be restored: %s", path, err)
 	}
+	if err := checkImport(path, source); err != nil {
+		return err
+	}
 	version, err := source.Get(store.BucketMeta, storageVersionKey)
 	if err != nil {
 		return unreadable(path, err)
 	}
 	if !knownVersion(string(version)) {
 		return refuse("snapshot %s has storage version %s, but only versions up to 3.%d are supported: restore it with a newer Holdfast", path, version, minorMax)
+	}
+	return nil
+}
+
+// checkImport rejects a snapshot from the first phase of an import. A restore ends the import, so the
+// cluster would serve a part of the source's keys as if it were all.
+func checkImport(path string, source *store.Foreign) error {
+	row, err := source.Get(migration.Bucket, migration.IncompleteKey)
+	switch {
+	case err != nil:
+		return unreadable(path, err)
+	case row != nil:
+		return refuse("snapshot %s was saved while \"holdfast migrate run\" was still copying keys, and lacks some: "+
+			"restore a later snapshot, or one of the source", path)
 	}
 	return nil
 }

@@ -93,9 +93,9 @@ func (a args) duration(key string, fallback time.Duration) time.Duration {
 	return fallback
 }
 
-// view reads epoch=2 on=a,b/2 gone=b released=c.
+// view reads epoch=2 on=a,b/2 gone=b released=c paused=yes.
 func (a args) view() *feedv1.View {
-	view := &feedv1.View{Epoch: a.number("epoch")}
+	view := &feedv1.View{Epoch: a.number("epoch"), ExpiryPaused: a.values["paused"] != ""}
 	list := func(key string) []string {
 		if a.values[key] == "" {
 			return nil

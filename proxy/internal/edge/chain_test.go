@@ -25,7 +25,7 @@ func TestEveryMethodHasARoute(t *testing.T) {
 	for m := range methods.All() {
 		_, unary := routes[m.Name]
 		_, streaming := streams[m.Name]
-		if strings.HasPrefix(m.Service, "etcdserverpb.") {
+		if strings.HasPrefix(m.Service, "etcdserverpb.") || strings.HasPrefix(m.Service, "holdfast.") {
 			require.Equal(t, m.ServerStreams, streaming, m.FullName())
 			require.Equal(t, !m.ServerStreams, unary, m.FullName())
 		}

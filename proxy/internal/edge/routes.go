@@ -75,6 +75,9 @@ func (e *Edge) routes() map[string]route {
 		"RoleDelete":           {class: write},
 		"RoleGrantPermission":  {class: write},
 		"RoleRevokePermission": {class: write},
+
+		"Import":       {class: write},
+		"ImportStatus": {class: linearizable},
 	}
 }
 

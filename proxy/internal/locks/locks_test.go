@@ -27,7 +27,7 @@ func TestEveryMethodHasARow(t *testing.T) {
 	served, rows := registered{}, registered{}
 	locks.Register(served, locks.API{})
 	for m := range methods.All() {
-		if m.Service != "" && !strings.HasPrefix(m.Service, "etcdserverpb.") {
+		if m.Service != "" && !strings.HasPrefix(m.Service, "etcdserverpb.") && !strings.HasPrefix(m.Service, "holdfast.") {
 			rows[m.FullName()] = m.ServerStreams
 		}
 	}

@@ -124,7 +124,12 @@ func (s *Service) Change(ctx context.Context, call *consensusv1.Call, id Identit
 	if err != nil {
 		return b.Failed(ctx, call, err)
 	}
-	command := &journalv1.Command{Command: &journalv1.Command_Auth{Auth: data}}
+	return s.Propose(ctx, call, id, &journalv1.Command{Command: &journalv1.Command_Auth{Auth: data}})
+}
+
+// Propose proposes a command that may raise the feature level and change the auth state.
+func (s *Service) Propose(ctx context.Context, call *consensusv1.Call, id Identity, command *journalv1.Command) *consensusv1.Answer {
+	b := s.Backend
 	id.Sign(command)
 	for end := time.Now().Add(levelWait); ; {
 		outcome, err := b.Packer.Await(ctx, propose.Write{Command: command})
@@ -150,11 +155,17 @@ func (s *Service) prepare(ctx context.Context, request *pb.InternalRaftRequest) 
 		change.Password = ""
 	}
 	if request.GetAuthEnable() != nil {
-		if names := s.UnsafeProxies(); len(names) > 0 {
-			return status.Errorf(codes.FailedPrecondition, "holdfast: upgrade the proxies %q first: their release does not enforce auth", names)
-		}
+		return s.CheckProxies()
 	}
 	return err
+}
+
+// CheckProxies returns an error if a connected proxy would not enforce auth.
+func (s *Service) CheckProxies() error {
+	if names := s.UnsafeProxies(); len(names) > 0 {
+		return status.Errorf(codes.FailedPrecondition, "holdfast: upgrade the proxies %q first: their release does not enforce auth", names)
+	}
+	return nil
 }
 
 func (s *Service) hash(ctx context.Context, text string) (string, error) {

@@ -79,6 +79,9 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) [
 		consensusv1.Method_METHOD_ROLE_GET:               {parse: authRead(p, roleGet)},
 		consensusv1.Method_METHOD_ROLE_LIST:              {parse: authRead(p, roleList)},
 
+		consensusv1.Method_METHOD_IMPORT:        {parse: decoded(p.importStep)},
+		consensusv1.Method_METHOD_IMPORT_STATUS: {parse: decoded(importStatus)},
+
 		consensusv1.Method_METHOD_FENCE:         {parse: p.barrier},
 		consensusv1.Method_METHOD_CHECK:         {parse: d.parseCheck},
 		consensusv1.Method_METHOD_AUTHORIZE:     {parse: d.parseAuthorize},

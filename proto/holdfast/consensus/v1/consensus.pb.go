@@ -83,6 +83,9 @@ const (
 	Method_METHOD_AUTHORIZE Method = 43
 	// From a member to the leader. The request is holdfast.journal.v1.ExtendTokens.
 	Method_METHOD_EXTEND_TOKENS Method = 44
+	// The RPCs of holdfast.migration.v1.Migration.
+	Method_METHOD_IMPORT        Method = 45
+	Method_METHOD_IMPORT_STATUS Method = 46
 )
 
 // Enum value maps for Method.
@@ -133,6 +136,8 @@ var (
 		42: "METHOD_ROLE_REVOKE_PERMISSION",
 		43: "METHOD_AUTHORIZE",
 		44: "METHOD_EXTEND_TOKENS",
+		45: "METHOD_IMPORT",
+		46: "METHOD_IMPORT_STATUS",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":            0,
@@ -180,6 +185,8 @@ var (
 		"METHOD_ROLE_REVOKE_PERMISSION": 42,
 		"METHOD_AUTHORIZE":              43,
 		"METHOD_EXTEND_TOKENS":          44,
+		"METHOD_IMPORT":                 45,
+		"METHOD_IMPORT_STATUS":          46,
 	}
 )
 
@@ -2848,7 +2855,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\"E\n" +
 	"\x12ReadLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
-	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xa8\b\n" +
+	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xd5\b\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMETHOD_RANGE\x10\x01\x12\x0e\n" +
@@ -2897,7 +2904,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x1cMETHOD_ROLE_GRANT_PERMISSION\x10)\x12!\n" +
 	"\x1dMETHOD_ROLE_REVOKE_PERMISSION\x10*\x12\x14\n" +
 	"\x10METHOD_AUTHORIZE\x10+\x12\x18\n" +
-	"\x14METHOD_EXTEND_TOKENS\x10,*\x7f\n" +
+	"\x14METHOD_EXTEND_TOKENS\x10,\x12\x11\n" +
+	"\rMETHOD_IMPORT\x10-\x12\x18\n" +
+	"\x14METHOD_IMPORT_STATUS\x10.*\x7f\n" +
 	"\vServiceKind\x12\x1c\n" +
 	"\x18SERVICE_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SERVICE_KIND_PROXY\x10\x01\x12\x1a\n" +

@@ -696,7 +696,10 @@ type View struct {
 	Departed []*Departed `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
 	// Cluster generation: 0 at first, and raised by each --force-new-cluster. State from an
 	// earlier generation may have been lost.
-	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Lineage uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// Set while the cluster imports another one's data: no lease may expire or be checkpointed. The
+	// view that clears it skips an epoch, so owners restart all timers, as they do after a missed view.
+	ExpiryPaused  bool `protobuf:"varint,5,opt,name=expiry_paused,json=expiryPaused,proto3" json:"expiry_paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -757,6 +760,13 @@ func (x *View) GetLineage() uint64 {
 		return x.Lineage
 	}
 	return 0
+}
+
+func (x *View) GetExpiryPaused() bool {
+	if x != nil {
+		return x.ExpiryPaused
+	}
+	return false
 }
 
 type Instance struct {
@@ -942,12 +952,13 @@ const file_holdfast_feed_v1_feed_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\"I\n" +
 	"\x0fLeaseCheckpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12&\n" +
-	"\x0fremaining_ttl_s\x18\x02 \x01(\x03R\rremainingTtlS\"\xa8\x01\n" +
+	"\x0fremaining_ttl_s\x18\x02 \x01(\x03R\rremainingTtlS\"\xcd\x01\n" +
 	"\x04View\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x128\n" +
 	"\tinstances\x18\x02 \x03(\v2\x1a.holdfast.feed.v1.InstanceR\tinstances\x126\n" +
 	"\bdeparted\x18\x03 \x03(\v2\x1a.holdfast.feed.v1.DepartedR\bdeparted\x12\x18\n" +
-	"\alineage\x18\x04 \x01(\x04R\alineage\"Z\n" +
+	"\alineage\x18\x04 \x01(\x04R\alineage\x12#\n" +
+	"\rexpiry_paused\x18\x05 \x01(\bR\fexpiryPaused\"Z\n" +
 	"\bInstance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +

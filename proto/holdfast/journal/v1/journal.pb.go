@@ -108,6 +108,7 @@ type Command struct {
 	//	*Command_Auth
 	//	*Command_Login
 	//	*Command_ExtendTokens
+	//	*Command_ImportStep
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -313,6 +314,15 @@ func (x *Command) GetExtendTokens() *ExtendTokens {
 	return nil
 }
 
+func (x *Command) GetImportStep() []byte {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ImportStep); ok {
+			return x.ImportStep
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -384,6 +394,11 @@ type Command_ExtendTokens struct {
 	ExtendTokens *ExtendTokens `protobuf:"bytes,19,opt,name=extend_tokens,json=extendTokens,proto3,oneof"`
 }
 
+type Command_ImportStep struct {
+	// Encoded holdfast.migration.v1.ImportRequest.
+	ImportStep []byte `protobuf:"bytes,20,opt,name=import_step,json=importStep,proto3,oneof"`
+}
+
 func (*Command_Put) isCommand_Command() {}
 
 func (*Command_DeleteRange) isCommand_Command() {}
@@ -413,6 +428,8 @@ func (*Command_Auth) isCommand_Command() {}
 func (*Command_Login) isCommand_Command() {}
 
 func (*Command_ExtendTokens) isCommand_Command() {}
+
+func (*Command_ImportStep) isCommand_Command() {}
 
 // Login records a simple token for the command's user, and drops that user's expired tokens.
 type Login struct {
@@ -936,7 +953,7 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"!holdfast/journal/v1/journal.proto\x12\x13holdfast.journal.v1\x1a\x1bholdfast/feed/v1/feed.proto\"[\n" +
 	"\x05Entry\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x128\n" +
-	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\xbd\x06\n" +
+	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\xe0\x06\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04user\x18\x10 \x01(\tR\x04user\x12#\n" +
@@ -959,7 +976,9 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\x0fcluster_version\x18\x0e \x01(\tH\x00R\x0eclusterVersion\x12\x14\n" +
 	"\x04auth\x18\x11 \x01(\fH\x00R\x04auth\x122\n" +
 	"\x05login\x18\x12 \x01(\v2\x1a.holdfast.journal.v1.LoginH\x00R\x05login\x12H\n" +
-	"\rextend_tokens\x18\x13 \x01(\v2!.holdfast.journal.v1.ExtendTokensH\x00R\fextendTokensB\t\n" +
+	"\rextend_tokens\x18\x13 \x01(\v2!.holdfast.journal.v1.ExtendTokensH\x00R\fextendTokens\x12!\n" +
+	"\vimport_step\x18\x14 \x01(\fH\x00R\n" +
+	"importStepB\t\n" +
 	"\acommand\"\\\n" +
 	"\x05Login\x12\x1d\n" +
 	"\n" +
@@ -1073,6 +1092,7 @@ func file_holdfast_journal_v1_journal_proto_init() {
 		(*Command_Auth)(nil),
 		(*Command_Login)(nil),
 		(*Command_ExtendTokens)(nil),
+		(*Command_ImportStep)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

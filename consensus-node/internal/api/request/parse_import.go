@@ -1,0 +1,46 @@
+package request
+
+import (
+	"context"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/migration"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+)
+
+// importStepBytesMax limits a step, whatever the limit for client requests is.
+const importStepBytesMax = migration.PartBytesMax + 1<<10
+
+// importStep proposes a step of an import. Apply validates it.
+func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportRequest) (work, error) {
+	if len(call.GetRequest()) > importStepBytesMax {
+		return work{}, rpctypes.ErrGRPCRequestTooLarge
+	}
+	if err := p.guard.CheckSpace(int64(len(request.GetPart().GetData()))); err != nil {
+		return work{}, err
+	}
+	return work{serve: func(ctx context.Context, id authorize.Identity) *consensusv1.Answer {
+		b := p.backend
+		if !b.Leads() {
+			return b.Redirect(ctx, call, b.Raft.Status().Leader)
+		}
+		if request.GetClaim().GetPurpose() != migrationv1.Purpose_PURPOSE_UNSPECIFIED && request.GetTake() != nil {
+			if err := p.auth.CheckProxies(); err != nil { // the import may enable auth
+				return b.Failed(ctx, call, err)
+			}
+		}
+		return p.auth.Propose(ctx, call, id, &journalv1.Command{Command: &journalv1.Command_ImportStep{ImportStep: call.GetRequest()}})
+	}}, nil
+}
+
+func importStatus(*consensusv1.Call, *migrationv1.ImportStatusRequest) (work, error) {
+	return work{linear: true, read: func(_ context.Context, view *node.View) (proto.Message, error) {
+		return view.ImportStatus(), nil
+	}}, nil
+}

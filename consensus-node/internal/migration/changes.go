@@ -1,0 +1,124 @@
+package migration
+
+import (
+	"math"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/auth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/lease"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+)
+
+// revisionMax leaves headroom for future revisions.
+const revisionMax = math.MaxInt64 / 2
+
+// Changes is a validated migrationv1.Changes message. Applying it cannot fail.
+type Changes struct {
+	// Auth is nil if the users and roles stay as they are.
+	Auth *auth.Replacement
+	// Base is the revision up to which the history is incomplete. Sparse holds revisions up to it. After
+	// them the key space is at SkipTo, or unchanged if that is 0.
+	Base, SkipTo int64
+	Sparse       [][]mvcc.Write
+	// Revisions follow without gaps.
+	Revisions [][]mvcc.Write
+	// Compact is at most the revision that the changes reach.
+	Compact int64
+
+	ReplaceLeases bool
+	Revoked       []int64
+	Granted       []*migrationv1.Lease
+}
+
+// Parse decodes and validates the changes to a cluster that is at revision head and whose import has
+// the given base revision. Its errors are gRPC statuses.
+func Parse(message []byte, head, base int64) (*Changes, error) {
+	m := &migrationv1.Changes{}
+	if proto.Unmarshal(message, m) != nil {
+		return nil, Invalid("the changes cannot be decoded")
+	}
+	c := &Changes{
+		Base: max(base, m.GetBaseRevision()), Compact: m.GetCompactRevision(),
+		ReplaceLeases: m.GetReplaceLeases(), Revoked: m.GetRevokedLeases(), Granted: m.GetGrantedLeases(),
+	}
+	if a := m.GetAuth(); a != nil {
+		var err error
+		if c.Auth, err = auth.ParseReplacement(a.GetEnabled(), a.GetRevision(), a.GetUsers(), a.GetRoles()); err != nil {
+			return nil, Invalid("%s", err)
+		}
+	}
+	for _, l := range c.Granted {
+		if l.GetId() == 0 || l.GetTtlS() <= 0 || l.GetTtlS() > lease.TTLMaxS {
+			return nil, Invalid("lease %x has a TTL of %d s", l.GetId(), l.GetTtlS())
+		}
+	}
+	if err := c.parseRevisions(m, head); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Changes) parseRevisions(m *migrationv1.Changes, head int64) error {
+	if c.Base > revisionMax {
+		return Invalid("base revision %d is too large", c.Base)
+	}
+	completeBase := func() {
+		if m.GetBaseComplete() && head < c.Base {
+			head, c.SkipTo = c.Base, c.Base
+		}
+	}
+	for _, r := range m.GetRevisions() {
+		sparse := r.GetRevision() <= c.Base
+		if !sparse {
+			completeBase()
+		}
+		if r.GetRevision() <= head || !sparse && (r.GetRevision() != head+1 || head < c.Base) {
+			return Invalid("revision %d follows revision %d", r.GetRevision(), head)
+		}
+		writes, err := parseRevision(r, sparse)
+		if err != nil {
+			return err
+		}
+		if head = r.GetRevision(); sparse {
+			c.Sparse, c.SkipTo = append(c.Sparse, writes), head
+		} else {
+			c.Revisions = append(c.Revisions, writes)
+		}
+	}
+	completeBase()
+	if c.Compact > head {
+		return Invalid("compact revision %d is above revision %d", c.Compact, head)
+	}
+	return nil
+}
+
+func parseRevision(r *migrationv1.Revision, sparse bool) ([]mvcc.Write, error) {
+	if len(r.GetChanges()) == 0 {
+		return nil, Invalid("revision %d has no changes", r.GetRevision())
+	}
+	writes := make([]mvcc.Write, len(r.GetChanges()))
+	last := mvcc.Revision{Main: r.GetRevision(), Sub: -1}
+	for i, change := range r.GetChanges() {
+		w := &writes[i]
+		w.Rev, w.Tombstone = mvcc.Revision{Main: r.GetRevision(), Sub: change.GetSubRevision()}, change.GetDeleted()
+		if len(change.GetKey()) == 0 || !sparse && w.Rev.Sub != int64(i) {
+			return nil, Invalid("change %d of revision %d has no key, or the wrong sub revision", i, r.GetRevision())
+		}
+		if w.Tombstone {
+			w.Key = string(change.GetKey())
+		} else {
+			w.KV = &mvccpb.KeyValue{
+				Key: change.GetKey(), Value: change.GetValue(), Lease: change.GetLease(),
+				CreateRevision: change.GetCreateRevision(), ModRevision: r.GetRevision(), Version: change.GetVersion(),
+			}
+		}
+		if mvcc.CheckStored(last, w.Rev, w.Tombstone, w.KeyValue()) != nil || !w.Tombstone && w.KV.CreateRevision < 1 {
+			return nil, Invalid("change %d of revision %d is out of order, or has an impossible version or create revision", i, r.GetRevision())
+		}
+		last = w.Rev
+	}
+	return writes, nil
+}
