@@ -8,6 +8,7 @@ import (
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup"
+	"github.com/holdfastdb/holdfast/deploy/internal/migrate"
 	"github.com/holdfastdb/holdfast/deploy/internal/status"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -26,7 +27,7 @@ func Main() { process.Exec(program, heapHeadroom, command) }
 func command(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	prog := newSettings().program(announce)
 	prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
-	prog.Commands = append(consensus.Commands(program), status.Command(), backup.Command())
+	prog.Commands = append(migrate.Extend(consensus.Commands(program)), status.Command(), backup.Command())
 	return prog.Main(ctx, src, stdout, stderr)
 }
 

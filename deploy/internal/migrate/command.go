@@ -1,0 +1,128 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// options holds the flags of all four commands.
+type options struct {
+	from, to     *connect.Flags
+	timeout      time.Duration
+	fenceTimeout time.Duration
+	tempDir      string
+	format       string
+	yes, force   bool
+}
+
+// command describes one subcommand.
+type command struct {
+	name, summary, help string
+	// flags declares the flags that not all commands have.
+	flags func(*pflag.FlagSet, *options)
+	run   func(*migrator, context.Context) error
+}
+
+func commands() []command {
+	return []command{{
+		name: "run", summary: "Copy a running etcd into an empty Holdfast cluster and follow its changes.",
+		help: "The target refuses client writes until the cutover. The command can be stopped and run\n" +
+			"again. After the cutover it renews the leases that clients still renew on the source,\n" +
+			"and exits when none is left or the source has been stopped.",
+		flags: declareTempDir, run: (*migrator).run,
+	}, {
+		name: "status", summary: "Show the progress of a live migration and which side accepts writes.",
+		help: "--from is optional. Exits with 1 if a side does not answer, or if both or neither accept writes.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			f.StringVarP(&o.format, "write-out", "w", o.format, "Output format: table or json.")
+		},
+		run: (*migrator).status,
+	}, {
+		name: "cutover", summary: "Fence the source, copy its last changes, compare both sides and open the target.",
+		help: "It works with or without a running \"migrate run\". If it fails, it lifts the fence, or says\n" +
+			"which command makes one side writable.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareTempDir(f, o)
+			f.BoolVarP(&o.yes, "yes", "y", false, "Do not ask for confirmation.")
+			f.DurationVar(&o.fenceTimeout, "fence-timeout", o.fenceTimeout, "Give up and lift the fence if writes have been paused for this long.")
+		},
+		run: (*migrator).cutover,
+	}, {
+		name: "abort", summary: "Lift the fence, so that the source accepts writes and the target does not.",
+		help: "It also undoes a finished cutover if no client has written to the target yet.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			f.BoolVar(&o.force, "force", false, "Lift the fence without asking the target. Stop the target first, or both may accept writes.")
+		},
+		run: (*migrator).abort,
+	}}
+}
+
+func declareTempDir(f *pflag.FlagSet, o *options) {
+	f.StringVar(&o.tempDir, "temp-dir", "", "Directory for snapshots of the source, each as large as its database. Defaults to the system's.")
+}
+
+// Extend returns a program's commands with those of this package added to its "migrate" group.
+func Extend(program []process.Command) []process.Command {
+	program = slices.Clone(program)
+	group := &program[slices.IndexFunc(program, func(c process.Command) bool { return c.Use == "migrate" })]
+	for _, c := range commands() {
+		group.Commands = append(slices.Clip(group.Commands), process.Command{
+			Use: c.name, Summary: c.summary, Flags: func(f *pflag.FlagSet) { c.declare(f) }, Run: c.main,
+		})
+	}
+	return program
+}
+
+func (c command) declare(f *pflag.FlagSet) *options {
+	o := &options{from: connect.Declare(f, "from-"), to: connect.Declare(f, "to-"), fenceTimeout: 30 * time.Second, format: "table"}
+	f.Lookup("from").Usage = "Comma-separated client URLs of the source, which runs etcd 3.4 to 3.7."
+	f.Lookup("to").Usage = "Comma-separated client URLs of the target, which runs Holdfast."
+	f.DurationVar(&o.timeout, "command-timeout", 10*time.Second, "Time to wait for a cluster that does not respond. Copying waits without limit.")
+	c.flags(f, o)
+	return o
+}
+
+func (c command) main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+	flags := pflag.NewFlagSet(c.name, pflag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	o := c.declare(flags)
+	switch err := flags.Parse(src.Args); {
+	case errors.Is(err, pflag.ErrHelp):
+		_, err := fmt.Fprintf(stdout, "Usage: holdfast migrate %s --from URLS --to URLS [flags]\n\n%s\n%s\n\n%s",
+			c.name, c.summary, c.help, flags.FlagUsages())
+		return err
+	case err != nil:
+		return badInput("%v", err)
+	case flags.NArg() > 0:
+		return badInput("migrate %s takes no arguments", c.name)
+	case len(o.from.Endpoints) == 0 && c.name != "status":
+		return badInput("--from is empty: set it to the client URLs of the source")
+	case len(o.to.Endpoints) == 0 && !o.force:
+		return badInput("--to is empty: set it to the client URLs of the target")
+	case o.timeout <= 0 || o.fenceTimeout <= 0:
+		return badInput("a timeout must be positive")
+	case o.format != "table" && o.format != "json":
+		return badInput("--write-out is %q: must be table or json", o.format)
+	}
+	m, err := newMigrator(o, stdout, stderr)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	return c.run(m, ctx)
+}
+
+func badInput(format string, args ...any) error {
+	return failure.New(failure.Config, fmt.Sprintf(format, args...)+" (see --help)")
+}

@@ -1,0 +1,225 @@
+package migrate
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/term"
+
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+)
+
+// The fence is raised after a round of comparisons with at most settledKeys changed keys, or after
+// roundsMax rounds. Each round leaves the next only the changes made during it.
+const (
+	settledKeys = 100
+	roundsMax   = 5
+)
+
+// What a failed command says about the two sides.
+const (
+	sourceWritable  = "the source accepts writes and the target does not"
+	neitherWritable = `run "holdfast migrate cutover" to open the target, or "holdfast migrate abort" to lift the fence`
+)
+
+// cutover is "migrate cutover".
+func (m *migrator) cutover(ctx context.Context) error {
+	source, target, err := m.contact(ctx)
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	fences, err := within(ctx, m, "source", m.fences)
+	switch state := target.GetState(); {
+	case err != nil:
+		return fmt.Errorf("%w; nothing was changed", err)
+	case state == nil:
+		return errors.New(`the target has no record of a migration: start "holdfast migrate run" first`)
+	case state.GetFinished() != nil && len(fences) == 0:
+		return errors.New(bothWritable)
+	case state.GetFinished() != nil:
+		_, err := fmt.Fprintf(m.stdout, "The cutover has already finished at revision %d.\n", state.GetFinished().GetRevision())
+		return err
+	}
+	if err := foreignAlarm(fences, target.GetState()); err != nil {
+		return err
+	}
+	if err := m.confirm(ctx, source.GetClusterId()); err != nil {
+		return err
+	}
+	claim, err := within(ctx, m, "target", func(ctx context.Context) (*claim, error) {
+		return m.target.seize(ctx, migrationv1.Purpose_PURPOSE_CUTOVER, false)
+	})
+	if err != nil {
+		return fmt.Errorf(`%w; "holdfast migrate status" shows which side accepts writes`, err)
+	}
+	a := &attempt{copier: m.newCopier(claim), fence: claim.fence(), claimed: claim.last.GetState()}
+	if err := a.run(ctx); err != nil {
+		if err := a.recover(context.WithoutCancel(ctx), err); err != nil {
+			return err
+		}
+	}
+	_, err = fmt.Fprintf(m.stdout, "The cutover finished at revision %d with %d keys and %d leases. Writes were paused for %v.\n"+
+		"The target accepts writes and the source is fenced. Move the clients to the target, then stop the source.\n",
+		a.revision, a.writer.state().GetKeys(), a.writer.state().GetLeases(), a.opened.Sub(a.fenced).Round(time.Millisecond))
+	return err
+}
+
+func (m *migrator) confirm(ctx context.Context, clusterID uint64) error {
+	if m.yes {
+		return nil
+	}
+	if !term.IsTerminal(int(os.Stdin.Fd())) {
+		return badInput("the cutover stops all writes to the source: confirm it with --yes")
+	}
+	fmt.Fprintf(m.stderr, "Stop all writes to cluster %x and open the target instead? [y/N] ", clusterID)
+	answers := make(chan string, 1)
+	go func() { // ends with the process if the wait is interrupted
+		line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answers:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+	}
+	return errors.New("the cutover was not confirmed; nothing was changed")
+}
+
+// attempt is one cutover under its own claim.
+type attempt struct {
+	*copier
+	fence   fence
+	claimed *migrationv1.State
+	// revision is the source's last one.
+	revision int64
+	// fenced is when the fence was requested. opened is when the target was known to be open.
+	fenced, opened time.Time
+	// fencePending is set if the request for the fence failed, and may still be applied.
+	fencePending bool
+	// finishSent is set once the step that opens the target may have been sent.
+	finishSent bool
+}
+
+// run copies in the background while it goes through the steps.
+func (a *attempt) run(ctx context.Context) error {
+	copying, stop := context.WithCancelCause(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		stop(a.copier.run(copying, nil))
+	}()
+	defer func() { stop(nil); <-stopped }()
+	err := a.prepare(copying)
+	if err == nil {
+		// The timeout also ends the copier, whose send may hold up the steps.
+		timeout := time.AfterFunc(a.fenceTimeout, func() { stop(fmt.Errorf("it did not finish within --fence-timeout=%v", a.fenceTimeout)) })
+		defer timeout.Stop()
+		err = a.switchOver(copying)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return errors.New("it was interrupted")
+	case copying.Err() != nil:
+		return context.Cause(copying)
+	}
+	return err
+}
+
+// prepare does all the work that is possible while the source accepts writes.
+func (a *attempt) prepare(ctx context.Context) error {
+	if err := a.compareAll(ctx); err != nil {
+		return err
+	}
+	if err := a.copyCompaction(ctx); err != nil {
+		return err
+	}
+	for range roundsMax {
+		if _, compared, err := a.compareChanged(ctx); err != nil || compared <= settledKeys {
+			return err
+		}
+	}
+	return nil
+}
+
+// switchOver is the part during which neither side accepts writes.
+func (a *attempt) switchOver(ctx context.Context) (err error) {
+	a.log.Info("fencing the source", "alarm_member_id", fmt.Sprintf("%x", uint64(a.fence)))
+	a.fenced = time.Now()
+	if err := a.raise(ctx, a.fence); err != nil {
+		a.fencePending = true
+		return err
+	}
+	if a.revision, _, err = a.compareChanged(ctx); err != nil {
+		return err
+	}
+	// Polling misses a lease that was granted again with another TTL, so all are read once more.
+	leases, err := a.source.Leases(ctx)
+	if err != nil {
+		return err
+	}
+	a.writer.replaceLeases(leases)
+	if err := a.writer.flush(ctx); err != nil {
+		return err
+	}
+	if err := a.checkFence(ctx, a.fence); err != nil {
+		return err
+	}
+	source, err := a.source.Head(ctx)
+	if err != nil {
+		return err
+	}
+	if source.GetRevision() != a.revision {
+		return fmt.Errorf("the source moved from revision %d to %d despite the fence", a.revision, source.GetRevision())
+	}
+	err = a.writer.finish(ctx, a.revision, func() { a.finishSent = true })
+	a.opened = time.Now()
+	return err
+}
+
+// recover makes one side writable after a failure. It returns nil if the target turns out to be open,
+// and otherwise an error that gives the cause and the state of both sides.
+func (a *attempt) recover(ctx context.Context, cause error) error {
+	failed := fmt.Errorf("the cutover failed: %w", plain(cause))
+	upTo := a.fence
+	if a.finishSent {
+		// Only a new claim can tell that the step will never be applied.
+		claim, err := within(ctx, a.migrator, "target", func(ctx context.Context) (*claim, error) {
+			return a.target.seize(ctx, migrationv1.Purpose_PURPOSE_UNSPECIFIED, false)
+		})
+		if a.opened = time.Now(); errors.Is(err, errFinished) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("%w; %w; the source stays fenced, because the target may be open: once it responds, %s", failed, err, neitherWritable)
+		}
+		upTo = claim.fence()
+	} else {
+		defer a.release(ctx)
+	}
+	remaining, err := within(ctx, a.migrator, "source", func(ctx context.Context) ([]fence, error) {
+		return a.lift(ctx, func(f fence) bool { return f == upTo || f.before(upTo) })
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w; %w; the target is closed and the source may be fenced: once it responds, %s", failed, err, neitherWritable)
+	case len(remaining) > 0 || a.fencePending || errors.Is(cause, errDisplaced):
+		return fmt.Errorf(`%w; "holdfast migrate status" shows which side accepts writes`, failed)
+	}
+	return fmt.Errorf("%w; %s", failed, sourceWritable)
+}
+
+// release lets a waiting "migrate run" continue at once. If it fails, that waits for the heartbeats to stop.
+func (a *attempt) release(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, 2*heartbeatInterval))
+	defer cancel()
+	_, _ = a.target.take(ctx, a.claimed, migrationv1.Purpose_PURPOSE_UNSPECIFIED, &migrationv1.Take{SourceClusterId: a.claimed.GetSourceClusterId()})
+}

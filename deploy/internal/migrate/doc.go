@@ -1,0 +1,17 @@
+// Package migrate implements the live migration of a running etcd into an empty Holdfast cluster:
+// "holdfast migrate run", "status", "cutover" and "abort".
+//
+// The commands keep no state of their own. The target stores the position and the latest claim (see
+// holdfast.migration.v1), and the source stores the fence, which is a CORRUPT alarm whose member ID
+// names the import and the claim that raised it.
+//
+// # Why both sides are never writable
+//
+//  1. The target opens only by a step of its latest claim.
+//  2. A cutover sends that step only after it has raised the fence of its own claim.
+//  3. A fence is lifted only by its own cutover if that never sent the step, or by the holder of a later
+//     claim. The later claim proves that the target was closed, and that the step can never be applied.
+//
+// A command that dies or stalls can thus leave both sides read-only, but not both writable. Any later
+// claim can end that: "abort" makes one at once, and "run" once the cutover's heartbeats have stopped.
+package migrate

@@ -1,0 +1,208 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+)
+
+const (
+	// batchBytes is the size at which addRevision waits for the target. Most batches then fit in one part.
+	batchBytes = partBytes * 3 / 4
+	// heartbeatInterval is the longest time between two steps. A step shows that the claim's holder is
+	// alive, and fails once the claim is lost.
+	heartbeatInterval = time.Second
+)
+
+// writer batches changes and sends them to the target in order. It is safe for concurrent use.
+type writer struct {
+	// sending guards claim and ended. After one error every send fails, because the changes that follow
+	// would leave a gap.
+	sending sync.Mutex
+	claim   *claim
+	ended   error
+	last    atomic.Pointer[migrationv1.ImportResponse]
+	wake    chan struct{}
+
+	mu    sync.Mutex
+	batch *migrationv1.Changes
+	// leases holds the batch's leases with their TTLs, or 0 for those that ended.
+	leases map[int64]int64
+	bytes  int
+	// revision is the target's revision once the batch is applied.
+	revision int64
+	// changed, if not nil, maps keys to the revision of their last change.
+	changed map[string]int64
+}
+
+func newWriter(c *claim) *writer {
+	w := &writer{claim: c, wake: make(chan struct{}, 1), batch: &migrationv1.Changes{}, leases: map[int64]int64{}, revision: c.last.GetRevision()}
+	w.last.Store(c.last)
+	return w
+}
+
+// state returns the target's state after the last batch that was sent.
+func (w *writer) state() *migrationv1.ImportResponse { return w.last.Load() }
+
+// run sends batches and heartbeats until ctx ends or a send fails.
+func (w *writer) run(ctx context.Context) error {
+	for {
+		select {
+		case <-w.wake:
+		case <-time.After(heartbeatInterval):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// flush returns once the target has applied everything added before the call.
+func (w *writer) flush(ctx context.Context) error {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.ended == nil {
+		w.ended = w.claim.send(ctx, w.takeBatch())
+		w.last.Store(w.claim.last)
+	}
+	return w.ended
+}
+
+func (w *writer) takeBatch() *migrationv1.Changes {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	batch := w.batch
+	for _, id := range slices.Sorted(maps.Keys(w.leases)) {
+		if ttl := w.leases[id]; ttl > 0 {
+			batch.GrantedLeases = append(batch.GrantedLeases, &migrationv1.Lease{Id: id, TtlS: ttl})
+		} else {
+			batch.RevokedLeases = append(batch.RevokedLeases, id)
+		}
+	}
+	w.batch, w.leases, w.bytes = &migrationv1.Changes{}, map[int64]int64{}, 0
+	select {
+	case <-w.wake:
+	default:
+	}
+	return batch
+}
+
+// edit changes the batch and has run send it.
+func (w *writer) edit(change func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change()
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (w *writer) addRevision(ctx context.Context, r *migrationv1.Revision) error {
+	full := false
+	w.edit(func() {
+		w.batch.Revisions, w.revision = append(w.batch.Revisions, r), r.GetRevision()
+		w.bytes += r.SizeVT()
+		full = w.bytes >= batchBytes
+		for _, change := range r.GetChanges() {
+			if w.changed != nil {
+				w.changed[string(change.GetKey())] = r.GetRevision()
+			}
+		}
+	})
+	if full {
+		return w.flush(ctx)
+	}
+	return nil
+}
+
+// beginBase announces that the revisions up to base have gaps, and completeBase that all were added.
+func (w *writer) beginBase(base int64) { w.edit(func() { w.batch.BaseRevision = base }) }
+
+func (w *writer) completeBase(base int64) {
+	w.edit(func() { w.batch.BaseComplete, w.revision = true, max(w.revision, base) })
+}
+
+// compact compacts the target at revision, or at its own if that is lower.
+func (w *writer) compact(revision int64) {
+	w.edit(func() { w.batch.CompactRevision = max(w.batch.CompactRevision, min(revision, w.revision)) })
+}
+
+// setLease grants a lease, or revokes it if ttl is 0.
+func (w *writer) setLease(id, ttl int64) { w.edit(func() { w.leases[id] = ttl }) }
+
+// replaceLeases makes the given leases the only ones.
+func (w *writer) replaceLeases(leases map[int64]int64) {
+	w.edit(func() {
+		w.batch.ReplaceLeases = true
+		clear(w.leases)
+		maps.Copy(w.leases, leases)
+	})
+}
+
+func (w *writer) setAuth(a *follow.Auth) {
+	auth := &migrationv1.Auth{Enabled: a.Enabled(), Revision: a.Revision()}
+	for _, row := range a.Users {
+		auth.Users = append(auth.Users, row.Value)
+	}
+	for _, row := range a.Roles {
+		auth.Roles = append(auth.Roles, row.Value)
+	}
+	w.edit(func() { w.batch.Auth = auth })
+}
+
+// trackChanges starts recording which keys change.
+func (w *writer) trackChanges() { w.edit(func() { w.changed = map[string]int64{} }) }
+
+// takeChanged returns and forgets the recorded keys whose last change is at or below revision.
+func (w *writer) takeChanged(revision int64) (keys []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for key, changed := range w.changed {
+		if changed <= revision {
+			keys = append(keys, key)
+			delete(w.changed, key)
+		}
+	}
+	return keys
+}
+
+// finish opens the target. sending is called just before that step leaves. Nothing is sent afterwards.
+func (w *writer) finish(ctx context.Context, revision int64, sending func()) error {
+	w.sending.Lock()
+	defer w.sending.Unlock()
+	if w.ended != nil {
+		return w.ended
+	}
+	sending()
+	err := w.claim.next(ctx, &migrationv1.ImportRequest{Step: &migrationv1.ImportRequest_Finish{Finish: &migrationv1.Finish{Revision: revision}}})
+	w.ended = cmp.Or(err, errFinished)
+	return err
+}
+
+func revisionOf(r follow.Record) *migrationv1.Revision {
+	revision := &migrationv1.Revision{Revision: r.Revision, Changes: make([]*migrationv1.KeyChange, len(r.Events))}
+	for sub, event := range r.Events {
+		revision.Changes[sub] = changeOf(event, int64(sub))
+	}
+	return revision
+}
+
+func changeOf(event *mvccpb.Event, sub int64) *migrationv1.KeyChange {
+	kv := event.GetKv()
+	return &migrationv1.KeyChange{
+		SubRevision: sub, Key: kv.GetKey(), Deleted: event.GetType() == mvccpb.Event_DELETE,
+		Value: kv.GetValue(), CreateRevision: kv.GetCreateRevision(), Version: kv.GetVersion(), Lease: kv.GetLease(),
+	}
+}

@@ -1,0 +1,290 @@
+package migrate
+
+import (
+	"context"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+// step is a point in the cutover, with the state in which a kill there leaves the two sides.
+type step struct {
+	name         string
+	at           func(p passage) bool
+	fenced, open bool
+}
+
+func raisesFence(p passage) bool {
+	return p.method == "Alarm" && decode(p.request, &pb.AlarmRequest{}).GetAction() == pb.AlarmRequest_ACTIVATE
+}
+
+func importStep(p passage) *migrationv1.ImportRequest {
+	if p.method != "Import" {
+		return nil
+	}
+	return decode(p.request, &migrationv1.ImportRequest{})
+}
+
+var (
+	beforeFence  = step{name: "before the fence", at: raisesFence}
+	afterFence   = step{name: "after the fence", fenced: true, at: func(p passage) bool { return raisesFence(p) && p.response != nil }}
+	beforeFinish = step{name: "before the target opens", fenced: true, at: func(p passage) bool { return importStep(p).GetFinish() != nil }}
+	afterFinish  = step{name: "after the target opens", fenced: true, open: true, at: func(p passage) bool { return beforeFinish.at(p) && p.response != nil }}
+
+	steps = []step{
+		{name: "after the claim", at: func(p passage) bool { return importStep(p).GetTake() != nil && p.response != nil }},
+		{name: "at the full comparison", at: func(p passage) bool {
+			return p.method == "Range" && decode(p.request, &pb.RangeRequest{}).GetLimit() > 0
+		}},
+		beforeFence,
+		afterFence,
+		{name: "at the last lease lookup", fenced: true, at: func(p passage) bool { return p.method == "LeaseTimeToLive" }},
+		{name: "at the test of the fence", fenced: true, at: func(p passage) bool { return p.method == "DeleteRange" }},
+		beforeFinish,
+		afterFinish,
+	}
+)
+
+// interrupted is a cutover that is held at a step.
+type interrupted struct {
+	*process
+	// resume continues the held call, or fails it if the error is not nil.
+	resume chan error
+	// sourceDown and targetDown make all later calls to a side fail.
+	sourceDown, targetDown atomic.Bool
+}
+
+// cutoverUntil starts a cutover and returns once it has reached the step.
+func (m *migration) cutoverUntil(t *testing.T, s step, flags ...string) *interrupted {
+	t.Helper()
+	c, reached := &interrupted{resume: make(chan error, 1)}, make(chan struct{})
+	var fenced, held atomic.Bool
+	hookOf := func(down *atomic.Bool) hook {
+		return func(ctx context.Context, p passage) error {
+			if down.Load() {
+				return status.Error(codes.Unavailable, "the relay is down")
+			}
+			if afterFence.at(p) {
+				fenced.Store(true)
+			}
+			if fenced.Load() != s.fenced || !s.at(p) || held.Swap(true) {
+				return nil
+			}
+			close(reached)
+			select {
+			case err := <-c.resume:
+				return err
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	}
+	c.process = m.through(relay(t, m.source, hookOf(&c.sourceDown)), relay(t, m.target, hookOf(&c.targetDown))).start(t, "cutover", flags...)
+	awaitClosed(t, reached)
+	return c
+}
+
+// prepared returns a migration whose target has been following, and whose migrator is stopped.
+func prepared(t *testing.T) *migration {
+	t.Helper()
+	m := simple(t)
+	m.source.grant(t, 1, 600)
+	m.source.put(t, "leased", "", 1)
+	m.follow(t).kill()
+	return m
+}
+
+// recovered checks that only the source is writable, and writes to it so that the next cutover has work.
+func (m *migration) recovered(t *testing.T) {
+	t.Helper()
+	m.requireWritable(t, true, false)
+	m.source.put(t, "key", "value", 0)
+}
+
+func TestCutoverIsKilledAtEachStep(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	for _, s := range steps {
+		t.Log(s.name)
+		m.cutoverUntil(t, s).kill()
+		m.requireWritable(t, !s.fenced, s.open)
+		m.start(t, "abort").succeeds(t)
+		m.recovered(t)
+	}
+	// The fence survives a restart, and a second cutover completes the first.
+	m.cutoverUntil(t, beforeFinish).kill()
+	m.source.Kill(t, "s1", syscall.SIGKILL)
+	m.source.Start(t, "s1")
+	m.start(t, "status").fails(t, "neither side accepts writes", "holdfast migrate abort")
+	m.start(t, "cutover").succeeds(t)
+	m.requireWritable(t, false, true)
+	m.requireEqual(t)
+}
+
+func TestCutoverFailsAtEachStep(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	for _, s := range steps {
+		t.Log(s.name)
+		c := m.cutoverUntil(t, s)
+		c.resume <- status.Error(codes.InvalidArgument, "injected failure")
+		if s.open {
+			c.succeeds(t)
+			m.requireWritable(t, false, true)
+			m.requireEqual(t)
+			return
+		}
+		c.fails(t, "injected failure")
+		m.recovered(t)
+	}
+}
+
+func TestCutoverLosesASide(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	interrupt := func(c *interrupted) { require.NoError(t, c.cmd.Process.Signal(syscall.SIGINT)) }
+
+	c := m.cutoverUntil(t, afterFence, "--fence-timeout=5s")
+	c.targetDown.Store(true)
+	c.resume <- nil
+	c.fails(t, "--fence-timeout", "the source accepts writes and the target does not")
+	m.recovered(t)
+
+	c = m.cutoverUntil(t, afterFence, "--command-timeout=5s")
+	c.sourceDown.Store(true)
+	interrupt(c)
+	c.resume <- nil
+	c.fails(t, "interrupted", "the source may be fenced", "holdfast migrate abort")
+	m.requireWritable(t, false, false)
+	m.start(t, "abort").succeeds(t)
+	m.recovered(t)
+
+	c = m.cutoverUntil(t, afterFinish, "--command-timeout=5s")
+	c.targetDown.Store(true)
+	interrupt(c)
+	c.fails(t, "the source stays fenced", "holdfast migrate cutover")
+	m.requireWritable(t, false, true)
+
+	m.target.Kill(t, "s1", syscall.SIGKILL)
+	m.start(t, "abort", "--command-timeout=1s").fails(t, "no fence was lifted", "--force")
+	require.False(t, m.source.writable(t))
+	m.start(t, "abort", "--force").succeeds(t)
+	require.True(t, m.source.writable(t))
+	m.target.Start(t, "s1")
+	m.start(t, "status").fails(t, "both sides accept writes")
+	m.start(t, "cutover").fails(t, "both sides accept writes")
+	m.start(t, "abort").succeeds(t)
+	m.recovered(t)
+}
+
+func TestCutoverIsOvertaken(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	// Neither a late fence nor a late step that opens the target outlasts an abort.
+	for _, s := range []step{beforeFence, beforeFinish} {
+		c := m.cutoverUntil(t, s)
+		m.start(t, "abort").succeeds(t)
+		c.resume <- nil
+		c.fails(t, "has taken over")
+		m.recovered(t)
+	}
+
+	c := m.cutoverUntil(t, step{fenced: true, at: func(p passage) bool { return p.method == "LeaseTimeToLive" }})
+	for _, alarm := range call(t, m.source, m.source.Alarm, &pb.AlarmRequest{}).GetAlarms() {
+		call(t, m.source, m.source.Alarm, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: alarm.GetMemberID(), Alarm: alarm.GetAlarm()})
+	}
+	c.resume <- nil
+	c.fails(t, "the fence on the source was lifted")
+	m.recovered(t)
+
+	// A running migrator cancels a cutover that has died, and follows again.
+	run := m.follow(t)
+	m.cutoverUntil(t, afterFence).kill()
+	run.awaitOutput(t, "lifted a fence")
+	m.recovered(t)
+	m.awaitRevision(t)
+}
+
+func TestCutoverFindsADifference(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	// The relay changes a value on its way to the target: first one that is written just before the fence.
+	corrupt := relay(t, m.source, func(_ context.Context, p passage) error {
+		if p.method != "Watch" || p.response == nil {
+			return nil
+		}
+		response := decode(p.response, &pb.WatchResponse{})
+		for _, event := range response.GetEvents() {
+			if string(event.GetKv().GetKey()) == "damaged" {
+				event.Kv.Value = []byte("other")
+			}
+		}
+		data, err := proto.Marshal(response)
+		p.response.ProtoReflect().SetUnknown(data)
+		return err
+	})
+	lying := &migration{source: &side{conn: framework.Dial(t, corrupt)}, target: m.target, flags: m.flags}
+	c := lying.cutoverUntil(t, beforeFence)
+	m.source.put(t, "damaged", "value", 0)
+	c.resume <- nil
+	c.fails(t, "the target differs from the source", `"damaged"`, "the source accepts writes")
+	m.recovered(t)
+
+	c = &interrupted{process: m.start(t, "cutover")}
+	c.fails(t, "the target differs from the source", `"damaged"`)
+	require.NotContains(t, c.text(), "fencing the source")
+	m.recovered(t)
+}
+
+func TestRefusals(t *testing.T) {
+	t.Parallel()
+	m := simple(t)
+	source, target := m.source, m.target
+	source.put(t, "key", "value", 0)
+	launch(t, "holdfast", "migrate", "run", "--to=127.0.0.1:1").fails(t, "--from is empty")
+	m.start(t, "cutover").fails(t, `start "holdfast migrate run" first`)
+	between(target, source).start(t, "run").fails(t, "it is not Holdfast")
+	between(target, target).start(t, "run").fails(t, "the same cluster")
+
+	call(t, target, target.RoleAdd, &pb.AuthRoleAddRequest{Name: "precious"})
+	m.start(t, "run").fails(t, "the cluster is not empty")
+	call(t, target, target.RoleDelete, &pb.AuthRoleDeleteRequest{Role: "precious"})
+	target.grant(t, 1, 600)
+	m.start(t, "run").fails(t, "the target is not empty")
+	call(t, target, target.LeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})
+	target.enableAuth(t, "secret")
+	m.start(t, "run", "--to-user=root:secret").fails(t, "auth is enabled on the target but not on the source")
+	call(t, target, target.AuthDisable, &pb.AuthDisableRequest{})
+	target.token = ""
+	require.True(t, target.writable(t))
+
+	m.follow(t).kill()
+	m.start(t, "cutover", "--yes=false").fails(t, "confirm it with --yes")
+	other := between(startEtcd(t, framework.Options{}), target)
+	for _, command := range []string{"run", "cutover", "abort", "status"} {
+		other.start(t, command).fails(t, "the target has imported from cluster")
+	}
+
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_CORRUPT}
+	call(t, source, source.Alarm, alarm)
+	m.start(t, "cutover").fails(t, "a CORRUPT alarm for member 7")
+	m.start(t, "abort").fails(t, "a CORRUPT alarm for member 7")
+	require.False(t, source.writable(t))
+	alarm.Action = pb.AlarmRequest_DEACTIVATE
+	call(t, source, source.Alarm, alarm)
+
+	// A full source can be migrated, and is then fenced against deletes too.
+	call(t, source, source.Alarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_NOSPACE})
+	m.start(t, "cutover").succeeds(t)
+	m.requireWritable(t, false, true)
+	target.put(t, "key", "the alarms are not copied", 0)
+}

@@ -1,0 +1,5 @@
+// Package migrate runs "holdfast migrate run", "status", "cutover" and "abort" between a real etcd and
+// Holdfast, with failures of each process and at each step of the cutover.
+//
+// -etcd=PATH runs the suite with another release of etcd as the source.
+package migrate
