@@ -86,6 +86,7 @@ func rows() []row {
 			about: "one client that writes and retries continuously while the leader is killed repeatedly; " +
 				"gap_ms is the longest time between two acknowledged writes",
 		})
+	three = append(three, cutoverRow())
 	three = append(three, leaseRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
