@@ -124,8 +124,9 @@ func TestLibraries(t *testing.T) {
 			only([]string{"consensus-node"}, deptest.Rule{
 				Import: "go.etcd.io/raft", Because: "consensus is the consensus node's business alone",
 			})
-			only([]string{"consensus-node"}, deptest.Rule{
-				Import: "go.etcd.io/bbolt", TestsMay: true, Because: "the consensus node alone is durable; tests damage what it stored",
+			only([]string{"consensus-node", "deploy/internal/follow", "deploy/internal/backup", "deploy/internal/migrate"}, deptest.Rule{
+				Import: "go.etcd.io/bbolt", TestsMay: true,
+				Because: "the consensus node alone is durable; backup and migration work on snapshot files, and tests damage what it stored",
 			})
 			only([]string{"tests", "deploy/embed/embedtest", "proxy/internal/locks", "consensus-node/internal/initialcluster"}, deptest.Rule{
 				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
