@@ -1,6 +1,6 @@
-// Package methods lists every RPC of etcd's API and of the Migration service, and every call between a
-// proxy and a consensus node, with the properties that do not depend on the request. A new RPC starts
-// with a row here.
+// Package methods lists every RPC of etcd's API and of the Migration and Changelog services, and every
+// call between a proxy and a consensus node, with the properties that do not depend on the request. A
+// new RPC starts with a row here.
 package methods
 
 import (

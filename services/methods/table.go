@@ -9,6 +9,7 @@ const (
 	cluster     = "etcdserverpb.Cluster"
 	maintenance = "etcdserverpb.Maintenance"
 	auth        = "etcdserverpb.Auth"
+	changelog   = "holdfast.changelog.v1.Changelog"
 	lock        = "v3lockpb.Lock"
 	election    = "v3electionpb.Election"
 	migration   = "holdfast.migration.v1.Migration"
@@ -65,6 +66,8 @@ var table = []Method{
 	{Service: auth, Name: "RoleRevokePermission", ID: consensusv1.Method_METHOD_ROLE_REVOKE_PERMISSION, Writes: true},
 
 	// The proxy serves these with KV, Watch and Lease calls, which carry the caller's identity.
+	{Service: changelog, Name: "Changes", ID: consensusv1.Method_METHOD_CHANGES},
+
 	{Service: lock, Name: "Lock", Writes: true, LongRunning: true, Access: ByRequest},
 	{Service: lock, Name: "Unlock", Writes: true, Access: ByRequest},
 	{Service: election, Name: "Campaign", Writes: true, LongRunning: true, Access: ByRequest},

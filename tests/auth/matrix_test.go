@@ -61,6 +61,7 @@ type outcomes map[cell]string
 const (
 	succeeded        = "OK"
 	migrationService = "holdfast.migration.v1.Migration"
+	changelogService = "holdfast.changelog.v1.Changelog"
 )
 
 func describe(err error) string {
@@ -111,7 +112,7 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 		got := runMatrix(t, s, endpoint, callers)
 		require.Len(t, got, len(want))
 		for c, etcds := range want {
-			if serviceOf(c.method) == migrationService {
+			if service := serviceOf(c.method); service == migrationService || service == changelogService {
 				etcds = want[cell{"UserList", "", c.caller}] // etcd has no such service, and UserList also needs root
 			}
 			if expected := expectedOutcome(c, etcds, admin); got[c] != expected {
@@ -136,7 +137,7 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 
 // expectedOutcome applies the intended differences to etcd's outcome. admin selects a follower's admin port.
 func expectedOutcome(c cell, etcds string, admin bool) string {
-	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election", migrationService}
+	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election", migrationService, changelogService}
 	switch {
 	case admin && slices.Contains(proxyOnly, serviceOf(c.method)):
 		return "Unimplemented: unknown service " + serviceOf(c.method)

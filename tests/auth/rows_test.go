@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/protobuf/proto"
 
+	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -30,6 +31,7 @@ func rows(peerURL string) map[string]requests {
 	maps.Copy(all, lockRows())
 	all["Import"] = requests{"empty": &migrationv1.ImportRequest{}}
 	all["ImportStatus"] = requests{"": &migrationv1.ImportStatusRequest{}}
+	all["Changes"] = requests{"": &changelogv1.ChangesRequest{}}
 	all["LeaseGrant"] = requests{"": &pb.LeaseGrantRequest{TTL: 600}}
 	all["LeaseRevoke"] = requests{"": &pb.LeaseRevokeRequest{ID: matrixLease}, "unknown": &pb.LeaseRevokeRequest{ID: unknownID}}
 	all["LeaseKeepAlive"] = requests{"": &pb.LeaseKeepAliveRequest{ID: matrixLease}, "unknown": &pb.LeaseKeepAliveRequest{ID: unknownID}}

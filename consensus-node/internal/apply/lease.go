@@ -17,6 +17,7 @@ func (s *step) changed(change *feedv1.LeaseChange) {
 		change.SpanContext = bytes.Clone(s.span) // do not keep the whole entry alive
 	}
 	s.res.LeaseChanges = append(s.res.LeaseChanges, change)
+	s.res.LeaseRevisions = append(s.res.LeaseRevisions, s.m.kv.Revision())
 }
 
 func (s *step) putLease(id int64) {

@@ -107,6 +107,8 @@ type Result struct {
 	Revisions    []packed.Run
 	LeaseChanges []*feedv1.LeaseChange
 	Batch        dbformat.Batch
+	// LeaseRevisions holds the current revision at each of LeaseChanges.
+	LeaseRevisions []int64
 	// Ops counts the key operations of all commands.
 	Ops mvcc.Ops
 	// Jumped is set if an import skipped revisions. Revisions then has gaps, and the feed must be reset.

@@ -86,6 +86,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	}
 	n.attach(machine) //nolint:contextcheck // its hooks outlive this call
 	n.machine, n.compacting = machine, compaction{}
+	n.Changelog.Reset(machine.View())
 	if err := n.publish(); err != nil {
 		return err
 	}

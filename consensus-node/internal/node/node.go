@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/changelog"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
@@ -70,6 +71,9 @@ type Config struct {
 // methods are safe for concurrent use.
 type Node struct {
 	*Views
+	// Changelog includes the changes of every published view.
+	Changelog changelog.Log
+
 	cfg Config
 
 	// mu serializes changes to the machine and the store: entries, compaction steps and snapshots.
@@ -105,6 +109,7 @@ func New(cfg Config) (*Node, error) {
 	n.cfg.Machine = nil // so that it is freed when a snapshot replaces it
 	n.cfg.setDefaults()
 	n.attach(n.machine)
+	n.Changelog.Reset(n.machine.View())
 	if err := n.publish(); err != nil {
 		return nil, err
 	}
@@ -175,6 +180,9 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 			return fmt.Errorf("applying entry %d: %w", entry.GetIndex(), err)
 		}
 	}
+	if len(round.revisions) > 0 {
+		n.Changelog.RecordTime(n.machine.View().KV.Revision(), time.Now())
+	}
 	if err := n.publish(); err != nil {
 		return err
 	}
@@ -219,6 +227,12 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	r.ops.Add(result.Ops)
 	r.jumped, r.changed = r.jumped || result.Jumped, r.changed || result.AuthImported
 	r.outcomes = append(r.outcomes, result.Outcomes)
+	if len(result.LeaseChanges) > 0 {
+		n.Changelog.RecordLeases(&result, time.Now())
+	}
+	if r.changed {
+		n.Changelog.RecordAuth(n.machine.View(), time.Now())
+	}
 	return nil
 }
 

@@ -17,6 +17,12 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 )
 
+// Keys of Auth.Settings.
+const (
+	enabledKey  = "authEnabled"
+	revisionKey = "authRevision"
+)
+
 // Row is a key and a value in a database bucket.
 type Row struct{ Key, Value []byte }
 
@@ -36,11 +42,11 @@ func (a *Auth) setting(key string) []byte {
 }
 
 // Enabled reports whether auth is enabled.
-func (a *Auth) Enabled() bool { return string(a.setting("authEnabled")) == "\x01" }
+func (a *Auth) Enabled() bool { return string(a.setting(enabledKey)) == "\x01" }
 
 // Revision returns the auth revision, which starts at 1.
 func (a *Auth) Revision() uint64 {
-	if value := a.setting("authRevision"); len(value) == 8 {
+	if value := a.setting(revisionKey); len(value) == 8 {
 		return max(binary.BigEndian.Uint64(value), 1)
 	}
 	return 1

@@ -15,9 +15,13 @@
 //   - Memory is limited to a few watch responses, the largest revision, and the State. A slow consumer
 //     slows the watch.
 //
-// # Limits of polling
+// # Leases and users
 //
-// A watch shows neither leases nor users, so the follower polls them.
+// A watch shows neither. Holdfast has a changelog that places each such change between two revisions,
+// and the follower delivers it there. If a node no longer has the changes since the follower's
+// position, it returns the current state, and that stretch has the first three limits below.
+//
+// etcd has no changelog, so the follower polls it:
 //
 //   - Revocations, grants of leases without keys, and auth changes are delivered up to one poll late,
 //     and so possibly after revisions that followed them. [Follower.Sync] delivers all of them.

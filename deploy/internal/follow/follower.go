@@ -25,8 +25,8 @@ var (
 	ErrStopped = errors.New("the follower has stopped")
 )
 
-// Options holds the minimum times between polls. A poll that takes long is followed by a longer
-// pause. Zero values select the defaults.
+// Options holds the minimum times between polls of a source without a changelog. A slow poll is
+// followed by a longer pause. Zero values select the defaults.
 type Options struct {
 	// LeaseInterval defaults to 200 ms.
 	LeaseInterval time.Duration
@@ -49,9 +49,11 @@ type Follower struct {
 	// leasePoll and authPoll admit one poll of each kind at a time.
 	leasePoll, authPoll sync.Mutex
 
-	// lastUse maps a lease to the last revision that attached a key to it. Only dispatch uses it.
+	// polling is set if the source has no changelog, and lastUse maps a lease to the last revision that
+	// attached a key to it. Only the goroutine that delivers uses them.
+	polling bool
 	lastUse map[int64]int64
-	// mu guards state. Only dispatch writes it, and so reads it without the lock.
+	// mu guards state. Only the goroutine that delivers writes it, and so reads it without the lock.
 	mu    sync.Mutex
 	state State
 }
@@ -88,7 +90,21 @@ func (f *Follower) Run(ctx context.Context, deliver func(Record) error) error {
 	w := &watcher{follower: f, revision: f.state.Revision, digest: f.state.Digest}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.run(ctx) })
-	group.Go(func() error { return f.dispatch(ctx) })
+	group.Go(func() error {
+		m := &merger{Follower: f}
+		if err := m.run(ctx); !errors.Is(err, errNoChangelog) {
+			return err
+		}
+		return f.poll(ctx, m.ahead, m.waiting)
+	})
+	return group.Wait()
+}
+
+// poll follows a source without a changelog, starting with what a merger has left.
+func (f *Follower) poll(ctx context.Context, ahead []Record, waiting []finding) error {
+	f.polling = true
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return f.dispatch(ctx, ahead, waiting) })
 	group.Go(func() error {
 		return repeat(ctx, cmp.Or(f.options.LeaseInterval, 200*time.Millisecond), func() error { return f.pollLeases(ctx) })
 	})
@@ -102,6 +118,10 @@ func (f *Follower) Run(ctx context.Context, deliver func(Record) error) error {
 // leases and auth. It returns the last revision delivered. It needs a concurrent Run, and must not be
 // called from deliver.
 func (f *Follower) Sync(ctx context.Context) (int64, error) {
+	var polling bool
+	if err := f.submit(ctx, 0, func() error { polling = f.polling; return nil }); err != nil || !polling {
+		return f.Revision(), err
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return f.pollAuth(ctx, true) })
 	group.Go(func() error { return f.pollLeases(ctx) })
@@ -191,10 +211,12 @@ func (f *Follower) submit(ctx context.Context, revision int64, deliver func() er
 }
 
 // dispatch merges the revisions and the findings of polls into one sequence of records.
-func (f *Follower) dispatch(ctx context.Context) error {
-	var waiting []finding
-	for {
-		var err error
+func (f *Follower) dispatch(ctx context.Context, ahead []Record, waiting []finding) error {
+	waiting, err := f.dispatchBatch(ctx, ahead, waiting)
+	if err == nil {
+		waiting, err = f.release(waiting)
+	}
+	for err == nil {
 		select {
 		case found := <-f.findings:
 			waiting, err = f.release(append(waiting, found))
@@ -203,10 +225,8 @@ func (f *Follower) dispatch(ctx context.Context) error {
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
-		if err != nil {
-			return err
-		}
 	}
+	return err
 }
 
 func (f *Follower) dispatchBatch(ctx context.Context, batch []Record, waiting []finding) ([]finding, error) {
@@ -250,6 +270,9 @@ func (f *Follower) emit(r Record) error {
 	}
 	if err := f.deliver(r); err != nil {
 		return err
+	}
+	if r.Kind == KindRevoke {
+		delete(f.lastUse, r.Lease.ID)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -35,7 +35,7 @@ func start(t *testing.T, source *fakeSource, from follow.State) following {
 	}()
 	t.Cleanup(func() {
 		cancel()
-		for range f.lines { //nolint:revive // waits for Run
+		for range f.lines { // waits for Run
 		}
 	})
 	return f

@@ -154,7 +154,6 @@ func (f *Follower) reconcile(ids []int64, ttls map[int64]int64, before int64) er
 		case exists && !f.granted(id):
 			err = f.emit(Record{Kind: KindGrant, Lease: Lease{ID: id, TTL: ttl}})
 		case !exists && f.granted(id) && f.lastUse[id] <= before:
-			delete(f.lastUse, id)
 			err = f.emit(Record{Kind: KindRevoke, Lease: Lease{ID: id}})
 		}
 		if err != nil {

@@ -31,7 +31,8 @@ type Record struct {
 	Kind Kind
 	// Revision is the last revision delivered, including this record.
 	Revision int64
-	// Time is when the follower learned of the change, by its own clock. It is never before the change.
+	// Time is when the source applied the change if its changelog says so, and otherwise when the
+	// follower learned of it. It is never before the change.
 	Time time.Time
 	// Events are in the order of their sub-revisions. They have no previous values.
 	Events []*mvccpb.Event

@@ -57,6 +57,7 @@ func (e *Edge) routes() map[string]route {
 		"Defragment": {class: write, serve: e.permitted(defragment(e))},
 		"MoveLeader": {classify: ofMember},
 		"Downgrade":  {class: write},
+		"Changes":    {class: linearizable},
 
 		"Authenticate":         {class: write, serve: e.authenticate},
 		"AuthStatus":           {class: linearizable, serve: e.orAuthOff(authStatus)},

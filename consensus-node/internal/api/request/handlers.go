@@ -59,6 +59,7 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) [
 		consensusv1.Method_METHOD_HASH_KV:     {parse: task(m.HashKV)},
 		consensusv1.Method_METHOD_DEFRAGMENT:  {parse: task(m.Defragment)},
 		consensusv1.Method_METHOD_DOWNGRADE:   {parse: task(m.Downgrade)},
+		consensusv1.Method_METHOD_CHANGES:     {parse: decoded(p.changes)},
 		consensusv1.Method_METHOD_SNAPSHOT:    {stream: m.Snapshot},
 
 		consensusv1.Method_METHOD_AUTHENTICATE:           {parse: decoded(p.authenticate)},

@@ -1,0 +1,19 @@
+package request
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+func (p *parser) changes(_ *consensusv1.Call, request *changelogv1.ChangesRequest) (work, error) {
+	return work{linear: true, long: true, read: func(_ context.Context, view *node.View) (proto.Message, error) {
+		response := p.backend.Node.Changelog.Read(view.View, request)
+		response.ClusterId = p.backend.ClusterID
+		return response, nil
+	}}, nil
+}
