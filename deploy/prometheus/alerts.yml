@@ -168,3 +168,33 @@ groups:
         annotations:
           summary: No proxy is running
           description: Clients cannot be served.
+  - name: holdfast-backup
+    rules:
+      - alert: HoldfastBackupLagging
+        expr: holdfast_backup_lag_seconds > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backup {{ $labels.instance }} is more than 30 s behind"
+          description: Its log says whether the bucket or the cluster is unavailable. If a compaction passes it, the backup has a gap.
+      # The range keeps the alert firing for a day after the last instance has disappeared.
+      - alert: HoldfastBackupStale
+        expr: time() - max without (instance, pod) (max_over_time(holdfast_backup_last_success_timestamp_seconds[1d])) > 600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No backup has succeeded recently
+          description: Losing the cluster would lose every write since the last success. Check that the backup runs, and its log.
+      - alert: HoldfastBackupSnapshotOld
+        expr: time() - (holdfast_backup_last_snapshot_timestamp_seconds > 0) > 25 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest snapshot of backup {{ $labels.instance }} is more than a day old"
+          description: Restores get slower and retention deletes nothing newer. Check the log and the space in --temp-dir.
+      - alert: HoldfastBackupGap
+        expr: time() - (holdfast_backup_last_gap_timestamp_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Backup {{ $labels.instance }} had to start a new timeline"
+          description: Some revisions may not be restorable. `holdfast backup list` shows which, and why.

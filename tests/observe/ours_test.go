@@ -64,6 +64,9 @@ func TestDashboardsAndRulesNameWhatIsThere(t *testing.T) {
 			case "grpc_service", "grpc_method", "grpc_code", "grpc_type": // labels
 				continue
 			}
+			if strings.HasPrefix(name, "holdfast_backup_") { // tests/backup checks these against a running backup
+				continue
+			}
 			require.True(t, shown[strings.TrimSuffix(name, "_bucket")], "%s names %s, which no process shows", file, name)
 		}
 	}
