@@ -10,10 +10,14 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/export"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/health"
@@ -109,7 +113,17 @@ func (r *runFlags) run(ctx context.Context, c console) (err error) {
 		parts = append(parts, listening.Serve(grpcserver.Config{Logger: c.logger, HTTP: mux}, listeners...).Part("metrics"))
 	}
 	const stopWithin = 15 * time.Second
-	return lifecycle.NewGroup(c.logger, stopWithin, append(parts, lifecycle.Part{Name: "backup", Run: exporter.Run})...).Run(ctx)
+	return lifecycle.NewGroup(c.logger, stopWithin, append(parts, lifecycle.Part{Name: "backup", Run: func(ctx context.Context) error {
+		return explain(exporter.Run(ctx))
+	}})...).Run(ctx)
+}
+
+// explain rewords the cluster's refusal of the backup's credentials.
+func explain(err error) error {
+	if code := status.Code(err); code == codes.PermissionDenied || errors.Is(err, rpctypes.ErrGRPCAuthFailed) {
+		return fmt.Errorf("%w; the backup needs a user or client certificate with the root role", cluster.Cause(err))
+	}
+	return err
 }
 
 // healthy allows for the time that a takeover needs.

@@ -19,21 +19,49 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 )
 
-// commitBytes limits the size of a transaction, which bbolt holds in memory.
-const commitBytes = 4 << 20
+const (
+	// commitBytes limits the size of a transaction, which bbolt holds in memory.
+	commitBytes = 4 << 20
+	// reopenEvery is the number of commits after which the file is opened again. That unmaps the pages
+	// that they touched, so resident memory does not grow with the file.
+	reopenEvery = 16
+)
 
 // database appends revisions to the database of a snapshot.
 type database struct {
 	db *bbolt.DB
 	// rows wait for the next transaction; bytes estimates their size.
-	rows  []follow.Row
-	bytes int
+	rows    []follow.Row
+	bytes   int
+	commits int
 }
 
 func openDatabase(path string) (*database, error) {
+	d := &database{}
+	return d, d.open(path)
+}
+
+func (d *database) open(path string) error {
 	// The file is synced once, with its hash.
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType})
-	return &database{db: db}, err
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true, FreelistType: bbolt.FreelistMapType})
+	if err == nil {
+		d.db = db
+	}
+	return err
+}
+
+func (d *database) commit() error {
+	if err := d.db.Update(d.writeRows); err != nil {
+		return err
+	}
+	if d.commits++; d.commits%reopenEvery != 0 {
+		return nil
+	}
+	path := d.db.Path()
+	if err := d.close(); err != nil {
+		return err
+	}
+	return d.open(path)
 }
 
 func (d *database) close() error { return d.db.Close() }
@@ -52,7 +80,7 @@ func (d *database) add(events []*mvccpb.Event) error {
 		}
 		d.rows = append(d.rows, follow.Row{Key: follow.EventKey(sub, event), Value: value})
 		if d.bytes += len(value) + rowOverheadBytes; d.bytes >= commitBytes {
-			if err := d.db.Update(d.writeRows); err != nil {
+			if err := d.commit(); err != nil {
 				return err
 			}
 		}
@@ -79,7 +107,6 @@ func putRows(bucket *bbolt.Bucket, rows []follow.Row) error {
 
 // finish writes the last revisions and replaces the leases, users and roles.
 func (d *database) finish(state follow.State) error {
-	d.db.NoFreelistSync = false // readers then need not scan the file for free pages
 	return d.db.Update(func(tx *bbolt.Tx) error {
 		return errors.Join(
 			d.writeRows(tx),

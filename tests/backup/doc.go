@@ -1,0 +1,7 @@
+// Package backup tests `holdfast backup` with real processes, against Holdfast and etcd, on a directory
+// and on an S3 server that the tests start on loopback.
+//
+// The property test can run for longer:
+//
+//	go test ./tests/backup -run Property -duration 10m -timeout 0
+package backup

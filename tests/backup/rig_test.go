@@ -1,0 +1,273 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	// The tests mostly wait for other processes, so more of them run at once than there are CPUs.
+	explicit := false
+	flag.Visit(func(f *flag.Flag) { explicit = explicit || f.Name == "test.parallel" })
+	if !explicit {
+		_ = flag.Set("test.parallel", "4")
+	}
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdutl")...))
+}
+
+const (
+	timeout   = 90 * time.Second
+	poll      = 20 * time.Millisecond
+	accessKey = "test-access-key"
+)
+
+func bounded(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// ok returns a function that fails the test if err is set, as in ok(client.Get(ctx, key))(t).
+func ok[T any](value T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		require.NoError(t, err)
+		return value
+	}
+}
+
+// command returns `holdfast backup ARGS` with static credentials and nothing of the test's environment,
+// so it cannot find other credentials or ask a metadata service.
+func command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
+	t.Helper()
+	cmd := exec.CommandContext(ctx, framework.Program(t, "holdfast"), append([]string{"backup"}, args...)...)
+	cmd.Env = []string{
+		"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=test-secret", "AWS_EC2_METADATA_DISABLED=true", "TMPDIR=" + t.TempDir(),
+	}
+	return cmd
+}
+
+func succeeds(t *testing.T, args ...string) (stdout string) {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := command(bounded(t), t, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	require.NoError(t, err, "%v: %s", args, &stderr)
+	return string(out)
+}
+
+// fails returns the error line of a command that must exit with 1.
+func fails(t *testing.T, args ...string) string {
+	t.Helper()
+	cmd := command(bounded(t), t, args...)
+	out, _ := cmd.CombinedOutput()
+	require.Equal(t, 1, cmd.ProcessState.ExitCode(), "%v: %s", args, out)
+	_, line, found := strings.Cut(string(out), "holdfast: ")
+	require.True(t, found, "%s", out)
+	return line
+}
+
+// s3Server is an S3 service with faults.
+type s3Server struct {
+	url string
+	// down fails every request. forgetful stores objects but reports a failure. careless ignores
+	// If-None-Match.
+	down, forgetful, careless atomic.Bool
+	failed                    atomic.Int64
+}
+
+func newS3(t *testing.T) *s3Server {
+	t.Helper()
+	backend := s3mem.New()
+	require.NoError(t, backend.CreateBucket("backups"))
+	s, service := &s3Server{}, gofakes3.New(backend).Server()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.careless.Load() {
+			r.Header.Del("If-None-Match")
+		}
+		switch {
+		case !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/"):
+			w.WriteHeader(http.StatusForbidden)
+		case r.Method == http.MethodPut && s.forgetful.CompareAndSwap(true, false):
+			service.ServeHTTP(httptest.NewRecorder(), r)
+			fallthrough
+		case s.down.Load():
+			s.failed.Add(1)
+			w.WriteHeader(http.StatusServiceUnavailable)
+		default:
+			service.ServeHTTP(w, r)
+		}
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it reports every cancelled read
+	server.Start()
+	t.Cleanup(server.Close)
+	s.url = "s3://backups/prod/a?region=us-east-1&endpoint=" + server.URL
+	return s
+}
+
+// instance is a running `backup run`.
+type instance struct {
+	cmd    *exec.Cmd
+	log    string
+	exited chan struct{}
+	http   *http.Client
+}
+
+func endpoints(c *framework.Cluster) string { return "--endpoints=" + strings.Join(c.Endpoints(), ",") }
+
+func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...string) *instance {
+	t.Helper()
+	dir := ok(os.MkdirTemp("", "backup"))(t) // short enough for a socket
+	socket := filepath.Join(dir, "metrics")
+	b := &instance{log: filepath.Join(dir, "log"), exited: make(chan struct{})}
+	b.http = &http.Client{Timeout: timeout, Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
+		},
+	}}
+	args := []string{"run", endpoints(c), "--to", bucket, "--flush-interval=50ms", "--listen-metrics-urls=unix://" + socket}
+	b.cmd = command(t.Context(), t, append(args, flags...)...)
+	output := ok(os.Create(b.log))(t)
+	defer output.Close()
+	b.cmd.Stderr = output
+	require.NoError(t, b.cmd.Start())
+	go func() { defer close(b.exited); _ = b.cmd.Wait() }()
+	t.Cleanup(func() {
+		if b.kill(); t.Failed() {
+			t.Logf("backup run:\n%s", b.output())
+		}
+		_ = os.RemoveAll(dir)
+	})
+	return b
+}
+
+func (b *instance) output() string {
+	text, _ := os.ReadFile(b.log)
+	return string(text)
+}
+
+func (b *instance) kill() {
+	_ = b.cmd.Process.Kill()
+	<-b.exited
+}
+
+// stop waits until the backup is complete and then stops it gracefully.
+func (b *instance) stop(t *testing.T) {
+	t.Helper()
+	b.catchUp(t)
+	require.NoError(t, b.cmd.Process.Signal(syscall.SIGTERM))
+	<-b.exited
+	require.Zero(t, b.cmd.ProcessState.ExitCode())
+}
+
+func (b *instance) get(path string) (int, []byte) {
+	response, err := b.http.Get("http://backup" + path)
+	if err != nil {
+		return 0, nil
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return response.StatusCode, body
+}
+
+// metric returns holdfast_backup_NAME, or -1 if it is not served.
+func (b *instance) metric(name string) float64 {
+	_, page := b.get("/metrics")
+	match := regexp.MustCompile(`(?m)^holdfast_backup_` + name + ` (\S+)$`).FindSubmatch(page)
+	if match == nil {
+		return -1
+	}
+	value, _ := strconv.ParseFloat(string(match[1]), 64)
+	return value
+}
+
+func (b *instance) await(t *testing.T, what string, condition func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); !condition(); {
+		select {
+		case <-b.exited:
+			t.Fatalf("the backup exited before %s", what)
+		case <-time.After(poll):
+			require.True(t, time.Now().Before(deadline), "timed out before %s", what)
+		}
+	}
+}
+
+func (b *instance) awaitLog(t *testing.T, text string) {
+	t.Helper()
+	b.await(t, "it logged "+text, func() bool { return strings.Contains(b.output(), text) })
+}
+
+func unixNow() float64 { return time.Duration(time.Now().UnixNano()).Seconds() }
+
+// catchUp waits until every write so far is restorable.
+func (b *instance) catchUp(t *testing.T) {
+	t.Helper()
+	now := unixNow()
+	b.await(t, "it caught up", func() bool { return b.metric("last_success_timestamp_seconds") > now })
+}
+
+// snapshot waits for a snapshot that was started after the call.
+func (b *instance) snapshot(t *testing.T) {
+	t.Helper()
+	for range 2 { // the first may have been under way
+		now := unixNow()
+		b.await(t, "a snapshot", func() bool { return b.metric("last_snapshot_timestamp_seconds") > now })
+	}
+}
+
+// listed is a range in the output of `backup list`.
+type listed struct {
+	Timeline, Snapshots  int
+	Reason, Gap, Problem string
+	First                int64  `json:"first_revision"`
+	Last                 int64  `json:"last_revision"`
+	FirstTime            string `json:"first_time"`
+	LastTime             string `json:"last_time"`
+}
+
+func list(t *testing.T, bucket string) []listed {
+	t.Helper()
+	var out struct{ Ranges []listed }
+	require.NoError(t, json.NewDecoder(bytes.NewBufferString(succeeds(t, "list", "--from", bucket, "-w", "json"))).Decode(&out))
+	return out.Ranges
+}
+
+// restore returns the path of a restored snapshot file.
+func restore(t *testing.T, bucket string, flags ...string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "restored.db")
+	succeeds(t, slices.Concat([]string{"restore", "--from", bucket, "--output", path}, flags)...)
+	return path
+}
+
+func atRevision(revision int64) string { return "--revision=" + strconv.FormatInt(revision, 10) }
+
+func atTime(t time.Time) string { return "--time=" + t.Format(time.RFC3339Nano) }
