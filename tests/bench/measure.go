@@ -38,6 +38,7 @@ type stage struct {
 	quietP99  time.Duration                      // baseline p99 of the same load
 	bytesEach float64                            // memory growth per item that the load created
 	restarted restarted
+	backup    backupFigures
 	owner     string // a lease-service process; empty if the nodes own the leases
 }
 

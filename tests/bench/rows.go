@@ -88,6 +88,7 @@ func rows() []row {
 		})
 	three = append(three, cutoverRow())
 	three = append(three, leaseRows()...)
+	three = append(three, backupRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
 	all := make([]row, 0, 2*len(three))

@@ -74,6 +74,10 @@ func columns(results []result) []column {
 		{"loaded_mb", "%.0f", func(r result) float64 { return r.LoadedMB }, true},
 		{"start_ms", "%.0f", func(r result) float64 { return r.StartMs }, true},
 		{"started_mb", "%.0f", func(r result) float64 { return r.StartedMB }, true},
+		{"lag_ms", "%.0f", func(r result) float64 { return r.LagMs }, true},
+		{"restored_per_s", "%.0f", func(r result) float64 { return r.RestoredPerS }, true},
+		{"restore_mb", "%.0f", func(r result) float64 { return r.RestoreMB }, true},
+		{"restore_short_mb", "%.0f", func(r result) float64 { return r.RestoreShortMB }, true},
 	}
 	return slices.DeleteFunc(all, func(c column) bool { return !c.filled(results) })
 }
