@@ -126,6 +126,20 @@ services:
     volumes: ["./deploy/haproxy/passthrough.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
     depends_on: [enable-auth]
 
+  # A snapshot needs the role root.
+  backup:
+    command:
+      - backup
+      - run
+      - --endpoints=https://haproxy:2379
+      - --cacert=/tls/client-ca.crt
+      - --cert=/tls/client.crt
+      - --key=/tls/client.key
+      - --to=/data/backup
+      - --temp-dir=/data
+      - --listen-metrics-urls=http://0.0.0.0:9100
+    volumes: ["secure-backup:/data", "${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro"]
+
   nats: *nats
   nats-2: *nats
   nats-3: *nats
@@ -137,3 +151,4 @@ volumes:
   secure-data-1: {}
   secure-data-2: {}
   secure-data-3: {}
+  secure-backup: {}

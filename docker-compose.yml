@@ -198,6 +198,27 @@ services:
       - "127.0.0.1:${HOLDFAST_BALANCER_PORT:-8404}:8404"
     depends_on: [proxy]
 
+  # Writes every change to the volume `backup`. That undoes mistakes, but does not survive the host.
+  backup:
+    <<: *ours
+    image: holdfast/holdfast:${HOLDFAST_TAG:-dev}
+    build:
+      <<: *build
+      args: {<<: *build-args, SERVICE: holdfast}
+    command:
+      - backup
+      - run
+      - --endpoints=http://haproxy:2379
+      - --to=/data/backup
+      - --temp-dir=/data
+      - --listen-metrics-urls=http://0.0.0.0:9100
+    environment: {GOMEMLIMIT: 448MiB}
+    healthcheck:
+      <<: *ours-health
+      test: ["CMD", "/health", "http://127.0.0.1:9100/health"]
+    volumes: ["backup:/data"]
+    depends_on: [haproxy]
+
   nats:
     <<: *nats
     build:
@@ -302,4 +323,5 @@ volumes:
   data-1: {}
   data-2: {}
   data-3: {}
+  backup: {}
   metrics: {}

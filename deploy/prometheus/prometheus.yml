@@ -22,6 +22,8 @@ scrape_configs:
     dns_sd_configs: [{names: [watch-hub], type: A, port: 9100, refresh_interval: 5s}]
   - job_name: holdfast-lease-service
     dns_sd_configs: [{names: [lease-service], type: A, port: 9100, refresh_interval: 5s}]
+  - job_name: holdfast-backup
+    static_configs: [{targets: [backup:9100]}]
   - job_name: haproxy
     dns_sd_configs: [{names: [haproxy], type: A, port: 8404, refresh_interval: 5s}]
   - job_name: jaeger

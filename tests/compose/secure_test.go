@@ -66,6 +66,8 @@ func TestSecureSystem(t *testing.T) {
 		}, recoverTimeout, pollPause, service)
 	}
 
+	e.backsUp(t, root)
+
 	// A second start finds authentication enabled and succeeds.
 	e.must(t, "docker", "start", "--attach", enableAuth)
 }

@@ -42,6 +42,7 @@ members:
 proxy: {replicas: 7, autoscaling: {enabled: false}, disruptionBudget: {enabled: false}}
 watchHub: {autoscaling: {minReplicas: 3, maxReplicas: 4}}
 nats: {replicas: 1, env: {GOMAXPROCS: "2"}}
+backup: {enabled: true, to: "s3://b/p?region=r&endpoint=e", encryptionKeySecret: key, args: [--retention=1h]}
 tls: {secretNames: {proxy: mine}}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 `
@@ -54,7 +55,7 @@ func variants() map[string]string {
 	}
 	for _, shape := range []string{"split", "standalone"} {
 		for _, mode := range []string{"secrets", "cert-manager", "none"} {
-			all[shape+" "+mode] = fmt.Sprintf("{shape: %s, tls: {mode: %s}, serviceMonitor: {enabled: true}}", shape, mode)
+			all[shape+" "+mode] = fmt.Sprintf("{shape: %s, tls: {mode: %s}, serviceMonitor: {enabled: true}, backup: {enabled: true}}", shape, mode)
 		}
 	}
 	return all
@@ -121,7 +122,8 @@ func checkReferences(t *testing.T, list []runtime.Object) {
 	for name, w := range all {
 		volumes := map[string]bool{"data": seen["StatefulSet/"+name]}
 		for _, v := range w.template.Spec.Volumes {
-			volumes[v.Name] = v.ConfigMap == nil || seen["ConfigMap/"+v.ConfigMap.Name]
+			volumes[v.Name] = (v.ConfigMap == nil || seen["ConfigMap/"+v.ConfigMap.Name]) &&
+				(v.PersistentVolumeClaim == nil || seen["PersistentVolumeClaim/"+v.PersistentVolumeClaim.ClaimName])
 		}
 		for _, mount := range w.template.Spec.Containers[0].VolumeMounts {
 			if !volumes[mount.Name] {
@@ -131,8 +133,8 @@ func checkReferences(t *testing.T, list []runtime.Object) {
 	}
 }
 
-// checkVariables checks that each of Holdfast's variables belongs to a flag of the program, and that
-// each $(NAME) refers to an earlier variable.
+// checkVariables checks that the program accepts its arguments, that each of Holdfast's variables
+// belongs to one of its flags, and that each $(NAME) refers to an earlier variable.
 func checkVariables(t *testing.T, w workload) {
 	t.Helper()
 	c := w.template.Spec.Containers[0]
@@ -244,6 +246,8 @@ func TestChartValuesTakeEffect(t *testing.T) {
 		{"a workload's variable over a shared one", environment(members)["ETCD_LOG_LEVEL"], "warn"},
 		{"a variable with YAML syntax", environment(members)["ETCD_INITIAL_CLUSTER_TOKEN"], `a "b": {c} #d`},
 		{"node selector", members.template.Spec.NodeSelector["disk"], "ssd"},
+		{"the bucket", slices.Contains(all["db-backup"].template.Spec.Containers[0].Args, "--to=s3://b/p?region=r&endpoint=e"), true},
+		{"volumes for a backup to a bucket", len(byName[*corev1.PersistentVolumeClaim](list)), 0},
 		{"proxies", proxy.replicas, 7},
 		{"the proxies' Secret", proxy.template.Spec.Volumes[0].Secret.SecretName, "mine"},
 		{"autoscalers", slices.Sorted(maps.Keys(scalers)), "[db-watch-hub]"},
@@ -265,6 +269,7 @@ func TestChartValuesTakeEffect(t *testing.T) {
 
 func TestChartRejectsBadValues(t *testing.T) {
 	for values, want := range map[string]string{
+		"backup: {to: /tmp/lost}":                       "backup/to",
 		"shape: both":                                   "shape",
 		"replicas: 3":                                   "replicas",
 		"members: {replicas: 0}":                        "replicas",
@@ -300,6 +305,9 @@ func TestChartNetworkPolicies(t *testing.T) {
 		{"", pod("db", "proxy"), "db-consensus/peer db-lease-service/peer db-watch-hub/peer"},
 		{"", pod("other", "proxy"), ""},
 		{"", client, "db-proxy/clients"},
+		{"backup: {enabled: true}", pod("db", "backup"), "db-proxy/clients"},
+		{"{backup: {enabled: true}, shape: standalone}", pod("db", "backup"), "db-member/clients"},
+		{"{backup: {enabled: true}, shape: standalone}", prometheus, "db-backup/metrics db-member/metrics"},
 		{closed, client, ""},
 		{closed, prometheus, ""},
 		{"shape: standalone", pod("db", "member"), "db-member/peer"},

@@ -23,6 +23,11 @@ func checkCertificates(t *testing.T, list []runtime.Object, files func(workload)
 	for name, w := range workloads(list) {
 		own := files(w)
 		checkTLS(t, name, environment(w), func(file string) bool { _, ok := own[file]; return ok })
+		for _, arg := range w.template.Spec.Containers[0].Args {
+			if _, file, named := strings.Cut(arg, "=/tls/"); named && !slices.Contains(slices.Collect(maps.Keys(own)), file) {
+				t.Errorf("%s: %s is not mounted", name, arg)
+			}
+		}
 		for _, e := range endpoints(w) {
 			target, _ := resolve(list, e)
 			if err := files(target)[served[e.port]].VerifyHostname(e.host); err != nil {
@@ -60,7 +65,7 @@ func TestChartWithSecrets(t *testing.T) {
 }
 
 func TestChartWithCertManager(t *testing.T) {
-	for _, values := range []string{"shape: split", "shape: standalone", "nats: {enabled: false}"} {
+	for _, values := range []string{"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}"} {
 		list := install(t, values+"\ntls: {mode: cert-manager}")
 		certificates, issuers := byName[*certmanagerv1.Certificate](list), byName[*certmanagerv1.Issuer](list)
 		for name, c := range certificates {

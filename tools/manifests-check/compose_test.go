@@ -36,7 +36,7 @@ func TestComposeFile(t *testing.T) {
 	names := project.ServiceNames()
 	slices.Sort(names)
 	want := []string{
-		"consensus-1", "consensus-2", "consensus-3", "grafana", "haproxy", "jaeger", "lease-service", "nats", "nats-2", "nats-3",
+		"backup", "consensus-1", "consensus-2", "consensus-3", "grafana", "haproxy", "jaeger", "lease-service", "nats", "nats-2", "nats-3",
 		"prometheus", "proxy", "watch-hub",
 	}
 	if !slices.Equal(names, want) {

@@ -21,8 +21,8 @@ tls:
   # none: no encryption and no client certificates.
   # The members store their peer URLs, so a running cluster cannot simply change to or from none.
   mode: secrets
-  # With mode secrets: other names for the Secrets of consensus-node, proxy, watch-hub, lease-service
-  # and nats, for example {proxy: my-proxy-tls}.
+  # With mode secrets: other names for the Secrets of consensus-node, proxy, watch-hub, lease-service,
+  # nats and backup, for example {proxy: my-proxy-tls}.
   secretNames: {}
   certManager:
     # An issuerRef for each of client, peer and nats. The chart creates a self-signed CA for each one
@@ -104,6 +104,24 @@ nats:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi}
   disruptionBudget: {enabled: true, maxUnavailable: 1}
+
+# Continuous backup with `holdfast backup run`. With tls.mode secrets it needs the Secret
+# RELEASE-backup-tls, with client.crt, client.key and client-ca.crt of a user that has the role root.
+backup:
+  enabled: false
+  # A bucket, such as s3://BUCKET/PREFIX?endpoint=URL&region=NAME, with AWS_ACCESS_KEY_ID and
+  # AWS_SECRET_ACCESS_KEY from envFrom. If empty, the backup goes to a volume, which an uninstall keeps.
+  to: ""
+  storage:
+    size: 64Gi
+    className: ""
+  # A Secret whose entry "key" is a file of `holdfast backup keygen`. If empty, nothing is encrypted.
+  encryptionKeySecret: ""
+  # Further flags, such as --retention=720h.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}
 
 # Each list holds NetworkPolicy peers. An empty list admits no one.
 networkPolicy:

@@ -4,7 +4,7 @@ The parts that workloads share. Each template takes a dict that describes one wo
   app       its label "app" and the suffix of its name
   values    its section of the values
   identity  the name of its certificates, as in the directories of `make certs`
-  certs     the certificates that it uses: server, peer and nats
+  certs     the certificates that it uses: server, peer, nats and client
 */}}
 
 {{/* The metadata of a pod template and the start of its spec. */}}
@@ -69,20 +69,25 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/* (list WORKLOAD PERCENT): a share of the memory limit, so that Go collects garbage before reaching it. */}}
+{{- define "holdfast.goMemoryLimit" -}}
+{{- $percent := last . -}}
+{{- with dig "limits" "memory" "" (first .).values.resources }}
+{{- $mebibytes := mul (regexFind "^[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
+{{- div (mul $mebibytes $percent) 100 }}MiB
+{{- else }}off{{ end }}
+{{- end }}
+
 {{/*
 (list WORKLOAD VARIABLES PERCENT): the `env` of a Holdfast program. The user's variables override
-VARIABLES. GOMEMLIMIT is PERCENT of the memory limit, so that Go collects garbage before reaching it.
+VARIABLES. PERCENT is for holdfast.goMemoryLimit.
 */}}
 {{- define "holdfast.env" -}}
 {{- $w := first . -}}
 {{- $ := $w.root -}}
 {{- $env := index . 1 -}}
-{{- $percent := last . -}}
 {{- $_ := set $env "ETCD_LISTEN_METRICS_URLS" "http://0.0.0.0:9100" }}
-{{- with dig "limits" "memory" "" $w.values.resources }}
-{{- $mebibytes := mul (regexFind "^[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
-{{- $_ := set $env "GOMEMLIMIT" (printf "%dMiB" (div (mul $mebibytes $percent) 100)) }}
-{{- end }}
+{{- $_ := set $env "GOMEMLIMIT" (include "holdfast.goMemoryLimit" (list $w (last .))) }}
 {{- if has "nats" $w.certs }}
 {{- $scheme := ternary "nats" "tls" (eq $.Values.tls.mode "none") }}
 {{- $_ := set $env "HOLDFAST_NATS_URL" (printf "%s://%s:4222" $scheme (include "holdfast.name" (list $ "nats"))) }}

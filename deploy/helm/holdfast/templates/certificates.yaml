@@ -55,6 +55,9 @@ spec: {ca: {secretName: {{ $name }}}}
 {{- include "holdfast.tls.certificate" (list $ (print . "-nats") "nats" . "client" "") }}
 {{- end }}
 {{- end }}
+{{- if .Values.backup.enabled }}
+{{- include "holdfast.tls.certificate" (list $ "backup-client" "client" "root" "client" "") }}
+{{- end }}
 {{- range $config.users }}
 {{- include "holdfast.tls.certificate" (list $ (print "user-" .) "client" . "client" "") }}
 {{- end }}

@@ -1,6 +1,9 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $admins := .Values.networkPolicy.admins | default list }}
 {{- $clients := include "holdfast.network.peers" (list 2379 (concat (.Values.networkPolicy.clients | default list) $admins)) }}
+{{- if .Values.backup.enabled }}
+{{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "backup")) }}
+{{- end }}
 {{- $metrics := include "holdfast.network.peers" (list 9100 .Values.networkPolicy.monitoring) -}}
 # Ingress is denied by default, and each port is open only to its intended callers. Probes come from
 # the pod's node, which every network plugin allows.
@@ -16,6 +19,11 @@ metadata:
 spec:
   podSelector: {{ if .Values.prefixNames }}{matchLabels: {{ include "holdfast.releaseLabels" . }}}{{ else }}{}{{ end }}
   policyTypes: [Ingress]
+
+{{- if .Values.backup.enabled }}
+{{- include "holdfast.network.policy" (list $ "backup") }}
+{{- $metrics }}
+{{- end }}
 
 {{- if eq .Values.shape "standalone" }}
 {{- include "holdfast.network.policy" (list $ "member") }}
