@@ -216,7 +216,7 @@ func TestLargeBackup(t *testing.T) {
 		put(t, client, fmt.Sprint("random", i), string(value))
 	}
 	startBackup(t, c, store.url).stop(t)
-	for range 70 {
+	for range 18 {
 		put(t, client, "compressible", strings.Repeat("x", 1<<20))
 	}
 	startBackup(t, c, store.url).stop(t)

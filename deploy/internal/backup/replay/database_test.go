@@ -1,0 +1,31 @@
+package replay
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+)
+
+func TestRevisionsSurviveCommitsAndReopening(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	d, err := openDatabase(path)
+	require.NoError(t, err)
+	require.NoError(t, d.db.Update(func(tx *bbolt.Tx) error { return replaceBucket(tx, follow.BucketKey, nil) }))
+	want := newKeyspace()
+	for revision := int64(2); revision < 3*reopenEvery; revision++ {
+		event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte{byte(revision)}, CreateRevision: revision, ModRevision: revision, Version: 1}}
+		want.set(event)
+		require.NoError(t, d.add([]*mvccpb.Event{event}))
+		require.NoError(t, d.commit())
+	}
+	require.NoError(t, d.finish(follow.State{Auth: &follow.Auth{}}))
+	require.NoError(t, d.close())
+	got, err := readKeyspace(path)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
