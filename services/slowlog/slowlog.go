@@ -7,11 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/time/rate"
-	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/keys"
 )
 
 // Under overload every request is slow, so lines are limited to linesPerSecond after a burst.
@@ -46,7 +45,7 @@ func (l *Log) Write(ctx context.Context, took time.Duration, name string, method
 		return
 	}
 	line := []any{"method", name, "took", took.String(), "expected_duration", l.threshold.String(), "request_bytes", len(request)}
-	key, end := keysOf(method, request)
+	key, end := keys.First(method, request)
 	if len(key) > 0 {
 		line = append(line, "key", string(key[:min(len(key), keyBytesMax)]))
 	}
@@ -57,45 +56,4 @@ func (l *Log) Write(ctx context.Context, took time.Duration, name string, method
 		line = append(line, "skipped_before", skipped)
 	}
 	l.logger.WarnContext(ctx, l.message, append(line, attrs...)...)
-}
-
-// keysOf returns the range of a key-value request, or the first range of a transaction. It decodes no other
-// request, because those of the Auth service contain passwords.
-func keysOf(method consensusv1.Method, request []byte) (key, end []byte) {
-	switch method {
-	case consensusv1.Method_METHOD_RANGE, consensusv1.Method_METHOD_DELETE_RANGE: // their first two fields are alike
-		r := decode(request, &pb.DeleteRangeRequest{})
-		return r.GetKey(), r.GetRangeEnd()
-	case consensusv1.Method_METHOD_PUT:
-		return decode(request, &pb.PutRequest{}).GetKey(), nil
-	case consensusv1.Method_METHOD_TXN:
-		return firstKeys(decode(request, &pb.TxnRequest{}))
-	default:
-		return nil, nil
-	}
-}
-
-// decode returns as much of a request as it can decode.
-func decode[M proto.Message](request []byte, into M) M {
-	_ = proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(request, into)
-	return into
-}
-
-func firstKeys(txn *pb.TxnRequest) (key, end []byte) {
-	if compares := txn.GetCompare(); len(compares) > 0 {
-		return compares[0].GetKey(), compares[0].GetRangeEnd()
-	}
-	for _, op := range append(txn.GetSuccess(), txn.GetFailure()...) {
-		switch r := op.GetRequest().(type) {
-		case *pb.RequestOp_RequestRange:
-			return r.RequestRange.GetKey(), r.RequestRange.GetRangeEnd()
-		case *pb.RequestOp_RequestPut:
-			return r.RequestPut.GetKey(), nil
-		case *pb.RequestOp_RequestDeleteRange:
-			return r.RequestDeleteRange.GetKey(), r.RequestDeleteRange.GetRangeEnd()
-		case *pb.RequestOp_RequestTxn:
-			return firstKeys(r.RequestTxn)
-		}
-	}
-	return nil, nil
 }

@@ -739,7 +739,9 @@ type Authorization struct {
 	// Replaces the call's credentials in later calls of the same stream; unset if auth is off.
 	Credentials *Credentials `protobuf:"bytes,1,opt,name=credentials,proto3" json:"credentials,omitempty"`
 	// If no method was checked: the keys that the caller may read.
-	Readable      []*KeyRange `protobuf:"bytes,2,rep,name=readable,proto3" json:"readable,omitempty"`
+	Readable []*KeyRange `protobuf:"bytes,2,rep,name=readable,proto3" json:"readable,omitempty"`
+	// The caller's user name; empty if auth is off.
+	User          string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -786,6 +788,13 @@ func (x *Authorization) GetReadable() []*KeyRange {
 		return x.Readable
 	}
 	return nil
+}
+
+func (x *Authorization) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 // LeaseRevoke is etcdserverpb.LeaseRevokeRequest with one more field.
@@ -2408,7 +2417,9 @@ type ExpireLeasesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// Outcome per id, in order.
-	Outcomes      []ExpireOutcome `protobuf:"varint,2,rep,packed,name=outcomes,proto3,enum=holdfast.consensus.v1.ExpireOutcome" json:"outcomes,omitempty"`
+	Outcomes []ExpireOutcome `protobuf:"varint,2,rep,packed,name=outcomes,proto3,enum=holdfast.consensus.v1.ExpireOutcome" json:"outcomes,omitempty"`
+	// Per id, the revision that deleted its keys; 0 if none did. Only the node's own audit log uses it.
+	Revisions     []int64 `protobuf:"varint,3,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2453,6 +2464,13 @@ func (x *ExpireLeasesResponse) GetSequence() uint64 {
 func (x *ExpireLeasesResponse) GetOutcomes() []ExpireOutcome {
 	if x != nil {
 		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *ExpireLeasesResponse) GetRevisions() []int64 {
+	if x != nil {
+		return x.Revisions
 	}
 	return nil
 }
@@ -2716,10 +2734,11 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\f_common_name\"9\n" +
 	"\aSession\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x92\x01\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xa6\x01\n" +
 	"\rAuthorization\x12D\n" +
 	"\vcredentials\x18\x01 \x01(\v2\".holdfast.consensus.v1.CredentialsR\vcredentials\x12;\n" +
-	"\breadable\x18\x02 \x03(\v2\x1f.holdfast.consensus.v1.KeyRangeR\breadable\"H\n" +
+	"\breadable\x18\x02 \x03(\v2\x1f.holdfast.consensus.v1.KeyRangeR\breadable\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"H\n" +
 	"\vLeaseRevoke\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12)\n" +
 	"\x10granted_sequence\x18d \x01(\x04R\x0fgrantedSequence\"\x90\x01\n" +
@@ -2843,10 +2862,11 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12)\n" +
-	"\x10decided_sequence\x18\x05 \x01(\x04R\x0fdecidedSequence\"t\n" +
+	"\x10decided_sequence\x18\x05 \x01(\x04R\x0fdecidedSequence\"\x92\x01\n" +
 	"\x14ExpireLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12@\n" +
-	"\boutcomes\x18\x02 \x03(\x0e2$.holdfast.consensus.v1.ExpireOutcomeR\boutcomes\"\xd5\x01\n" +
+	"\boutcomes\x18\x02 \x03(\x0e2$.holdfast.consensus.v1.ExpireOutcomeR\boutcomes\x12\x1c\n" +
+	"\trevisions\x18\x03 \x03(\x03R\trevisions\"\xd5\x01\n" +
 	"\x17CheckpointLeasesRequest\x12C\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2!.holdfast.feed.v1.LeaseCheckpointR\vcheckpoints\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
