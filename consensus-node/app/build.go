@@ -240,7 +240,7 @@ func (n *Node) buildAPI() {
 	}
 	n.server = api.New(api.Config{
 		Backend: &backend.Backend{
-			ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store,
+			ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 			Buffers: n.deps.Buffers, Observer: n.metrics, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		},
 		Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,

@@ -28,6 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -53,6 +54,8 @@ type Dependencies struct {
 	SpeakAlways bool
 	// Network dials the other members; nil means the defaults.
 	Network *network.Network
+	// Audit, if not nil, receives lease expiries and the calls on the admin port.
+	Audit *audit.Log
 }
 
 // Node is a consensus node with an open data directory.

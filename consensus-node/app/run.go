@@ -29,7 +29,7 @@ const Program = "consensus-node"
 func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	cfg := NewConfig()
 	return process.Program{
-		Name: Program, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
+		Name: Program, Audited: true, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
 		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareMember(set); cfg.DeclareProcess(set) },
 		// A signal must not turn a host name lookup into a configuration error.
@@ -72,7 +72,7 @@ func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 }
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
-	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}, Network: p.Network}
+	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}, Network: p.Network, Audit: p.Audit}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}

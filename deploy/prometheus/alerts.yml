@@ -154,6 +154,12 @@ groups:
         annotations:
           summary: No lease-service is running
           description: Keepalives are not answered and leases do not expire.
+      - alert: HoldfastAuditLinesDropped
+        expr: increase(holdfast_audit_lines_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has dropped lines of its audit log"
+          description: The output is full, broken or too slow. Calls continue without being logged.
       - alert: HoldfastNoWatchHub
         expr: absent(holdfast_watch_hub_position_revision)
         for: 1m

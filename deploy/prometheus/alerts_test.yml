@@ -212,6 +212,18 @@ tests:
             exp_annotations:
               summary: The database of c is damaged
               description: Remove the member, empty its data directory and add it again.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_audit_lines_dropped_total{instance="a"}', values: "0 0 0 7 7"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: HoldfastAuditLinesDropped, exp_alerts: []}
+      - eval_time: 4m
+        alertname: HoldfastAuditLinesDropped
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: a has dropped lines of its audit log
+              description: The output is full, broken or too slow. Calls continue without being logged.
   # The test's clock starts at 0. The certificates of a and b are 14 and 2 days from expiry after one
   # minute. That of c has expired, and is renewed then.
   - interval: 1m

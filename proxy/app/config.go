@@ -3,11 +3,13 @@ package app
 import (
 	"fmt"
 	"math"
+	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -42,6 +44,12 @@ type Config struct {
 	WatchNotifyInterval time.Duration
 	// SlowRequest is the duration above which a unary request is logged. 0 selects the default.
 	SlowRequest time.Duration
+	// PrefixDepth is the number of key segments by which load is attributed. 0 turns attribution off.
+	PrefixDepth uint8
+	// TrustedForwarders lists, as addresses or CIDR networks, the load balancers whose x-forwarded-for header
+	// names the client.
+	TrustedForwarders string
+	forwarders        []netip.Prefix
 	// RemovalTime is how long a lease-service may acknowledge keepalives after losing contact with
 	// the consensus tier. 0 selects the cluster's default.
 	RemovalTime time.Duration
@@ -77,6 +85,7 @@ const (
 	defaultElectionMs   = 1000
 	defaultRequestBytes = 1_572_864
 	slowRequestDefault  = 300 * time.Millisecond
+	defaultPrefixDepth  = 2
 	defaultWatchBuffer  = 16 << 20
 	// requestOverhead is the allowance for gRPC's overhead on a request, as in etcd.
 	requestOverhead = 512 << 10
@@ -101,6 +110,7 @@ func NewConfig() *Config {
 		ElectionMs:          defaultElectionMs,
 		RequestBytesMax:     defaultRequestBytes,
 		WatchBufferBytes:    defaultWatchBuffer,
+		PrefixDepth:         defaultPrefixDepth,
 		WatchNotifyInterval: fanout.NotifyIntervalDefault,
 		Metrics:             config.NewChoice("basic", "extensive"),
 		ListenMetricsURLs:   config.NewURLs(config.Listen),
@@ -120,6 +130,10 @@ func (c *Config) DeclareClients(set *config.Set) {
 		f.DurationVar(&c.SlowRequest, "warning-unary-request-duration", slowRequestDefault, "Log unary requests that take longer than this.")
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Interval between progress notifications for idle watches that request them.")
+		f.Uint8Var(&c.PrefixDepth, "load-prefix-depth", defaultPrefixDepth,
+			"Number of key segments by which holdfast top groups load; 2 gives /registry/pods/. 0 turns load attribution off.")
+		f.StringVar(&c.TrustedForwarders, "trusted-forwarders", "",
+			"Comma-separated addresses or CIDR networks of load balancers. Their X-Forwarded-For header gives the client address for the audit log and holdfast top.")
 		c.keepalive.declare(f)
 	})
 	c.HTTP.declare(set)
@@ -162,6 +176,9 @@ func (c *Config) Finish() (err error) {
 		if c.Name, err = config.HostName("--name"); err != nil {
 			return err
 		}
+	}
+	if c.forwarders, err = edge.ParseForwarders(c.TrustedForwarders); err != nil {
+		return failure.Wrap(failure.Config, "--trusted-forwarders must list addresses or CIDR networks", err)
 	}
 	switch {
 	case c.DrainDelay < 0 || c.DrainTimeout < 0 || c.ConnectionAgeMax < 0 || c.ConnectionGrace < 0:

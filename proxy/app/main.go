@@ -19,7 +19,7 @@ const Program = "proxy"
 func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	cfg := NewConfig()
 	return process.Program{
-		Name: Program, Flags: cfg.processFlags(), Run: cfg.run,
+		Name: Program, Flags: cfg.processFlags(), Run: cfg.run, Audited: true,
 		Summary: "Run a proxy, which serves etcd's API to the clients of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareProcess(set); cfg.DeclareClients(set) },
 		Finish:  func(config.Outcome) error { return cfg.Finish() },
@@ -29,6 +29,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	deps := Dependencies{
 		Logger: p.Logger, Network: p.Network, Metrics: p.Metrics, MetricsHandler: telemetry.MetricsHandler(p.Metrics), Buffers: &buffers.Pool{},
+		Audit: p.Audit,
 	}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err

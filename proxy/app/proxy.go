@@ -35,9 +35,11 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
+	"github.com/holdfastdb/holdfast/proxy/internal/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -75,6 +77,8 @@ type Dependencies struct {
 	// Buffers receives the buffers of large responses once they are sent. It must be the pool that
 	// Dial's connections allocate from. If nil, they are left to the garbage collector.
 	Buffers *buffers.Pool
+	// Audit, if not nil, receives the calls of clients.
+	Audit *audit.Log
 	// Run identifies this start of the process. If 0, the current time is used.
 	Run uint64
 }
@@ -91,6 +95,7 @@ type Proxy struct {
 	hubs     *fanout.Hubs
 	leases   *lease.Instances
 	edge     *edge.Edge
+	usage    *usage.Server
 	prober   *topology.Prober
 	observer *edge.Observer
 	metrics  *edge.Metrics
@@ -142,6 +147,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
 	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf})
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
+	statusv1.RegisterUsageServer(chain, p.usage)
 	return p, nil
 }
 
@@ -197,15 +203,19 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	}
 	p.leases = lease.NewInstances(p.pool, p.topology, own, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
+	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
 	p.edge = edge.New(edge.Config{
+		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits,
 			NotifyInterval: p.config.WatchNotifyInterval, RightsTimeout: timeout, Observer: p.observer, Log: p.log,
+			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, timeout, p.log),
 		Topology: p.topology, Monitor: p.monitor, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
+	p.usage = &usage.Server{Recorder: recorder, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
 }
 
 // status returns the lag and the problem that the proxy announces.
@@ -288,6 +298,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy permissions", Run: endless(p.rights.Run)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
+		{Name: "proxy load reports", Run: endless(p.usage.Run)},
 		{Name: "proxy readiness", Run: endless(p.readiness)},
 		{Name: "proxy in-process clients", Stop: closing(p.local.Close)},
 	}...)

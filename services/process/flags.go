@@ -3,6 +3,7 @@ package process
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -46,5 +47,13 @@ func (c Flags) Declare(set *config.Set) {
 		if c.Metrics != nil {
 			f.Var(c.Metrics, "metrics", "Level of detail of the metrics; extensive adds gRPC latency histograms.")
 		}
+	})
+}
+
+func declareAudit(set *config.Set, c *audit.Config) {
+	set.Group("Audit log", func(f *pflag.FlagSet) {
+		f.StringVar(&c.Path, "audit-log", "", "Write a JSON line for each change, administrative call and refusal to this `file`, or to stdout. Off if empty.")
+		f.Uint32Var(&c.SizeMB, "audit-log-maxsize", 100, "Size in MB at which the audit log is rotated.")
+		f.Uint32Var(&c.Backups, "audit-log-maxbackups", 10, "Number of rotated audit logs to keep. 0 keeps all.")
 	})
 }

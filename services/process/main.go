@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc/grpclog"
 
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -64,6 +65,8 @@ type Program struct {
 	HealthHTTPURLs *config.URLs
 	// Composite marks a program of several services, each of which logs under its own component.
 	Composite bool
+	// Audited adds the flags of the audit log; see Process.Audit.
+	Audited bool
 	// Embedded marks a program that runs inside another one, whose signal handling and OpenTelemetry
 	// error handler it must leave alone.
 	Embedded bool
@@ -81,6 +84,10 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	logs, tracing := &logSettings{}, &etcdTracing{}
 	logs.declare(set)
 	tracing.declare(set)
+	var auditing audit.Config
+	if prog.Audited {
+		declareAudit(set, &auditing)
+	}
 	var reusePort bool
 	set.Group("Sockets", func(f *pflag.FlagSet) {
 		f.BoolVar(&reusePort, "socket-reuse-port", false, "Set SO_REUSEPORT on listeners, so that another process can bind the same ports.")
@@ -123,6 +130,12 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	p.Network.SetReusePort(reusePort)
 	if err := p.Network.ConfigureTLS(*security, flagValue(set, "data-dir")); err != nil {
 		return p.close(ctx, err)
+	}
+	if prog.Audited {
+		if p.Audit, err = auditing.Open(stdout, p.Logger, p.Metrics); err != nil {
+			return p.close(ctx, err)
+		}
+		p.Defer(p.Audit.Close)
 	}
 	return p.close(ctx, prog.Run(ctx, p))
 }

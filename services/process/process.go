@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -29,6 +30,8 @@ type Process struct {
 	Network *network.Network
 	// Stdout takes the ready line. Writes never block.
 	Stdout io.Writer
+	// Audit is nil unless the program is Audited and --audit-log is set.
+	Audit *audit.Log
 
 	program  Program
 	flags    *config.Set

@@ -17,16 +17,17 @@ type row struct {
 	connections int
 	prepare     func(ctx context.Context, t *target) error // runs before the load; may be nil
 	load        load
-	steps       steps     // runs alongside the load; nil means once
-	place       placement // which endpoints the clients use
-	args        []string  // flags for every node, the same on all systems
-	identity    identity  // turns on TLS and authentication unless it is anonymous
-	tmpfs       bool      // store the data on a tmpfs
-	threeOnly   bool      // has no single-node variant
-	freshPeak   bool      // reset peak memory when measurement starts
-	starts      bool      // the load signals when its setup is done
-	floor       bool      // also run on the bare gRPC server
-	oursOnly    bool      // exceeds etcd's capacity
+	steps       steps                     // runs alongside the load; nil means once
+	place       placement                 // which endpoints the clients use
+	args        []string                  // flags for every node, the same on all systems
+	proxyArgs   func(dir string) []string // flags for each Holdfast process that serves clients, given a directory for it; may be nil
+	identity    identity                  // turns on TLS and authentication unless it is anonymous
+	tmpfs       bool                      // store the data on a tmpfs
+	threeOnly   bool                      // has no single-node variant
+	freshPeak   bool                      // reset peak memory when measurement starts
+	starts      bool                      // the load signals when its setup is done
+	floor       bool                      // also run on the bare gRPC server
+	oursOnly    bool                      // exceeds etcd's capacity
 }
 
 // oneNode is the name suffix of single-node rows.
@@ -91,6 +92,7 @@ func rows() []row {
 	three = append(three, backupRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
+	three = append(three, usageRows()...)
 	all := make([]row, 0, 2*len(three))
 	for _, r := range three {
 		r.nodes = 3

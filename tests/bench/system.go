@@ -89,6 +89,9 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 	for _, name := range nodeNames() {
 		extra[name] = r.args
 	}
+	for _, name := range []string{"proxy1", "proxy2"} {
+		extra[name] = r.argsOfProxy(filepath.Join(data, name))
+	}
 	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, TLS: s.tls})
 	for i, tier := range layout.Tiers {
 		layout.Tiers[i] = slices.DeleteFunc(tier, func(p runner.Process) bool { return slices.Contains(s.without, p.Name) })
@@ -123,7 +126,7 @@ func members(program string) func(settings, row, string, runner.PortPlan) runner
 					"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 					"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
 					"--initial-cluster-token", "holdfast-bench",
-				}, r.args...),
+				}, slices.Concat(r.args, r.argsOfProxy(dir+"-proxy"))...),
 			})
 			if s.tls != nil {
 				secureMember(&tier[i], s.tls, ports[name])

@@ -8,6 +8,7 @@
 //   - changefeed: live and past changes, for watch-hubs and lease-services
 //   - leaseowner: heartbeats, expiries and checkpoints of lease-services
 //   - discovery: connected services and the topology
+//   - usage: load reports of proxies, and storage by prefix
 //   - admin: etcd's gRPC services on the admin port
 //   - backend: dependencies and encoding that the parts share
 //
@@ -38,6 +39,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/usage"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/password"
@@ -75,6 +77,7 @@ type Server struct {
 	consensusv1.UnsafeConsensusServer // a method without an implementation fails to compile
 
 	backend *backend.Backend
+	usage   *usage.Service
 	// deferredBytes is the size of the answers, over all streams, that wait for space in their queues.
 	deferredBytes atomic.Int64
 }
@@ -94,6 +97,7 @@ func New(cfg Config) *Server {
 		Coordinator: leaseowner.New(b, cfg.Silence),
 		Service:     discovery.New(b, cfg.Registry),
 		backend:     b,
+		usage:       usage.New(b),
 	}
 }
 
@@ -101,6 +105,7 @@ func New(cfg Config) *Server {
 func (s *Server) Register(registrar grpc.ServiceRegistrar) {
 	consensusv1.RegisterConsensusServer(registrar, s)
 	statusv1.RegisterNodeServer(registrar, s.Service)
+	statusv1.RegisterNodeUsageServer(registrar, s.usage)
 }
 
 // RegisterAdmin adds etcd's services for this member to a server. With certAuth, a client's verified

@@ -88,7 +88,7 @@ func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	decided := cmd.GetDecidedSequence()
-	resp := &consensusv1.ExpireLeasesResponse{Outcomes: make([]consensusv1.ExpireOutcome, len(cmd.GetIds()))}
+	resp := &consensusv1.ExpireLeasesResponse{Outcomes: make([]consensusv1.ExpireOutcome, len(cmd.GetIds())), Revisions: make([]int64, len(cmd.GetIds()))}
 	var bare []int64 // leases without keys
 	for i, id := range cmd.GetIds() {
 		l, ok := s.m.leases.Get(id)
@@ -102,9 +102,12 @@ func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 			keys := s.m.leases.Keys(id)
 			if len(keys) == 0 {
 				bare = append(bare, id)
-			} else if err := s.revokeLease(id, keys, true); err != nil {
+				continue
+			}
+			if err := s.revokeLease(id, keys, true); err != nil {
 				return answer{}, err
 			}
+			resp.Revisions[i] = s.m.kv.Revision()
 		}
 	}
 	if len(bare) > 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup"
 	"github.com/holdfastdb/holdfast/deploy/internal/migrate"
 	"github.com/holdfastdb/holdfast/deploy/internal/status"
+	"github.com/holdfastdb/holdfast/deploy/internal/top"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -27,7 +28,7 @@ func Main() { process.Exec(program, heapHeadroom, command) }
 func command(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	prog := newSettings().program(announce)
 	prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
-	prog.Commands = append(migrate.Extend(consensus.Commands(program)), status.Command(), backup.Command())
+	prog.Commands = append(migrate.Extend(consensus.Commands(program)), status.Command(), top.Command(), backup.Command())
 	return prog.Main(ctx, src, stdout, stderr)
 }
 
@@ -45,7 +46,7 @@ type readyFunc func(ctx context.Context, p *process.Process, clientURLs *config.
 
 func (s *settings) program(ready readyFunc) process.Program {
 	return process.Program{
-		Name: program, Composite: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
+		Name: program, Composite: true, Audited: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
 		HealthHTTPURLs: s.proxy.HTTP.ListenURLs,
 		Declare:        s.declare, Finish: s.finish,
 		Run: func(ctx context.Context, p *process.Process) error { return s.run(ctx, p, ready) },

@@ -109,7 +109,7 @@ func (a *assembly) buildNode(ctx context.Context) error {
 	}
 	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // cleanup after a failure must not be canceled
 		Logger: component(a.Logger, consensus.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
-		Network: a.Network,
+		Network: a.Network, Audit: a.Audit,
 	})
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error
 	}
 	a.proxy, err = proxy.New(ctx, a.settings.proxy, proxy.Dependencies{
 		Logger: component(a.Logger, proxy.Program), Tracers: tracers, Metrics: a.Metrics,
-		MetricsHandler: telemetry.MetricsHandler(a.Metrics), Network: a.Network, ClientListeners: clients, Buffers: a.buffers,
+		MetricsHandler: telemetry.MetricsHandler(a.Metrics), Network: a.Network, ClientListeners: clients, Buffers: a.buffers, Audit: a.Audit,
 		Dial: func(address string) (proxy.Conn, error) { return a.dial(address) },
 	})
 	return err

@@ -2,9 +2,11 @@ package edge
 
 import (
 	"context"
+	"path"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -14,6 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/audit"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // credentialsOf returns the credentials of a client's call. conn may be nil.
@@ -56,6 +60,20 @@ func (e *Edge) PermitStatus(ctx context.Context) error {
 	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
 		Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx)),
 	}))
+	return err
+}
+
+// PermitRoot returns an error unless the client of ctx has the root role. It needs no quorum.
+func (e *Edge) PermitRoot(ctx context.Context) error {
+	if !e.config.Rights.Enabled() {
+		return nil
+	}
+	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
+		Method: consensusv1.Method_METHOD_HASH_KV, Credentials: credentialsOf(ctx, connectionOf(ctx)), // any method for root only
+	}))
+	if name, _ := grpc.Method(ctx); audit.Denied(err) {
+		e.audit(ctx, &audit.Call{Method: methods.Method{Name: path.Base(name), Access: methods.ByRequest}, Err: err})
+	}
 	return err
 }
 

@@ -76,7 +76,7 @@ func (e *Edge) wrapStream(service string, s grpc.StreamDesc) grpc.StreamHandler 
 	return func(impl any, under grpc.ServerStream) (err error) {
 		start := counts.begin()
 		e.config.Metrics.streamCalls.count(under.Context())
-		stream := &counted{ServerStream: under, ctx: under.Context(), counts: counts}
+		stream := &counted{ServerStream: under, ctx: under.Context(), counts: counts, edge: e}
 		if !s.ClientStreams { // a bidirectional stream can last for months, so it has no span
 			ctx, span := e.span(stream.ctx, name)
 			stream.ctx = ctx

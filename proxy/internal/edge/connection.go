@@ -17,6 +17,8 @@ type connection struct {
 	highest atomic.Int64
 	// commonName names the user of a client that has a verified certificate.
 	commonName []byte
+	// remote is the client's address, or empty if the connection is shared.
+	remote string
 }
 
 // seen returns the highest revision sent on this connection.
@@ -81,7 +83,7 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	if err != nil {
 		return nil, nil, err
 	}
-	state := &connection{Addr: conn.LocalAddr()}
+	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String()}
 	if c.certAuth {
 		state.commonName = access.CommonName(info)
 	}

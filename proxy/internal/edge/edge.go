@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,7 +18,9 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/methods"
 	"github.com/holdfastdb/holdfast/services/slowlog"
@@ -32,6 +35,11 @@ type Config struct {
 	Topology *topology.Follower
 	Monitor  *topology.Monitor
 	Metrics  *Metrics
+	// Audit and Usage may be nil.
+	Audit *audit.Log
+	Usage *usage.Recorder
+	// Forwarders are the networks whose x-forwarded-for header names the client, for Audit and Usage.
+	Forwarders []netip.Prefix
 	// Slow, if not nil, logs slow unary calls.
 	Slow *slowlog.Log
 	// Buffers receives the buffers of large responses once they are sent. If nil, they are left to
@@ -87,7 +95,8 @@ func (e *Edge) Register(chain *Chain) {
 // so that a call takes one allocation.
 type Request struct {
 	wire.Frame
-	call calls.Call
+	call     calls.Call
+	revision int64 // of the response
 }
 
 // unary returns the handler of one method.
@@ -106,10 +115,17 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 			x.call.Class = r.classify(x.Data, e.config.Topology.Table())
 		}
 		began := time.Now()
-		err := e.call(ctx, x, r.serve)
-		if took := time.Since(began); e.config.Slow.Slow(took) {
+		var err error
+		if e.config.Audit == nil {
+			err = e.call(ctx, x, r.serve)
+		} else {
+			err = e.audited(ctx, m, x, r.serve)
+		}
+		took := time.Since(began)
+		if e.config.Slow.Slow(took) {
 			e.logSlow(ctx, took, info.FullMethod, x, err)
 		}
+		e.sampleCall(ctx, x, took, err)
 		if err != nil {
 			return nil, err
 		}
@@ -118,6 +134,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	return func(_ any, ctx context.Context, decode func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
 		x := &Request{}
 		if err := decode(&x.Frame); err != nil {
+			e.auditUnread(ctx, &m, err)
 			return nil, err
 		}
 		return chain(ctx, x, info, handle)
@@ -139,6 +156,7 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	if conn != nil {
 		conn.saw(answer.GetRevision())
 	}
+	x.revision = answer.GetRevision()
 	response := answer.GetResponse()
 	if term := wire.ResponseTerm(response); term != 0 {
 		if highest := e.config.Topology.RaiseTerm(term); highest > term { // from a member that lags
@@ -201,7 +219,9 @@ func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
 // this connection had seen at the time of the request.
 func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
 	ctx := stream.Context()
-	return e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, raiseOf(ctx), e.keepAliveTrace(ctx))
+	err := e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, raiseOf(ctx), e.keepAliveTrace(ctx))
+	e.auditRefusal(ctx, "LeaseKeepAlive", nil, err)
+	return err
 }
 
 // requireLeader reports whether the client wants to fail immediately if there is no leader.

@@ -136,12 +136,17 @@ type counted struct {
 	grpc.ServerStream
 	ctx    context.Context // carries the span, if there is one
 	counts *methodCounts
+	edge   *Edge
+	key    []byte // to which sent messages are attributed; nil if they have no common one
 }
 
 func (s *counted) Context() context.Context { return s.ctx }
 
 // SendMsg sends a message and counts it.
 func (s *counted) SendMsg(message any) error {
+	if frame, ok := message.(*wire.Frame); ok {
+		s.edge.sampleMessage(s.ctx, frame, s.key)
+	}
 	err := s.ServerStream.SendMsg(message)
 	s.count(err, s.counts.sent, s.counts.notSent)
 	return err

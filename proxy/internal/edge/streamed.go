@@ -12,7 +12,9 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // streamed describes a server-streaming method of etcd's API. Messages pass through unchanged, each
@@ -75,17 +77,26 @@ func (e *Edge) barrier(ctx context.Context, requireLeader bool) (int64, error) {
 	return answer.GetRevision(), nil
 }
 
-func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
+func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	ctx := stream.Context()
 	call := &calls.Call{Method: r.method, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx)}
 	request := &wire.Frame{}
 	if err := stream.RecvMsg(request); err != nil {
 		return err
 	}
+	m := methods.ByID(r.method)
+	entry := audit.Call{Method: m, Request: request.Data, User: e.userBefore(ctx, m)}
+	defer func() {
+		entry.Err = err
+		e.audit(ctx, &entry)
+	}()
 	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	call.Request, call.Class = request.Data, r.classify(request.Data, e.config.Topology.Table())
+	if own, ok := stream.(*counted); ok {
+		own.key = keyOf(call)
+	}
 	if call.Class == routing.Spread {
 		call.Class = routing.Linearizable // streams are too rare to need load balancing
 	}
@@ -96,7 +107,6 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) error {
 	}
 	route := func(table *routing.Table) []string { return table.Endpoints(call.Class) }
 	if r.prepare != nil {
-		var err error
 		if route, err = r.prepare(ctx, e, call); err != nil {
 			return err
 		}

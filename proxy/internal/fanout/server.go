@@ -58,7 +58,10 @@ type Config struct {
 	// RightsTimeout is how long events wait for the client's rights to be confirmed before the stream ends.
 	RightsTimeout time.Duration
 	Observer      Observer
-	Log           *slog.Logger
+	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
+	// not block.
+	Denied func(context.Context, watch.Denial)
+	Log    *slog.Logger
 }
 
 // Server serves etcdserverpb.Watch.
@@ -260,7 +263,13 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 
 // settle applies the Core's effects. The caller holds cs.mu.
 func (cs *clientStream) settle(later bool) {
-	cs.server.config.Hubs.apply(cs, cs.core.Take(), later)
+	effects := cs.core.Take()
+	cs.server.config.Hubs.apply(cs, effects, later)
+	if denied := cs.server.config.Denied; denied != nil {
+		for _, denial := range effects.Denied {
+			denied(cs.grpc.Context(), denial)
+		}
+	}
 	cs.count()
 	if cs.core.Asked() > 0 && !cs.progressing {
 		cs.progressing = true

@@ -33,6 +33,7 @@ type Authorizer struct {
 	// confirmed is the start of the latest successful linearizable read, as a time.Duration since started.
 	confirmed atomic.Int64
 	fetches   singleflight.Group
+	names     *names
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
@@ -40,7 +41,7 @@ type Authorizer struct {
 
 // New returns an Authorizer. The caller must run Run.
 func New(caller Caller, follower *topology.Follower) *Authorizer {
-	return &Authorizer{caller: caller, topology: follower, started: time.Now().Add(-confirmedFor), streams: map[*Stream]struct{}{}}
+	return &Authorizer{caller: caller, topology: follower, started: time.Now().Add(-confirmedFor), streams: map[*Stream]struct{}{}, names: newNames()}
 }
 
 func (a *Authorizer) version() access.Version { return a.topology.Table().AuthVersion }
@@ -78,6 +79,9 @@ func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv
 	response := &consensusv1.Authorization{}
 	if err := response.UnmarshalVT(answer.GetResponse()); err != nil {
 		return nil, 0, status.Error(codes.Internal, "proxy: malformed authorization from the consensus node")
+	}
+	if token := question.Credentials.GetToken(); len(token) > 0 && response.GetUser() != "" {
+		a.names.remember(token, response.GetUser())
 	}
 	return response, access.Version(answer.GetAuthVersion()), nil
 }

@@ -55,6 +55,8 @@ type Effects struct {
 	Register []Registration
 	// Holes is the number of watches that register again because of a gap in their hub's stream.
 	Holes int
+	// Denied lists watches for the audit log.
+	Denied []Denial
 }
 
 // Registration is a request to register a watch with a hub. The caller passes its ID and Watch back
@@ -182,7 +184,7 @@ func NewCore(limits Limits, newID func() uint64) *Core {
 // Take returns the effects accumulated since the last Take.
 func (c *Core) Take() Effects {
 	e := c.effects
-	if len(e.Drop) > 0 || len(e.Register) > 0 { // usually false
+	if len(e.Drop) > 0 || len(e.Register) > 0 || len(e.Denied) > 0 { // usually false
 		c.effects = Effects{}
 		// Skip registrations that have already been dropped, because Drop is executed first.
 		e.Register = slices.DeleteFunc(e.Register, func(r Registration) bool { return r.reg != r.ID })

@@ -91,9 +91,10 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 	if key == "" {
 		key = "\x00" // the smallest key
 	}
-	switch refusal := c.rights.refusal(key, end); {
-	case start < 0:
+	if start < 0 {
 		return nil, 0, rpctypes.ErrCompacted.Error()
+	}
+	switch refusal := c.deny(key, end); {
 	case refusal != "":
 		return nil, 0, refusal
 	case end != "" && end != "\x00" && key >= end:

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,17 +18,21 @@ type Rights struct {
 	Refusal error
 }
 
-// refusal returns etcd's cancel reason for a watch on a range, or "" if it is permitted.
-func (r *Rights) refusal(key, end string) string {
-	switch {
-	case r == nil:
+// Denial is a watch that was refused or canceled for lack of permission.
+type Denial struct {
+	Key, End string
+	Err      error
+}
+
+// deny returns etcd's cancel reason for a watch on a range and records the Denial, or returns "" if the
+// watch is permitted.
+func (c *Core) deny(key, end string) string {
+	if c.rights == nil || c.rights.Refusal == nil && c.rights.Readable.Covers(key, end) {
 		return ""
-	case r.Refusal != nil:
-		return r.Refusal.Error()
-	case !r.Readable.Covers(key, end):
-		return rpctypes.ErrGRPCPermissionDenied.Error()
 	}
-	return ""
+	err := cmp.Or(c.rights.Refusal, rpctypes.ErrGRPCPermissionDenied)
+	c.effects.Denied = append(c.effects.Denied, Denial{key, end, err})
+	return err.Error()
 }
 
 // Rights returns the rights in force.
@@ -43,7 +48,10 @@ func (c *Core) SetRights(rights *Rights) (cancelledAll bool) {
 	c.rights = rights
 	cancelled := false
 	for _, w := range slices.Clone(c.watches.all) { // cancel may compact the list
-		if reason := rights.refusal(w.Key, w.End); reason != "" && !w.canceled {
+		if w.canceled {
+			continue
+		}
+		if reason := c.deny(w.Key, w.End); reason != "" {
 			c.cancel(w.id, reason)
 			cancelled = true
 		}

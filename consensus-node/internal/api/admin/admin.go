@@ -74,14 +74,17 @@ func (r rpc) unary(ctx context.Context, in any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	audit := r.dispatcher.Audit(ctx, call)
 	answer, err := r.dispatcher.ServeAdmin(ctx, call)
 	switch {
 	case ctx.Err() != nil:
-		return nil, status.FromContextError(ctx.Err()).Err()
-	case err != nil:
+		err = status.FromContextError(ctx.Err()).Err()
+	case err == nil:
+		err = status.Error(codes.Code(answer.GetCode()), answer.GetMessage()) // nil for code OK
+	}
+	audit(answer, err)
+	if err != nil {
 		return nil, err
-	case answer.GetCode() != 0:
-		return nil, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
 	}
 	out := r.output.New().Interface()
 	if err := proto.Unmarshal(answer.GetResponse(), out); err != nil {
@@ -99,7 +102,10 @@ func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
 	if err != nil {
 		return err
 	}
-	return r.dispatcher.ServeStream(stream.Context(), call, func(out proto.Message, _ int64) error { return stream.SendMsg(out) })
+	audit := r.dispatcher.Audit(stream.Context(), call)
+	err = r.dispatcher.ServeStream(stream.Context(), call, func(out proto.Message, _ int64) error { return stream.SendMsg(out) })
+	audit(nil, err)
+	return err
 }
 
 func (r rpc) newCall(ctx context.Context, in proto.Message) (*consensusv1.Call, error) {

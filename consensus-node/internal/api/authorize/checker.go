@@ -89,6 +89,17 @@ func (c Checker) identify(state *auth.View, credentials *consensusv1.Credentials
 	return id, err
 }
 
+// User returns the name of the user that credentials stand for, or "" if auth is off or they are invalid.
+func (c Checker) User(state *apply.View, credentials *consensusv1.Credentials) string {
+	if state == nil || !state.Auth.Enabled() {
+		return ""
+	}
+	if id, err := c.identify(state.Auth, credentials); err == nil {
+		return id.caller.Name
+	}
+	return ""
+}
+
 // Authorization returns the response to an AUTHORIZE call that has passed Check on the same state.
 func (c Checker) Authorization(state *apply.View, call *consensusv1.Call) (*consensusv1.Authorization, error) {
 	response := &consensusv1.Authorization{}
@@ -98,7 +109,7 @@ func (c Checker) Authorization(state *apply.View, call *consensusv1.Call) (*cons
 		if err != nil {
 			return nil, err
 		}
-		response.Credentials = id.Lasting(call.GetCredentials())
+		response.Credentials, response.User = id.Lasting(call.GetCredentials()), id.caller.Name
 		readable, _ = id.caller.Readable() // Check has reported the error, if it matters
 	}
 	if call.GetChecked() == consensusv1.Method_METHOD_UNSPECIFIED {

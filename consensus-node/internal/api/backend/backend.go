@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
@@ -61,6 +62,7 @@ type Backend struct {
 	Buffers  *buffers.Pool
 	Observer Observer
 	Slow     *slowlog.Log // of reads; may be nil
+	Audit    *audit.Log   // may be nil
 	Limits   Limits
 	Logger   *slog.Logger
 	Tracer   trace.Tracer

@@ -64,7 +64,9 @@ func (c *Coordinator) expireLeases(
 	if span != nil {
 		command.SpanContext = backend.EncodeSpan(span)
 	}
+	keys := c.auditedKeys(ids)
 	outcome, err := c.backend.ProposeAsLeader(ctx, "lease", command)
+	c.auditExpiries(ids, keys, outcome, err)
 	if span != nil {
 		outcome.Err = err
 		backend.EndSpan(span, outcome)

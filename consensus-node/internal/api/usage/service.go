@@ -1,0 +1,107 @@
+// Package usage serves the node's part of `holdfast top`: it relays the load reports of proxies, and
+// measures storage by key prefix.
+package usage
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+)
+
+const (
+	// reportLifetime covers a few lost reports.
+	reportLifetime = 7 * time.Second
+	// reportBytesMax limits the reports of all proxies together, which must fit into one response.
+	reportBytesMax = 32 << 20
+	depthDefault   = 2
+	depthMax       = 16
+)
+
+// Service implements statusv1.NodeUsageServer.
+type Service struct {
+	statusv1.UnimplementedNodeUsageServer
+	backend *backend.Backend
+	// measuring admits one scan at a time.
+	measuring chan struct{}
+
+	mu      sync.Mutex
+	reports map[proxy]report
+}
+
+type proxy struct {
+	name string
+	run  uint64
+}
+
+// report is kept encoded, because a message belongs to one caller at a time.
+type report struct {
+	encoded  []byte
+	received time.Time
+}
+
+// New returns a Service.
+func New(b *backend.Backend) *Service {
+	return &Service{backend: b, measuring: make(chan struct{}, 1), reports: map[proxy]report{}}
+}
+
+// Exchange stores the caller's report, if it has one, and returns the others if it asks for them.
+func (s *Service) Exchange(_ context.Context, request *statusv1.ExchangeRequest) (*statusv1.ExchangeResponse, error) {
+	encoded, err := request.MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	caller, now, bytes := proxy{request.GetProxy(), request.GetRun()}, time.Now(), len(encoded)
+	var others [][]byte
+	s.mu.Lock()
+	maps.DeleteFunc(s.reports, func(_ proxy, r report) bool { return now.Sub(r.received) > reportLifetime })
+	for sender, r := range s.reports {
+		if sender != caller {
+			others, bytes = append(others, r.encoded), bytes+len(r.encoded)
+		}
+	}
+	if request.GetReport() != nil && bytes <= reportBytesMax {
+		s.reports[caller] = report{encoded, now}
+	}
+	s.mu.Unlock()
+
+	response := &statusv1.ExchangeResponse{}
+	if !request.GetFetch() {
+		return response, nil
+	}
+	for _, encoded := range others {
+		other := &statusv1.ExchangeRequest{}
+		if err := other.UnmarshalVT(encoded); err != nil {
+			return nil, err
+		}
+		response.Others = append(response.Others, other)
+	}
+	return response, nil
+}
+
+// Measure scans the index of a read snapshot, so it takes no lock that writes need.
+func (s *Service) Measure(ctx context.Context, request *statusv1.StorageRequest) (*statusv1.StorageResponse, error) {
+	if request.GetDepth() > depthMax {
+		return nil, status.Errorf(codes.InvalidArgument, "holdfast: the depth is %d: it must be at most %d", request.GetDepth(), depthMax)
+	}
+	select {
+	case s.measuring <- struct{}{}:
+		defer func() { <-s.measuring }()
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	view, err := s.backend.Node.Current()
+	if err != nil {
+		return nil, s.backend.MapError(ctx, "Measure", err)
+	}
+	defer view.Release()
+	response, err := measure(ctx, view.KV, view.Values, string(request.GetPrefix()), int(cmp.Or(request.GetDepth(), depthDefault)))
+	return response, s.backend.MapError(ctx, "Measure", err)
+}

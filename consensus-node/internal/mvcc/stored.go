@@ -1,0 +1,21 @@
+package mvcc
+
+import "strings"
+
+// EachRevision calls fn for every revision that the index holds of the keys with a prefix, in key order,
+// until fn returns false. current is true for the revision that a read of the view returns. Compaction
+// may remove older revisions meanwhile.
+func (v *View) EachRevision(prefix string, fn func(key string, rev Revision, current bool) bool) {
+	v.tree.Ascend(entry{key: prefix}, func(e entry) bool {
+		if !strings.HasPrefix(e.key, prefix) {
+			return false
+		}
+		h, more := e.slot.Load(), true
+		now, exists := h.at(v.rev)
+		h.between(0, v.rev, func(r record) bool {
+			more = fn(e.key, r.rev, exists && r.rev == now.rev)
+			return more
+		})
+		return more
+	})
+}

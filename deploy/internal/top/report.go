@@ -1,0 +1,174 @@
+package top
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+)
+
+// report is the command's output. Its texts are printable.
+type report struct {
+	Proxies    []string     `json:"proxies"`
+	Incomplete string       `json:"incomplete"`
+	Clients    []clientRow  `json:"clients"`
+	Prefixes   []prefixRow  `json:"prefixes"`
+	Slowest    []slowRow    `json:"slowest"`
+	Storage    []storageRow `json:"storage"`
+	Total      storageRow   `json:"storage_total"`
+}
+
+type client struct {
+	User        string `json:"user"`
+	Certificate string `json:"certificate"`
+	Address     string `json:"address"`
+}
+
+type rates struct {
+	Calls float64 `json:"calls_per_s"`
+	Bytes float64 `json:"bytes_per_s"`
+	Time  float64 `json:"seconds_per_s"`
+}
+
+type clientRow struct {
+	client
+	rates
+}
+
+type prefixRow struct {
+	Prefix string `json:"prefix"`
+	rates
+}
+
+type slowRow struct {
+	DurationUs uint64 `json:"duration_us"`
+	AgeMs      uint64 `json:"age_ms"`
+	Method     string `json:"method"`
+	Key        string `json:"key"`
+	client
+	Code    string `json:"code"`
+	Bytes   uint64 `json:"bytes"`
+	TraceID string `json:"trace_id"`
+	Proxy   string `json:"proxy"`
+}
+
+type storageRow struct {
+	Prefix    string `json:"prefix"`
+	Keys      int64  `json:"keys"`
+	Revisions int64  `json:"revisions"`
+	Bytes     int64  `json:"bytes"`
+}
+
+func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageResponse, order string, rows int) *report {
+	load := response.GetLoad()
+	r := &report{Proxies: convert(response.GetProxies(), printable), Incomplete: printable(response.GetIncomplete()), Total: storageOf(storage.GetTotal())}
+	r.Clients = convert(load.GetClients(), func(c *statusv1.ClientLoad) clientRow {
+		return clientRow{clientOf(c.GetClient()), ratesOf(c.GetRates())}
+	})
+	r.Prefixes = convert(load.GetPrefixes(), func(p *statusv1.PrefixLoad) prefixRow {
+		return prefixRow{printable(string(p.GetPrefix())), ratesOf(p.GetRates())}
+	})
+	slices.SortFunc(r.Clients, func(a, b clientRow) int { return b.compare(a.rates, order) })
+	slices.SortFunc(r.Prefixes, func(a, b prefixRow) int { return b.compare(a.rates, order) })
+	r.Clients, r.Prefixes = first(r.Clients, rows), first(r.Prefixes, rows)
+	r.Slowest = convert(first(load.GetSlowest(), rows), func(s *statusv1.SlowRequest) slowRow {
+		return slowRow{
+			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: printable(s.GetMethod()), Key: printable(string(s.GetKey())),
+			client: clientOf(s.GetClient()), Code: printable(s.GetCode()), Bytes: s.GetBytes(), TraceID: printable(s.GetTraceId()), Proxy: printable(s.GetProxy()),
+		}
+	})
+	r.Storage = convert(first(storage.GetPrefixes(), rows), storageOf)
+	return r
+}
+
+func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+
+func convert[From, To any](list []From, f func(From) To) []To {
+	out := make([]To, len(list))
+	for i, element := range list {
+		out[i] = f(element)
+	}
+	return out
+}
+
+func clientOf(c *statusv1.Client) client {
+	return client{printable(c.GetUser()), printable(c.GetCertificate()), printable(c.GetAddress())}
+}
+
+func ratesOf(r *statusv1.Rates) rates { return rates{r.GetCalls(), r.GetBytes(), r.GetSeconds()} }
+
+func storageOf(s *statusv1.PrefixStorage) storageRow {
+	return storageRow{printable(string(s.GetPrefix())), s.GetKeys(), s.GetRevisions(), s.GetBytes()}
+}
+
+func (r rates) compare(other rates, order string) int {
+	calls, bytes := cmp.Compare(r.Calls, other.Calls), cmp.Compare(r.Bytes, other.Bytes)
+	return cmp.Or(map[string]int{"calls": calls, "bytes": bytes, "time": cmp.Compare(r.Time, other.Time)}[order], calls, bytes)
+}
+
+// printable escapes control characters and bytes that are not UTF-8 as Go does, so that a client
+// cannot send commands to the operator's terminal.
+func printable(text string) string {
+	quoted := strconv.Quote(text)
+	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
+}
+
+func (r *report) writeJSON(w io.Writer) error {
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(r)
+}
+
+func (r *report) writeTables(w io.Writer) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	row := func(cells ...string) {
+		fmt.Fprintln(t, strings.Join(convert(cells, func(cell string) string { return cmp.Or(cell, "-") }), "\t"))
+	}
+	fmt.Fprintf(t, "Proxies with recent calls: %s\n", cmp.Or(strings.Join(r.Proxies, ", "), "none"))
+	if r.Incomplete != "" {
+		fmt.Fprintf(t, "Incomplete: %s\n", r.Incomplete)
+	}
+	row("\nCALLS/S", "BYTES/S", "TIME", "ADDRESS", "USER", "CERTIFICATE")
+	for _, c := range r.Clients {
+		row(append(c.cells(), c.Address, c.User, c.Certificate)...)
+	}
+	row("\nCALLS/S", "BYTES/S", "TIME", "PREFIX")
+	for _, p := range r.Prefixes {
+		row(append(p.cells(), p.Prefix)...)
+	}
+	row("\nTOOK", "AGO", "METHOD", "CODE", "CLIENT", "TRACE", "KEY")
+	for _, s := range r.Slowest {
+		row(fmt.Sprintf("%.1fms", float64(s.DurationUs)/1000), (time.Duration(s.AgeMs/1000) * time.Second).String(),
+			s.Method, s.Code, cmp.Or(s.User, s.Certificate, s.Address), s.TraceID, s.Key)
+	}
+	row("\nSTORED", "KEYS", "REVISIONS", "PREFIX")
+	total := r.Total
+	total.Prefix = "(total)"
+	for _, s := range append(r.Storage, total) {
+		row(size(float64(s.Bytes)), strconv.FormatInt(s.Keys, 10), strconv.FormatInt(s.Revisions, 10), s.Prefix)
+	}
+	return t.Flush()
+}
+
+func (r rates) cells() []string {
+	return []string{fmt.Sprintf("%.1f", r.Calls), size(r.Bytes), fmt.Sprintf("%.3f", r.Time)}
+}
+
+// size formats bytes in decimal units, as etcdctl does.
+func size(bytes float64) string {
+	if bytes < 1000 {
+		return fmt.Sprintf("%.0f B", bytes)
+	}
+	unit := 0
+	for bytes /= 1000; bytes >= 1000 && unit < 3; bytes /= 1000 {
+		unit++
+	}
+	return fmt.Sprintf("%.1f %cB", bytes, "kMGT"[unit])
+}

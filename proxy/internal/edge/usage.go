@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/usage"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+// keyBytesMax is more than the Recorder keeps of a key.
+const keyBytesMax = 512
+
+// keyOf returns a copy of the start of the call's key, so that a sample does not retain the request.
+func keyOf(call *calls.Call) []byte {
+	key, _ := keys.First(call.Method, call.Request)
+	return slices.Clone(key[:min(len(key), keyBytesMax)])
+}
+
+// sampleCall attributes a finished unary call, if it is sampled.
+func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, err error) {
+	bytes := len(x.call.Request)
+	if err == nil {
+		bytes += len(x.Data)
+	}
+	weight := e.config.Usage.Weight(bytes, took)
+	if weight == 0 {
+		return
+	}
+	sample := &usage.Sample{
+		Key: keyOf(&x.call), Bytes: bytes, Weight: weight, Method: methods.ByID(x.call.Method).Name, Took: took, Code: status.Code(err),
+	}
+	if span := trace.SpanContextFromContext(ctx); span.IsSampled() {
+		sample.Trace = span.TraceID()
+	}
+	e.record(ctx, sample)
+}
+
+// sampleMessage attributes a message that a stream is about to send, if it is sampled. key may be nil.
+func (e *Edge) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte) {
+	bytes := len(frame.Data)
+	for _, part := range frame.Shared {
+		bytes += len(part)
+	}
+	if weight := e.config.Usage.Weight(bytes, 0); weight > 0 {
+		e.record(ctx, &usage.Sample{Key: key, Bytes: bytes, Weight: weight})
+	}
+}
+
+// record adds the client of ctx to a sample and records it.
+func (e *Edge) record(ctx context.Context, sample *usage.Sample) {
+	sample.Client.Certificate, sample.Client.Address = e.originOf(ctx)
+	if host, _, err := net.SplitHostPort(sample.Client.Address); err == nil {
+		sample.Client.Address = host
+	}
+	e.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) {
+		sample.Client.User = user
+		e.config.Usage.Add(time.Now(), *sample)
+	})
+}

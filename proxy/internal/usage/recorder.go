@@ -1,0 +1,220 @@
+package usage
+
+import (
+	"cmp"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/codes"
+
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/keys"
+)
+
+const (
+	// samplesPerSecond is the rate of calls above which the Recorder samples.
+	samplesPerSecond = 1000
+	// sampleBytes is the size that makes a call as likely to be sampled as one further call.
+	sampleBytes = 4 << 10
+	// periodLength is the resolution of the latency history, and periodsMax its length.
+	periodLength = 5 * time.Second
+	periodsMax   = 60
+	// windowLength is the lifetime of the current sketches. Reports also cover the previous ones.
+	windowLength = 30 * time.Second
+	slowestMax   = 20
+	textBytesMax = 256
+)
+
+// Client identifies a caller. Address is a host without the port, so that connections add up.
+type Client struct{ User, Certificate, Address string }
+
+// Sample is one unary call, or one message of a stream.
+type Sample struct {
+	Client Client
+	// Key is empty if there is none. The Recorder does not retain it.
+	Key   []byte
+	Bytes int
+	// Weight is the result of Recorder.Weight.
+	Weight float64
+
+	// The remaining fields are set for unary calls only.
+
+	Method string
+	Took   time.Duration
+	Code   codes.Code
+	Trace  trace.TraceID
+}
+
+// Recorder holds the recent load of one proxy. It is safe for concurrent use. A nil Recorder samples nothing.
+type Recorder struct {
+	depth int
+	// every is the number of small calls that one sample stands for.
+	every atomic.Int64
+	// slow is the duration that a call must exceed to be among the slowest.
+	slow atomic.Int64
+
+	mu                sync.Mutex
+	current, previous window
+	periods           []histogram // newest first; the first is incomplete
+	periodBegan       time.Time
+	// secondBegan starts the second in which samples were taken that stand for estimate calls.
+	secondBegan time.Time
+	samples     int
+	estimate    float64
+}
+
+type window struct {
+	began    time.Time
+	clients  sketch[Client]
+	prefixes sketch[string]
+	slowest  []slowCall // slowest first
+}
+
+type slowCall struct {
+	Sample
+	ended time.Time
+}
+
+// histogram counts calls by duration; see statusv1.Period.
+type histogram [56]float32
+
+func newWindow(now time.Time) window {
+	return window{began: now, clients: sketch[Client]{}, prefixes: sketch[string]{}}
+}
+
+// NewRecorder returns a Recorder that groups keys by depth segments, or nil if depth is 0.
+func NewRecorder(depth int, now time.Time) *Recorder {
+	if depth == 0 {
+		return nil
+	}
+	r := &Recorder{depth: depth, current: newWindow(now), previous: newWindow(now), periods: make([]histogram, 1), periodBegan: now, secondBegan: now}
+	r.every.Store(1)
+	return r
+}
+
+// Weight decides whether to sample a call. It returns the number of calls that the sample stands for, or 0
+// to skip the call. It takes no lock.
+func (r *Recorder) Weight(bytes int, took time.Duration) float64 {
+	if r == nil {
+		return 0
+	}
+	every, chances := r.every.Load(), int64(1+bytes/sampleBytes)
+	switch {
+	case chances >= every, int64(took) > r.slow.Load():
+		return 1
+	case rand.Int64N(every) < chances:
+		return float64(every) / float64(chances)
+	}
+	return 0
+}
+
+// Add records a sample.
+func (r *Recorder) Add(now time.Time, s Sample) {
+	s.Client = Client{cut(s.Client.User), cut(s.Client.Certificate), cut(s.Client.Address)}
+	load := amounts{calls: s.Weight, bytes: s.Weight * float64(s.Bytes), seconds: s.Weight * s.Took.Seconds()}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.advance(now)
+	r.estimate += s.Weight
+	if r.samples++; r.samples%(2*samplesPerSecond) == 0 { // a sudden rise cannot wait for the end of the second
+		r.every.Store(2 * r.every.Load())
+	}
+	r.current.clients.add(s.Client, load)
+	if len(s.Key) > 0 {
+		r.current.prefixes.add(string(keys.Prefix(s.Key, r.depth)), load)
+	}
+	if s.Method != "" {
+		bucket := 2*math.Log2(float64(max(1, s.Took.Microseconds()))) + 1
+		r.periods[0][min(int(bucket), len(histogram{})-1)] += float32(s.Weight)
+		r.addSlow(now, s)
+	}
+}
+
+func cut(text string) string {
+	if len(text) > textBytesMax {
+		text = strings.Clone(text[:textBytesMax])
+	}
+	return strings.ToValidUTF8(text, "?")
+}
+
+func (r *Recorder) addSlow(now time.Time, s Sample) {
+	if int64(s.Took) <= r.slow.Load() {
+		return
+	}
+	s.Key = slices.Clone(s.Key[:min(len(s.Key), textBytesMax)])
+	list := r.current.slowest
+	at, _ := slices.BinarySearchFunc(list, s.Took, func(c slowCall, took time.Duration) int { return cmp.Compare(took, c.Took) })
+	if list = slices.Insert(list, at, slowCall{s, now}); len(list) >= slowestMax {
+		list = list[:slowestMax]
+		r.slow.Store(int64(list[slowestMax-1].Took))
+	}
+	r.current.slowest = list
+}
+
+// advance starts new seconds, periods and windows.
+func (r *Recorder) advance(now time.Time) {
+	if passed := now.Sub(r.secondBegan); passed >= time.Second {
+		r.every.Store(max(1, int64(r.estimate/passed.Seconds()/samplesPerSecond)))
+		r.secondBegan, r.samples, r.estimate = now, 0, 0
+	}
+	if passed := now.Sub(r.periodBegan) / periodLength; passed > 0 {
+		r.periods = append(make([]histogram, min(passed, periodsMax+1)), r.periods...)
+		r.periods = r.periods[:min(len(r.periods), periodsMax+1)]
+		r.periodBegan = r.periodBegan.Add(passed * periodLength)
+	}
+	if passed := now.Sub(r.current.began); passed >= windowLength {
+		r.previous, r.current = r.current, newWindow(now)
+		if passed >= 2*windowLength {
+			r.previous = newWindow(now)
+		}
+		r.slow.Store(0)
+	}
+}
+
+// Report returns the load as of now, with proxy as the name in its slow requests. idle is true if there was
+// no call in the time that it covers.
+func (r *Recorder) Report(now time.Time, proxy string) (report *statusv1.LoadReport, idle bool) {
+	var sum merger
+	r.mu.Lock()
+	r.advance(now)
+	perSecond := 1 / max(1, now.Sub(r.previous.began).Seconds())
+	for _, w := range []window{r.previous, r.current} {
+		for client, e := range w.clients {
+			sum.clients.add(client, e.seen, perSecond)
+		}
+		for prefix, e := range w.prefixes {
+			sum.prefixes.add(prefix, e.seen, perSecond)
+		}
+		for _, c := range w.slowest {
+			sum.slowest = append(sum.slowest, c.proto(now, proxy))
+		}
+	}
+	idle = len(sum.clients) == 0
+	for i, h := range r.periods[1:] {
+		sum.addPeriod(i, h[:])
+		idle = idle && h == histogram{}
+	}
+	r.mu.Unlock()
+	return sum.report(), idle
+}
+
+func (c slowCall) proto(now time.Time, proxy string) *statusv1.SlowRequest {
+	request := &statusv1.SlowRequest{
+		AgeMs: uint64(max(0, now.Sub(c.ended).Milliseconds())), DurationUs: uint64(c.Took.Microseconds()), Method: c.Method, Key: c.Key,
+		Client: c.Client.proto(), Code: c.Code.String(), Bytes: uint64(c.Bytes), Proxy: proxy,
+	}
+	if c.Trace.IsValid() {
+		request.TraceId = c.Trace.String()
+	}
+	return request
+}
+
+func (c Client) proto() *statusv1.Client {
+	return &statusv1.Client{User: c.User, Certificate: c.Certificate, Address: c.Address}
+}

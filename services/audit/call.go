@@ -1,0 +1,90 @@
+package audit
+
+import (
+	"errors"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
+)
+
+// Call is a finished call of a client.
+type Call struct {
+	// User is the authenticated user, Certificate the common name of the verified client certificate,
+	// and Client the client's address. Each may be empty.
+	User, Certificate, Client string
+	Method                    methods.Method
+	// Request and Response are encoded. Either may be missing. The Log does not retain them.
+	Request, Response []byte
+	Revision          int64
+	// Err is the error that the client got.
+	Err error
+}
+
+// Covers reports whether a call of the method may be logged although it is permitted.
+func (l *Log) Covers(m methods.Method) bool {
+	return l != nil && (m.Writes || m.MayWrite || administrative(m))
+}
+
+// administrative reports whether a method needs privileges or checks a password. Monitoring and
+// clients poll the other methods of the same services.
+func administrative(m methods.Method) bool {
+	return m.Access == methods.RootOnly || strings.HasSuffix(m.Service, ".Auth") && m.ID != consensusv1.Method_METHOD_AUTH_STATUS
+}
+
+// Denied reports whether err refuses a call because of the caller's identity or permissions.
+func Denied(err error) bool {
+	code := status.Code(err)
+	return code == codes.PermissionDenied || code == codes.Unauthenticated ||
+		code == codes.InvalidArgument && (errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision))
+}
+
+// Call logs a call, unless it was a permitted read or a transaction that changed nothing.
+func (l *Log) Call(c Call) {
+	denied := Denied(c.Err)
+	if l == nil || !denied && !l.Covers(c.Method) {
+		return
+	}
+	entry := &line{Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err)}
+	if changes := entry.describe(c); !changes && !denied {
+		return
+	}
+	entry.User, entry.Certificate = entry.cut(c.User), entry.cut(c.Certificate)
+	if c.Err != nil {
+		entry.Error = entry.cut(status.Convert(c.Err).Message())
+	}
+	l.add(entry)
+}
+
+// Expiry logs the expiry of a lease and the deletion of its keys. revision is that of the deletion,
+// or 0. err is nil if the lease is known to be revoked, and otherwise says why the outcome is unknown.
+func (l *Log) Expiry(lease int64, keys [][]byte, revision int64, err error) {
+	if l == nil {
+		return
+	}
+	entry := &line{Method: "LeaseExpire", Details: map[string]any{"ID": id(uint64(lease))}, Revision: revision, Outcome: done}
+	if err != nil {
+		entry.Outcome, entry.Error = unknown, status.Convert(err).Message()
+	}
+	for _, k := range keys {
+		entry.addKey("delete", k, nil, 0)
+	}
+	l.add(entry)
+}
+
+// outcome calls a failure refused only if the error proves that nothing was changed.
+func outcome(err error) string {
+	switch status.Code(err) {
+	case codes.OK:
+		return done
+	case codes.InvalidArgument, codes.OutOfRange, codes.NotFound, codes.AlreadyExists, codes.FailedPrecondition,
+		codes.ResourceExhausted, codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented:
+		return refused
+	default:
+		return unknown
+	}
+}

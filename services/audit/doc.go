@@ -1,0 +1,6 @@
+// Package audit writes the audit log: one JSON line for each change, administrative call and
+// refusal. A line has keys and names, never values, passwords or tokens.
+//
+// Logging never blocks or fails a call. Lines wait in a bounded queue; those that do not fit, or that
+// the output rejects, are dropped and counted, and a later line reports the gap.
+package audit
