@@ -289,6 +289,13 @@ test-patroni: build bin/cluster bin/etcdctl bin/nats-server
 	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql; }
 	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
 
+## test-console: Test the web console in Chromium, which it installs from Debian if it is missing; SCREENSHOTS=DIR saves pictures
+.PHONY: test-console
+test-console: build bin/nats-server
+	@command -v chromium >/dev/null || \
+	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core; }
+	cd tests && go test -count=1 -timeout 10m -tags browser ./console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
+
 ## test-packages: Test the packages for this Linux host, make install, and go install of a release; needs dpkg-deb
 .PHONY: test-packages
 test-packages:

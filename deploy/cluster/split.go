@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -52,6 +53,21 @@ func (f *splitFlags) ports(ctx context.Context) (runner.PortPlan, error) {
 	return runner.DefaultPorts().Shifted(f.shift)
 }
 
+// consolePort follows the default ports of the processes.
+const consolePort = 2400
+
+func (f *splitFlags) consoleURL(ctx context.Context) (string, error) {
+	port := consolePort + f.shift
+	if f.free {
+		spare, err := runner.FreePorts(ctx, f.host) // the first block has no port left
+		if err != nil {
+			return "", err
+		}
+		port = spare["proxy1"].Client
+	}
+	return "http://" + net.JoinHostPort(f.host, strconv.Itoa(port)), nil
+}
+
 func socketIn(data string) string { return filepath.Join(data, "runner.sock") }
 
 // runSplit runs the split system until ctx is done.
@@ -64,6 +80,10 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	if err != nil {
 		return err
 	}
+	console, err := f.consoleURL(ctx)
+	if err != nil {
+		return err
+	}
 	if err := os.MkdirAll(f.data, 0o700); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
@@ -71,7 +91,11 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	if err != nil {
 		return err
 	}
-	layout := runner.Split(runner.Config{Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp})
+	layout := runner.Split(runner.Config{
+		Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp,
+		Extra: map[string][]string{"proxy1": {"--listen-console-urls", console}},
+	})
+	fmt.Fprintln(stdout, "holdfast: the console will be at", console)
 	return serve(ctx, layout, runner.Options{
 		Output: stdout, Grace: f.grace, Hint: "restart it with `make cluster-start P=%s`",
 	}, f.startup, socket)

@@ -23,6 +23,7 @@ type Config struct {
 	// ListenClientURLs are bound unless Dependencies supplies listeners.
 	ListenClientURLs *config.URLs
 	HTTP             HTTPConfig
+	console          consoleConfig
 	// AdvertiseClientURLs are logged when the proxy is ready.
 	AdvertiseClientURLs *config.URLs
 	// ConsensusEndpoints lists peer URLs of consensus nodes, in order of preference for
@@ -137,6 +138,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 		c.keepalive.declare(f)
 	})
 	c.HTTP.declare(set)
+	c.console.declare(set)
 }
 
 // DeclareProcess declares the flags of a proxy that runs as a separate process.
@@ -176,6 +178,9 @@ func (c *Config) Finish() (err error) {
 		if c.Name, err = config.HostName("--name"); err != nil {
 			return err
 		}
+	}
+	if err := c.console.check(); err != nil {
+		return err
 	}
 	if c.forwarders, err = edge.ParseForwarders(c.TrustedForwarders); err != nil {
 		return failure.Wrap(failure.Config, "--trusted-forwarders must list addresses or CIDR networks", err)

@@ -105,6 +105,7 @@ type Proxy struct {
 	ready    chan struct{}
 	// httpServer is nil unless HTTP has its own URLs.
 	httpServer *grpcserver.Server
+	console    *grpcserver.Server // nil if it is off
 }
 
 // clientWorkers is the number of reusable goroutines that serve calls. More would be slower: gRPC
@@ -130,6 +131,9 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	p.local = inprocess.New(codec, requestBytesMax)
 	handler, err := p.serveHTTP(ctx, deps, requestBytesMax)
 	if err != nil {
+		return nil, err
+	}
+	if err := p.serveConsole(ctx, deps); err != nil {
 		return nil, err
 	}
 	p.server = deps.Network.Serve(grpcserver.Config{
@@ -304,6 +308,9 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	}...)
 	if p.httpServer != nil {
 		parts = append(parts, p.httpServer.Part("proxy HTTP clients"))
+	}
+	if p.console != nil {
+		parts = append(parts, p.console.Part("proxy console"))
 	}
 	return append(parts, p.clients())
 }

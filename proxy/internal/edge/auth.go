@@ -68,12 +68,17 @@ func (e *Edge) PermitRoot(ctx context.Context) error {
 	if !e.config.Rights.Enabled() {
 		return nil
 	}
-	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
-		Method: consensusv1.Method_METHOD_HASH_KV, Credentials: credentialsOf(ctx, connectionOf(ctx)), // any method for root only
-	}))
+	err := e.askForRoot(ctx)
 	if name, _ := grpc.Method(ctx); audit.Denied(err) {
 		e.audit(ctx, &audit.Call{Method: methods.Method{Name: path.Base(name), Access: methods.ByRequest}, Err: err})
 	}
+	return err
+}
+
+func (e *Edge) askForRoot(ctx context.Context) error {
+	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
+		Method: consensusv1.Method_METHOD_HASH_KV, Credentials: credentialsOf(ctx, connectionOf(ctx)), // any method for root only
+	}))
 	return err
 }
 

@@ -1,0 +1,64 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/console"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+)
+
+// consoleConfig configures the web console. The zero value turns it off.
+type consoleConfig struct {
+	urls          *config.URLs
+	hosts, jaeger string
+}
+
+func (c *consoleConfig) declare(set *config.Set) {
+	c.urls = config.NewURLs(config.Listen)
+	set.Group("Console", func(f *pflag.FlagSet) {
+		f.Var(c.urls, "listen-console-urls", "URLs to serve the read-only web console on; https uses the client TLS settings. Off if empty.")
+		f.StringVar(&c.hosts, "console-hosts", "",
+			"Comma-separated host names under which the console may be opened, besides localhost, IP addresses and those of --advertise-client-urls.")
+		f.StringVar(&c.jaeger, "console-jaeger-url", "", "URL at which browsers reach Jaeger's UI. The console links slow requests to their traces there.")
+	})
+}
+
+func (c *consoleConfig) check() error {
+	if parsed, err := url.Parse(c.jaeger); c.jaeger != "" && (err != nil || parsed.Scheme != "http" && parsed.Scheme != "https" || parsed.Host == "") {
+		return failure.New(failure.Config, fmt.Sprintf("--console-jaeger-url is %q: it must start with http:// or https://", c.jaeger))
+	}
+	return nil
+}
+
+// serveConsole binds the console's URLs, if there are any.
+func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
+	c := p.config.console
+	if c.urls == nil || len(c.urls.List()) == 0 {
+		return nil
+	}
+	listeners, err := deps.listen(ctx, c.urls)
+	if err != nil {
+		return err
+	}
+	hosts := strings.Fields(strings.ReplaceAll(c.hosts, ",", " "))
+	for _, own := range p.config.AdvertiseClientURLs.List() {
+		hosts = append(hosts, own.Hostname())
+	}
+	handler := console.New(console.Config{
+		Conn: p.local, AsClient: edge.AsHTTPClient(deps.Network.ClientCertAuth()), Hosts: hosts, JaegerURL: strings.TrimSuffix(c.jaeger, "/"),
+		Viewer: func(ctx context.Context) (console.Viewer, error) {
+			rights, err := p.edge.RightsOf(ctx)
+			return console.Viewer(rights), err
+		},
+	})
+	p.console = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)
+	return nil
+}

@@ -1,0 +1,139 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+)
+
+// overviewTimeout keeps the overview live while members hang.
+const overviewTimeout = 3 * time.Second
+
+// object is a JSON object.
+type object = map[string]any
+
+// overview returns the processes, the space and the alarms. The last two are missing if no member reports them.
+func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
+	viewer, err := c.Viewer(ctx)
+	if err == nil && !viewer.Root {
+		err = rpctypes.ErrGRPCPermissionDenied
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
+	defer cancel()
+	var state *pb.StatusResponse
+	var alarms *pb.AlarmResponse
+	var asking sync.WaitGroup
+	asking.Go(func() { state, _ = pb.NewMaintenanceClient(c.Conn).Status(ctx, &pb.StatusRequest{}) })
+	asking.Go(func() { alarms, _ = pb.NewMaintenanceClient(c.Conn).Alarm(ctx, &pb.AlarmRequest{}) })
+	cluster, err := statusv1.NewClusterClient(c.Conn).Overview(ctx, &statusv1.OverviewRequest{})
+	asking.Wait()
+
+	names := map[uint64]string{}
+	response := object{"cluster": fmt.Sprintf("%x", cluster.GetClusterId()), "instances": list(cluster.GetInstances(), func(i *statusv1.Instance) object {
+		names[i.GetMemberId()] = i.GetName()
+		return object{
+			"name": i.GetName(), "role": word(i.GetRole()), "address": i.GetAddress(), "version": i.GetVersion(),
+			"lag": i.Lag, "health": word(i.GetHealth()), "reason": i.GetReason(), //nolint:protogetter // nil means unknown
+		}
+	})}
+	if state != nil {
+		response["space"] = object{"size": state.GetDbSize(), "used": state.GetDbSizeInUse(), "quota": state.GetDbSizeQuota()}
+		response["revision"] = state.GetHeader().GetRevision()
+	}
+	if alarms != nil {
+		response["alarms"] = list(alarms.GetAlarms(), func(a *pb.AlarmMember) object {
+			return object{"alarm": a.GetAlarm().String(), "member": names[a.GetMemberID()]}
+		})
+	}
+	return response, err
+}
+
+// word turns an enum value such as ROLE_WATCH_HUB into "watch-hub".
+func word(value fmt.Stringer) string {
+	_, name, _ := strings.Cut(value.String(), "_")
+	return strings.ToLower(strings.ReplaceAll(name, "_", "-"))
+}
+
+func list[T any](elements []T, convert func(T) object) []object {
+	objects := make([]object, len(elements))
+	for i, element := range elements {
+		objects[i] = convert(element)
+	}
+	return objects
+}
+
+func (c console) load(ctx context.Context, _ *http.Request) (any, error) {
+	response, err := statusv1.NewUsageClient(c.Conn).Load(ctx, &statusv1.LoadRequest{})
+	load := response.GetLoad()
+	withRates := func(o object, r *statusv1.Rates) object {
+		o["calls"], o["bytes"], o["time"] = r.GetCalls(), r.GetBytes(), r.GetSeconds()
+		return o
+	}
+	return object{
+		"incomplete": response.GetIncomplete(),
+		"periods":    list(load.GetPeriods(), period),
+		"clients": list(load.GetClients(), func(l *statusv1.ClientLoad) object {
+			return withRates(object{"client": client(l.GetClient())}, l.GetRates())
+		}),
+		"prefixes": list(load.GetPrefixes(), func(l *statusv1.PrefixLoad) object {
+			return withRates(object{"prefix": showKey(l.GetPrefix())}, l.GetRates())
+		}),
+		"slowest": list(load.GetSlowest(), func(s *statusv1.SlowRequest) object {
+			return object{
+				"ms": float64(s.GetDurationUs()) / 1000, "age": s.GetAgeMs() / 1000, "method": s.GetMethod(), "key": showKey(s.GetKey()),
+				"client": client(s.GetClient()), "code": s.GetCode(), "bytes": s.GetBytes(), "trace": s.GetTraceId(), "proxy": s.GetProxy(),
+			}
+		}),
+	}, err
+}
+
+func client(c *statusv1.Client) object {
+	return object{"user": c.GetUser(), "certificate": c.GetCertificate(), "address": c.GetAddress()}
+}
+
+// period returns the calls per second, and the median and 99th percentile of their latency in milliseconds.
+func period(p *statusv1.Period) object {
+	const seconds = 5
+	total := 0.0
+	for _, count := range p.GetCalls() {
+		total += float64(count)
+	}
+	quantile := func(q float64) float64 {
+		below := q * total
+		for bucket, count := range p.GetCalls() {
+			if count > 0 && below <= float64(count) {
+				return math.Exp2((float64(bucket-1)+below/float64(count))/2) / 1000
+			}
+			below -= float64(count)
+		}
+		return 0
+	}
+	return object{"rate": total / seconds, "p50": quantile(0.5), "p99": quantile(0.99)}
+}
+
+func (c console) storage(ctx context.Context, r *http.Request) (any, error) {
+	prefix, err := keyParameter(r, "prefix")
+	if err != nil {
+		return nil, err
+	}
+	request := &statusv1.StorageRequest{Prefix: prefix}
+	if len(prefix) > 0 {
+		request.Depth = 1
+	}
+	response, err := statusv1.NewUsageClient(c.Conn).Storage(ctx, request)
+	return list(response.GetPrefixes(), func(p *statusv1.PrefixStorage) object {
+		return object{"prefix": showKey(p.GetPrefix()), "keys": p.GetKeys(), "revisions": p.GetRevisions(), "bytes": p.GetBytes()}
+	}), err
+}

@@ -1,0 +1,136 @@
+// Package console serves the read-only web console: static files from the binary, and a JSON API for them.
+//
+// The API calls the proxy's own API with the browser's credentials, so it can show nothing that the user
+// could not read with etcdctl. The page holds its token itself and sends it in a header; there are no
+// cookies. The page inserts all data as text, and the Content-Security-Policy forbids anything else.
+package console
+
+import (
+	"context"
+	"embed"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"net/http"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/access"
+)
+
+//go:embed static
+var static embed.FS
+
+const (
+	// requestTimeout limits an API request other than a tail, and writeTimeout each write to the browser.
+	requestTimeout = 30 * time.Second
+	writeTimeout   = 10 * time.Second
+	loginBytesMax  = 16 << 10
+)
+
+// Viewer is what a caller may see.
+type Viewer struct {
+	AuthEnabled bool
+	User        string
+	Root        bool
+	Readable    access.Ranges
+}
+
+// Config configures the console.
+type Config struct {
+	Conn grpc.ClientConnInterface
+	// AsClient returns the context for calls on Conn, and for Viewer, that count as the request's.
+	AsClient func(*http.Request) context.Context
+	Viewer   func(context.Context) (Viewer, error)
+	// Hosts are the names under which the console may be reached, besides localhost and IP addresses.
+	Hosts []string
+	// JaegerURL is the base URL of Jaeger's UI, or empty.
+	JaegerURL string
+}
+
+type console struct{ Config }
+
+// endpoint returns the JSON response to a request.
+type endpoint func(context.Context, *http.Request) (any, error)
+
+// New returns the console's handler.
+func New(config Config) http.Handler {
+	c, mux := console{config}, http.NewServeMux()
+	files, _ := fs.Sub(static, "static") // the name is valid
+	mux.Handle("GET /", http.FileServerFS(files))
+	mux.HandleFunc("GET /api/tail", c.tail)
+	for pattern, serve := range map[string]endpoint{
+		"POST /api/login": c.login, "GET /api/session": c.session,
+		"GET /api/overview": c.overview, "GET /api/load": c.load, "GET /api/storage": c.storage,
+		"GET /api/keys": c.keys, "GET /api/history": c.history, "GET /api/leases": c.leases,
+	} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			ctx, cancel := context.WithTimeout(c.AsClient(r), requestTimeout)
+			defer cancel()
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout + writeTimeout)) // the server's writers support it
+			r.Body = http.MaxBytesReader(w, r.Body, loginBytesMax)
+			response, err := serve(ctx, r)
+			if err != nil {
+				writeError(w, err)
+				return
+			}
+			_ = writeJSON(w, response) // the browser has gone
+		})
+	}
+	return guard(config.Hosts, mux)
+}
+
+// writeJSON writes and flushes one line.
+func writeJSON(w http.ResponseWriter, value any) error {
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // the server's writers support it
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+	w.Header().Set("Content-Type", "application/json")
+	if err := json.NewEncoder(w).Encode(value); err != nil {
+		return err
+	}
+	return control.Flush()
+}
+
+type failed struct {
+	Error string `json:"error"`
+}
+
+// writeError answers 401 if a login would help, which makes the page ask for one.
+func writeError(w http.ResponseWriter, err error) {
+	code := http.StatusServiceUnavailable
+	switch status.Code(err) {
+	case codes.Unauthenticated:
+		code = http.StatusUnauthorized
+	case codes.PermissionDenied:
+		code = http.StatusForbidden
+	case codes.InvalidArgument, codes.OutOfRange, codes.FailedPrecondition:
+		code = http.StatusBadRequest
+	default:
+	}
+	if errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) {
+		code = http.StatusUnauthorized
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_ = writeJSON(w, failed{status.Convert(err).Message()}) // the browser has gone
+}
+
+func (c console) login(ctx context.Context, r *http.Request) (any, error) {
+	var form struct{ Name, Password string }
+	if json.NewDecoder(r.Body).Decode(&form) != nil {
+		return nil, status.Error(codes.InvalidArgument, "the login must be JSON with a name and a password")
+	}
+	response, err := pb.NewAuthClient(c.Conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: form.Name, Password: form.Password})
+	return map[string]string{"token": response.GetToken()}, err
+}
+
+func (c console) session(ctx context.Context, _ *http.Request) (any, error) {
+	viewer, err := c.Viewer(ctx)
+	return map[string]any{"auth": viewer.AuthEnabled, "user": viewer.User, "root": viewer.Root, "jaeger": c.JaegerURL}, err
+}

@@ -1,0 +1,53 @@
+package console
+
+import (
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// policy allows the console's own files and API and nothing else. Trusted Types make the browser
+// refuse any assignment of text as HTML.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+// guard keeps other web sites away from the console. The Host check stops one that points its own
+// name at the console's address, and the Origin check one that calls the console's name.
+func guard(hosts []string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for name, value := range map[string]string{
+			"Content-Security-Policy": policy, "X-Content-Type-Options": "nosniff", "Referrer-Policy": "same-origin",
+			"Cross-Origin-Resource-Policy": "same-origin", "Cross-Origin-Opener-Policy": "same-origin", "Cache-Control": "no-store",
+		} {
+			w.Header().Set(name, value)
+		}
+		switch {
+		case !knownHost(hosts, (&url.URL{Host: r.Host}).Hostname()):
+			http.Error(w, "holdfast: this host name is not listed in --console-hosts", http.StatusMisdirectedRequest)
+		case foreign(r):
+			http.Error(w, "holdfast: the console refuses requests from other origins", http.StatusForbidden)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+func knownHost(hosts []string, name string) bool {
+	_, err := netip.ParseAddr(name)
+	name = strings.TrimSuffix(name, ".")
+	return err == nil || strings.EqualFold(name, "localhost") || slices.ContainsFunc(hosts, func(host string) bool { return strings.EqualFold(host, name) })
+}
+
+// foreign reports whether another origin made the request. A link to the page is fine. The scheme is not
+// compared, because a load balancer may terminate TLS.
+func foreign(r *http.Request) bool {
+	if origin := r.Header.Get("Origin"); origin != "" {
+		if parsed, err := url.Parse(origin); err != nil || !strings.EqualFold(parsed.Host, r.Host) {
+			return true
+		}
+	}
+	site := r.Header.Get("Sec-Fetch-Site")
+	return strings.HasPrefix(r.URL.Path, "/api/") && site != "" && site != "same-origin" && site != "none"
+}

@@ -1,0 +1,51 @@
+// @ts-check
+// Calls the console's API. The token lasts until the tab is closed.
+
+/**
+ * A Page is one visit of an address. Its signal fires when the user moves on.
+ * @typedef {{parameters: URLSearchParams, signal: AbortSignal, session: Session, main: Element}} Page
+ * @typedef {{auth: boolean, user: string, root: boolean, jaeger: string}} Session
+ */
+
+export class LoginNeeded extends Error {}
+
+/** @type {(path: string, options: RequestInit) => Promise<Response>} */
+export async function request(path, options) {
+  const token = sessionStorage.getItem('token');
+  const response = await fetch(`api/${path}`, {...options, headers: token ? {Authorization: token} : {}});
+  if (response.ok) return response;
+  const {error} = await response.json().catch(() => ({error: `HTTP status ${response.status}`}));
+  throw response.status === 401 ? new LoginNeeded(error) : new Error(error);
+}
+
+/** @type {(page: {signal: AbortSignal}, path: string, query?: Record<string, string>) => Promise<any>} */
+export async function get({signal}, path, query = {}) {
+  const result = await (await request(`${path}?${new URLSearchParams(query)}`, {signal})).json();
+  signal.throwIfAborted();
+  return result;
+}
+
+/**
+ * report shows an error above the page, or removes it. An expired login reloads the page, which asks for a new one.
+ * @param {unknown} [error]
+ */
+export function report(error) {
+  if (error instanceof DOMException && error.name === 'AbortError') return;
+  if (error instanceof LoginNeeded) dispatchEvent(new Event('hashchange'));
+  const bar = /** @type {HTMLElement} */ (document.getElementById('error'));
+  bar.hidden = !error;
+  bar.textContent = error instanceof Error ? error.message : '';
+}
+
+/**
+ * every calls refresh now and then after each pause, while the page is visible. It leaves selected text alone.
+ * @type {(page: Page, seconds: number, refresh: () => Promise<void>) => Promise<void>}
+ */
+export async function every(page, seconds, refresh) {
+  for (let first = true, failed = false; !page.signal.aborted; first = false) {
+    if (first || !document.hidden && getSelection()?.isCollapsed) {
+      await refresh().then(() => { if (failed) report(); failed = false; }, error => { failed = true; report(error); });
+    }
+    await new Promise(resolve => setTimeout(resolve, (failed ? 2 : seconds) * 1000));
+  }
+}

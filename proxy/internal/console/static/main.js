@@ -1,0 +1,60 @@
+// @ts-check
+// Chooses the page from the address, after a login if one is needed.
+
+import {LoginNeeded, get, report, request} from './api.js';
+import {card, h} from './dom.js';
+import {key, keys, leases} from './keys.js';
+import {overview, slow} from './overview.js';
+
+const pages = new Map([
+  ['overview', {show: overview, title: 'Overview', root: true}],
+  ['keys', {show: keys, title: 'Keys', root: false}],
+  ['key', {show: key, title: '', root: false}],
+  ['leases', {show: leases, title: 'Leases', root: false}],
+  ['slow', {show: slow, title: 'Slow requests', root: true}],
+]);
+const [main, nav, user] = ['main', 'nav', '#user'].map(selector => /** @type {Element} */ (document.querySelector(selector)));
+let visit = new AbortController();
+
+async function route() {
+  visit.abort();
+  const {signal} = visit = new AbortController();
+  try {
+    /** @type {import('./api.js').Session} */
+    const session = await get({signal}, 'session');
+    const allowed = new Map([...pages].filter(([, page]) => session.root || !page.root));
+    const [wanted, query] = location.hash.slice(1).split('?');
+    const name = allowed.has(wanted) ? wanted : [...allowed.keys()][0];
+    nav.replaceChildren(...[...allowed].filter(([, page]) => page.title).map(([id, page]) =>
+      h('a', {href: `#${id}`, ...id.startsWith(name) && {'aria-current': 'page'}}, page.title)));
+    user.replaceChildren(h('span', {}, session.auth ? `${session.user} ` : 'Authentication is off',
+      sessionStorage.getItem('token') && h('button', {click: () => { sessionStorage.clear(); route(); }}, 'Log out')));
+    report();
+    main.replaceChildren();
+    await allowed.get(name)?.show({parameters: new URLSearchParams(query), signal, session, main});
+  } catch (error) {
+    if (error instanceof LoginNeeded) askForLogin();
+    else report(error);
+  }
+}
+
+function askForLogin() {
+  sessionStorage.clear();
+  nav.replaceChildren();
+  user.replaceChildren();
+  const submit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    const body = JSON.stringify(Object.fromEntries(new FormData(/** @type {HTMLFormElement} */ (event.target))));
+    request('login', {method: 'POST', body}).then(response => response.json()).then(({token}) => {
+      sessionStorage.setItem('token', token);
+      return route();
+    }).catch(report);
+  };
+  main.replaceChildren(card('login', 'Log in', '', h('form', {submit},
+    h('label', {}, 'User', h('input', {name: 'name', autocomplete: 'username', autocapitalize: 'none', required: ''})),
+    h('label', {}, 'Password', h('input', {name: 'password', type: 'password', autocomplete: 'current-password'})),
+    h('button', {}, 'Log in'))));
+}
+
+addEventListener('hashchange', route);
+route();

@@ -1,0 +1,89 @@
+package console
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// shown is a key or value as the page shows it.
+type shown struct {
+	// Text is hexadecimal if Binary is set. It may be only the start of the Size bytes.
+	Text   string `json:"text"`
+	Binary bool   `json:"binary,omitempty"`
+	Cut    bool   `json:"cut,omitempty"`
+	Size   int    `json:"size"`
+	// ID is a key in hexadecimal, for use in requests.
+	ID string `json:"id,omitempty"`
+}
+
+const (
+	keyBytesMax     = 1 << 10
+	previewBytesMax = 200
+	valueBytesMax   = 64 << 10
+)
+
+// show returns at most limit bytes of data. Data is binary unless it is UTF-8 that has no invisible
+// characters besides those in allowed, so that two different keys never look alike for that reason.
+func show(data []byte, limit int, allowed string) shown {
+	s := shown{Size: len(data), Cut: len(data) > limit}
+	s.Binary = !utf8.Valid(data) || bytes.ContainsFunc(data, func(r rune) bool { return !unicode.IsGraphic(r) && !strings.ContainsRune(allowed, r) })
+	if data = data[:min(len(data), limit)]; s.Binary {
+		s.Text = hex.EncodeToString(data)
+	} else {
+		s.Text = strings.ToValidUTF8(string(data), "") // the cut may have split a character
+	}
+	return s
+}
+
+func showKey(key []byte) shown {
+	s := show(key, keyBytesMax, "")
+	s.ID = hex.EncodeToString(key)
+	return s
+}
+
+const whitespace = "\n\r\t"
+
+// showValue breaks JSON and binary values into lines, so that the page can compare them line by line.
+func showValue(value []byte) shown {
+	s, indented := show(value, valueBytesMax, whitespace), &bytes.Buffer{}
+	const nestingMax = 500 // indentation grows with the square of the nesting
+	switch {
+	case s.Binary:
+		s.Text = hex.Dump(value[:min(len(value), valueBytesMax)])
+	case !s.Cut && nesting(value) <= nestingMax && json.Indent(indented, value, "", "  ") == nil && indented.Len() <= 4*valueBytesMax:
+		s.Text = indented.String()
+	}
+	return s
+}
+
+// nesting returns about how deeply brackets are nested.
+func nesting(value []byte) (deepest int) {
+	depth := 0
+	for _, b := range value {
+		switch b {
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth = max(0, depth-1)
+		}
+		deepest = max(deepest, depth)
+	}
+	return deepest
+}
+
+// keyParameter decodes a query parameter that holds a key's ID.
+func keyParameter(r *http.Request, name string) ([]byte, error) {
+	key, err := hex.DecodeString(r.URL.Query().Get(name))
+	if err != nil {
+		return nil, status.Errorf(codes.InvalidArgument, "%s must be hexadecimal", name)
+	}
+	return key, nil
+}

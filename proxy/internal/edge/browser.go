@@ -1,0 +1,70 @@
+package edge
+
+import (
+	"context"
+	"net"
+	"net/http"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/rights"
+	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/direct"
+)
+
+// AsHTTPClient returns a function that makes the context in which in-process calls, and RightsOf, count as
+// those of an HTTP request's sender. The Authorization header is the token. With certAuth, a verified
+// certificate names the user otherwise.
+func AsHTTPClient(certAuth bool) func(*http.Request) context.Context {
+	return func(r *http.Request) context.Context {
+		conn := &connection{Addr: &net.UnixAddr{Net: "direct", Name: "http"}, remote: r.RemoteAddr}
+		if certAuth && r.TLS != nil {
+			conn.commonName = access.CommonName(credentials.TLSInfo{State: *r.TLS})
+		}
+		headers := metadata.MD{"x-forwarded-for": r.Header.Values("X-Forwarded-For")}
+		if token := r.Header.Get("Authorization"); token != "" {
+			headers.Set(rpctypes.TokenFieldNameGRPC, token)
+		}
+		ctx := metadata.NewIncomingContext(peer.NewContext(r.Context(), &peer.Peer{Addr: conn.Addr, LocalAddr: conn}), headers)
+		return direct.WithValues(ctx, ctx)
+	}
+}
+
+// ClientRights describes what a client may see.
+type ClientRights struct {
+	AuthEnabled bool
+	User        string
+	Root        bool
+	Readable    access.Ranges
+}
+
+// RightsOf returns the rights of the client of ctx, or etcd's error for missing or invalid credentials. It
+// needs no quorum.
+func (e *Edge) RightsOf(ctx context.Context) (ClientRights, error) {
+	if !e.config.Rights.Enabled() {
+		return ClientRights{Root: true, Readable: access.Everything()}, nil
+	}
+	answer, err := e.orLocal(ctx, rights.Question(&calls.Call{Credentials: credentialsOf(ctx, connectionOf(ctx))}))
+	if err != nil {
+		return ClientRights{}, err
+	}
+	var response consensusv1.Authorization
+	if err := response.UnmarshalVT(answer.GetResponse()); err != nil {
+		return ClientRights{}, err
+	}
+	if err = e.askForRoot(ctx); err != nil && status.Code(err) != codes.PermissionDenied {
+		return ClientRights{}, err
+	}
+	client := ClientRights{AuthEnabled: true, User: response.GetUser(), Root: err == nil}
+	for _, r := range response.GetReadable() {
+		client.Readable = append(client.Readable, access.Range{Key: string(r.GetKey()), End: string(r.GetRangeEnd())})
+	}
+	return client, nil
+}

@@ -1,0 +1,146 @@
+package console_test
+
+import (
+	"bufio"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+// visitor calls the console as a page would.
+type visitor struct {
+	url     string
+	client  *http.Client
+	headers map[string]string
+}
+
+func (v visitor) with(name, value string) visitor {
+	v.headers = map[string]string{name: value}
+	return v
+}
+
+func (v visitor) open(t *testing.T, method, path, body string) *http.Response {
+	t.Helper()
+	request, err := http.NewRequestWithContext(bounded(t), method, v.url+path, strings.NewReader(body))
+	require.NoError(t, err)
+	for name, value := range v.headers {
+		request.Header.Set(name, value)
+	}
+	request.Host = v.headers["Host"]
+	response, err := v.client.Do(request)
+	require.NoError(t, err)
+	require.Contains(t, response.Header.Get("Content-Security-Policy"), "default-src 'none'")
+	return response
+}
+
+func (v visitor) do(t *testing.T, code int, method, path, body string) string {
+	t.Helper()
+	response := v.open(t, method, path, body)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	require.NoError(t, err)
+	require.Equal(t, code, response.StatusCode, "%s: %s", path, text)
+	return string(text)
+}
+
+func (v visitor) get(t *testing.T, code int, path string) string {
+	t.Helper()
+	return v.do(t, code, http.MethodGet, path, "")
+}
+
+func id(key string) string { return hex.EncodeToString([]byte(key)) }
+
+func TestConsoleWithTLSAndAuth(t *testing.T) {
+	url := consoleURL(t, "https")
+	c := framework.Standalone(t, framework.Options{TLS: true, Args: []string{"--listen-console-urls", url, "--console-hosts=console.example", "--bcrypt-cost=4"}})
+	as := func(commonName string) visitor {
+		transport := &http.Transport{TLSClientConfig: c.TLSConfig(t, commonName), ForceAttemptHTTP2: true}
+		t.Cleanup(transport.CloseIdleConnections)
+		return visitor{url: url, client: &http.Client{Transport: transport}}
+	}
+	client := c.ClientAs(t, "root", c.Endpoints()...)
+	for i := range 60 {
+		for _, team := range []string{"a", "b", "c"} {
+			put(t, client, fmt.Sprintf("/team/%s/%02d", team, i), "value of "+team)
+		}
+	}
+	enableAuth(t, client)
+	root, anonymous := as("root"), as("")
+	var login struct{ Token string }
+	require.NoError(t, json.Unmarshal([]byte(anonymous.do(t, http.StatusOK, http.MethodPost, "/api/login", `{"name":"alice","password":"`+password+`"}`)), &login))
+	alice := anonymous.with("Authorization", login.Token)
+
+	t.Run("other sites are refused", func(t *testing.T) {
+		require.Contains(t, anonymous.get(t, http.StatusOK, "/"), "<title>Holdfast</title>")
+		root.with("Host", "console.example:443").get(t, http.StatusOK, "/api/session")
+		root.with("Host", "rebound.example").get(t, http.StatusMisdirectedRequest, "/")
+		root.with("Origin", url).get(t, http.StatusOK, "/api/session")
+		root.with("Origin", "https://127.0.0.1:1").get(t, http.StatusForbidden, "/api/session")
+		root.with("Origin", "null").get(t, http.StatusForbidden, "/api/session")
+		root.with("Sec-Fetch-Site", "same-site").get(t, http.StatusForbidden, "/api/session")
+		root.with("Sec-Fetch-Site", "cross-site").get(t, http.StatusOK, "/")
+		root.do(t, http.StatusMethodNotAllowed, http.MethodPost, "/v3/kv/put", "{}")
+	})
+
+	t.Run("each user sees only what that user may read", func(t *testing.T) {
+		for _, path := range []string{"overview", "load", "storage", "history?key=" + id("/team/b/00")} {
+			root.get(t, http.StatusOK, "/api/"+path)
+			alice.get(t, http.StatusForbidden, "/api/"+path)
+			anonymous.get(t, http.StatusUnauthorized, "/api/"+path)
+		}
+		for _, path := range []string{"session", "keys", "tail", "leases"} {
+			anonymous.get(t, http.StatusUnauthorized, "/api/"+path)
+			root.with("Authorization", "expired").get(t, http.StatusUnauthorized, "/api/"+path)
+		}
+		anonymous.do(t, http.StatusBadRequest, http.MethodPost, "/api/login", `{"name":"alice","password":"wrong"}`)
+		alice.get(t, http.StatusForbidden, "/api/tail?prefix="+id("/team/b/"))
+		alice.get(t, http.StatusBadRequest, "/api/keys?prefix=no")
+
+		first := alice.get(t, http.StatusOK, "/api/keys")
+		require.Contains(t, first, `"count":120`)
+		require.Equal(t, []int{60, 0, 40}, []int{strings.Count(first, "/team/a/"), strings.Count(first, "/team/b/"), strings.Count(first, "/team/c/")})
+		require.Contains(t, alice.get(t, http.StatusOK, "/api/keys?prefix="+id("/team/")+"&from="+id("/team/c/40")), `"count":20`)
+		require.Contains(t, root.get(t, http.StatusOK, "/api/keys?prefix="+id("/team/b/1")), `"count":10`)
+	})
+
+	t.Run("a tail ends with the permission", func(t *testing.T) {
+		response := alice.open(t, http.MethodGet, "/api/tail?prefix="+id("/team/"), "")
+		defer response.Body.Close()
+		lines := bufio.NewScanner(response.Body)
+		next := func() string {
+			require.True(t, lines.Scan(), "%v", lines.Err())
+			return lines.Text()
+		}
+		require.JSONEq(t, `{"changes":[]}`, next())
+		put(t, client, "/team/b/hidden", "")
+		put(t, client, "/team/c/\xff", "\x00\x01")
+		require.Regexp(t, `"text":"`+id("/team/c/\xff")+`","binary":true.*"text":"0001","binary":true`, next())
+		_, err := client.UserRevokeRole(bounded(t), "alice", "alice")
+		require.NoError(t, err)
+		require.Contains(t, next(), `"error"`)
+	})
+
+	t.Run("history stops at a compaction", func(t *testing.T) {
+		lease, err := client.Grant(bounded(t), 600)
+		require.NoError(t, err)
+		put(t, client, "k", "gone")
+		kept, err := client.Put(bounded(t), "k", `{"n":12345678901234567890}`)
+		require.NoError(t, err)
+		put(t, client, "k", "new", clientv3.WithLease(lease.ID))
+		_, err = client.Compact(bounded(t), kept.Header.Revision)
+		require.NoError(t, err)
+		history := root.get(t, http.StatusOK, "/api/history?key="+id("k"))
+		require.Regexp(t, `"new".*\{\\n  \\"n\\": 12345678901234567890\\n\}.*"compacted":true,"more":false,"lease":.*"granted":600`, history)
+		require.NotContains(t, history, "gone")
+		require.Regexp(t, fmt.Sprintf(`"count":1,"leases":\[\{"id":"%x".*"text":"k"`, lease.ID), root.get(t, http.StatusOK, "/api/leases"))
+	})
+}

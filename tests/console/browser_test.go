@@ -1,0 +1,260 @@
+//go:build browser
+
+package console_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+var screenshots = flag.String("screenshots", "", "directory for pictures of each page, in light and dark and at phone width")
+
+// tab is a browser tab. An exception or a violation of the Content-Security-Policy fails the test.
+type tab struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+func newTab(t *testing.T) tab {
+	t.Helper()
+	// The browser resolves no names, so it reaches only loopback addresses.
+	browser, stop := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:],
+		chromedp.NoSandbox, chromedp.WSURLReadTimeout(timeout), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
+	t.Cleanup(stop)
+	ctx, cancel := chromedp.NewContext(browser, chromedp.WithListener(func(event any) {
+		switch e := event.(type) {
+		case *runtime.EventExceptionThrown:
+			t.Errorf("exception in the page: %v", e.ExceptionDetails)
+		case *log.EventEntryAdded:
+			assert.NotEqual(t, log.EntrySourceSecurity, e.Entry.Source, e.Entry.Text)
+		}
+	}))
+	t.Cleanup(cancel)
+	require.NoError(t, chromedp.Do(ctx, chromedp.EmulateViewport(1200, 800)))
+	return tab{t, ctx}
+}
+
+func (b tab) run(actions ...chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, timeout)
+	defer cancel()
+	require.NoError(b.t, chromedp.Do(ctx, actions...))
+}
+
+// await waits until a JavaScript expression is true.
+func (b tab) await(format string, args ...any) {
+	b.t.Helper()
+	expression := fmt.Sprintf(format, args...)
+	require.EventuallyWithT(b.t, func(ct *assert.CollectT) {
+		holds, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
+		require.NoError(ct, err)
+		page, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText.slice(0, 1500)"))
+		require.NoError(ct, err)
+		require.True(ct, holds, "%s\n%s", expression, page)
+	}, timeout, 100*time.Millisecond)
+}
+
+func (b tab) awaitText(selector, text string) {
+	b.t.Helper()
+	b.await(`[...document.querySelectorAll(%q)].some(e => e.textContent.includes(%q))`, selector, text)
+}
+
+// click clicks in the same step as it finds the element, because pages redraw themselves.
+func (b tab) click(selector string) {
+	b.t.Helper()
+	b.await(`(e => e && (e.click(), true))(document.querySelector(%q))`, selector)
+}
+
+// search enters a prefix on the Keys page and presses a button.
+func (b tab) search(prefix, button string) {
+	b.t.Helper()
+	b.await(`(e => e && (e.value = %q, document.querySelector(%q).click(), true))(document.querySelector("input[name=prefix]"))`, prefix, button)
+}
+
+// look checks that the page fits a phone, and saves pictures of it.
+func (b tab) look(name string) {
+	b.t.Helper()
+	for _, variant := range []struct {
+		name, scheme string
+		width        int64
+	}{{"phone", "light", 375}, {"dark", "dark", 1200}, {"light", "light", 1200}} {
+		b.run(chromedp.EmulateViewport(variant.width, 600))
+		_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: variant.scheme}},
+		})
+		require.NoError(b.t, err)
+		b.await("document.documentElement.scrollWidth <= %d", variant.width)
+		if *screenshots != "" {
+			picture, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+			require.NoError(b.t, err)
+			require.NoError(b.t, os.MkdirAll(*screenshots, 0o750))
+			require.NoError(b.t, os.WriteFile(filepath.Join(*screenshots, name+"-"+variant.name+".png"), picture, 0o600))
+		}
+	}
+}
+
+const hostile = `<script>document.title = "run"</script><img src=x onerror="document.title = 'run'">`
+
+func fill(t *testing.T, client *clientv3.Client) {
+	t.Helper()
+	for batch := range 1000 {
+		var puts []clientv3.Op
+		for i := range 100 {
+			puts = append(puts, clientv3.OpPut(fmt.Sprintf("/registry/events/%d/%06d", batch/250, 100*batch+i), "event"))
+		}
+		_, err := client.Txn(bounded(t)).Then(puts...).Commit()
+		require.NoError(t, err)
+	}
+	lease, err := client.Grant(bounded(t), 3600)
+	require.NoError(t, err)
+	for replicas := 1; replicas <= 3; replicas++ {
+		put(t, client, "/team/a/config", fmt.Sprintf(`{"name":"web","replicas":%d,"ports":[80,443]}`, replicas), clientv3.WithLease(lease.ID))
+	}
+	put(t, client, "/team/b/secret", "hidden")
+	put(t, client, "<script>", hostile)
+	put(t, client, "\xff\x00", "\x00\x01\xfe")
+}
+
+// traffic keeps a few prefixes busy until the result is called.
+func traffic(t *testing.T, client *clientv3.Client) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	for i, prefix := range []string{"/registry/leases/", "/registry/pods/", "/registry/nodes/"} {
+		running.Go(func() {
+			ctx := metadata.AppendToOutgoingContext(ctx, "x-forwarded-for", fmt.Sprintf("192.0.2.%d", 11+i))
+			for n := 0; ctx.Err() == nil; n++ {
+				_, _ = client.Put(ctx, fmt.Sprint(prefix, n%50), strings.Repeat("v", 300<<(2*i))) // some fail while a node is killed
+				time.Sleep(10 * time.Millisecond << i)
+			}
+		})
+	}
+	stop = func() { cancel(); running.Wait() }
+	t.Cleanup(stop)
+	return stop
+}
+
+func TestSplitSystemInBrowser(t *testing.T) {
+	url, jaeger := consoleURL(t, "http"), consoleURL(t, "http")
+	c := framework.Split(t, framework.Options{
+		OTLPEndpoint: strings.TrimPrefix(jaeger, "http://"), Args: []string{"--trusted-forwarders=127.0.0.1"},
+		Extra: map[string][]string{"proxy1": {"--listen-console-urls", url, "--console-jaeger-url", jaeger}},
+	})
+	client, b := c.ClientAt(t, c.Endpoints()[1]), newTab(t) // the console's proxy gets no traffic of its own
+	fill(t, client)
+	stopTraffic := traffic(t, client)
+
+	b.run(chromedp.Navigate(url))
+	b.awaitText("#cluster", "All 9 instances are healthy")
+	b.await(`document.querySelectorAll(".instance.leader").length == 1`)
+	b.awaitText("#prefixes", "/registry/pods/")
+	b.awaitText("#clients", "192.0.2.11")
+	b.awaitText("#storage", "100,000")
+	b.awaitText("#space", "No alarms")
+	b.await(`document.querySelector("#rate polyline").points.length >= 2`)
+	if *screenshots != "" {
+		b.await(`document.querySelector("#rate polyline").points.length >= 10`)
+	}
+	b.look("overview")
+	c.Kill(t, "n3", syscall.SIGKILL)
+	b.await(`(e => e && getComputedStyle(e).borderLeftColor == "rgb(201, 42, 42)")(document.querySelector(".instance.down[data-name=n3]"))`)
+	b.awaitText("#cluster", "1 of 9 instances not healthy")
+	b.await(`document.querySelectorAll(".instance.leader").length == 1`)
+	b.look("overview-down")
+
+	b.click(`nav a[href="#slow"]`)
+	b.await(`document.querySelector("#slow a[target]")?.href.match(/^%s\/trace\/[0-9a-f]{32}$/)`, strings.ReplaceAll(jaeger, "/", `\/`))
+	b.look("slow")
+	stopTraffic()
+	b.click(`nav a[href="#leases"]`)
+	b.awaitText("#leases", "/team/a/config")
+	b.look("leases")
+
+	browseKeys(b)
+	followTail(b, client)
+	enableAuth(t, client)
+	logIn(b)
+}
+
+func browseKeys(b tab) {
+	b.click(`nav a[href="#keys"]`)
+	b.search("/registry/events/", "#browse")
+	b.awaitText("#keys h2", "100,000 keys")
+	b.await(`document.querySelectorAll("#keys tbody tr").length == 100`)
+	b.awaitText("#storage", "25,000")
+	b.look("keys")
+	b.click("#next")
+	b.awaitText("#keys tbody tr:first-child", "/registry/events/0/000100")
+
+	b.search("<", "#browse")
+	b.awaitText("#keys tbody", "<script>")
+	b.click("#keys tbody a")
+	b.await(`document.querySelector("#value pre")?.textContent == %q && document.querySelector("#value h2").textContent == "<script>"`, hostile)
+	b.await(`document.title == "Holdfast" && !document.querySelector("main script, main img")`)
+
+	b.await(`location.hash = "#keys?prefix=ff"`)
+	b.awaitText("#keys tbody", "hexff00")
+	b.click("#keys tbody a")
+	b.awaitText("#value pre", "00 01 fe")
+
+	b.await(`location.hash = "#key?key=%s"`, id("/team/a/config"))
+	b.awaitText("#value", "of 3600 s left")
+	b.await(`[...document.querySelectorAll(".added, .removed")].map(e => e.textContent.replace(/\W*replicas\W*/, e.className)).join("") == "removed2,added3,removed1,added2,"`)
+	b.look("key")
+}
+
+func followTail(b tab, client *clientv3.Client) {
+	b.click(`nav a[href="#keys"]`)
+	b.search("/team/", "#follow")
+	b.awaitText("#tail", "Waiting for a change")
+	put(b.t, client, "/elsewhere", "")
+	put(b.t, client, "/team/a/job", hostile)
+	_, err := client.Delete(bounded(b.t), "/team/a/job")
+	require.NoError(b.t, err)
+	b.awaitText("#tail tbody tr:first-child", "delete/team/a/job")
+	b.awaitText("#tail tbody tr:last-child", hostile)
+	b.await(`document.querySelectorAll("#tail tbody tr").length == 2`)
+	b.look("tail")
+	b.click("#tail tbody a")
+	b.awaitText("#value pre", hostile)
+}
+
+func logIn(b tab) {
+	submit := func(user, password string) {
+		b.await(`(f => f && (f.name.value = %q, f.password.value = %q, f.requestSubmit(), true))(document.querySelector("#login form"))`, user, password)
+	}
+	b.await(`location.hash = "#overview"`)
+	submit("alice", "wrong")
+	b.awaitText("#error", "authentication failed")
+	b.look("login")
+	submit("alice", password)
+	b.awaitText("#keys tbody", "/team/a/config")
+	b.await(`document.querySelectorAll("#keys tbody tr").length == 1 && document.querySelector("nav").textContent == "KeysLeases"`)
+	b.await(`location.hash = "#key?key=%s"`, id("/team/b/secret"))
+	b.awaitText("#error", "permission denied")
+	b.await(`!document.body.textContent.includes("hidden")`)
+
+	b.click("#user button")
+	submit("root", password)
+	b.awaitText("#value pre", "hidden")
+	b.awaitText("nav", "Overview")
+}
