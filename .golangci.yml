@@ -5,6 +5,7 @@ run:
   allow-parallel-runners: true
   # Lint test files too.
   tests: true
+  build-tags: [browser, dockerfile]
 
 linters:
   default: none

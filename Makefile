@@ -292,8 +292,9 @@ test-patroni: build bin/cluster bin/etcdctl bin/nats-server
 ## test-console: Test the web console in Chromium, which it installs from Debian if it is missing; SCREENSHOTS=DIR saves pictures
 .PHONY: test-console
 test-console: build bin/nats-server
-	@command -v chromium >/dev/null || \
-	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core; }
+	@command -v chromium >/dev/null && command -v tsc >/dev/null || \
+	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core node-typescript; }
+	tsc --allowJs --checkJs --strict --noEmit --target es2022 --moduleResolution node --lib es2022,dom,dom.iterable proxy/internal/console/static/main.js
 	cd tests && go test -count=1 -timeout 10m -tags browser ./console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
 
 ## test-packages: Test the packages for this Linux host, make install, and go install of a release; needs dpkg-deb

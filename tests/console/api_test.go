@@ -95,9 +95,9 @@ func TestConsoleWithTLSAndAuth(t *testing.T) {
 		for _, path := range []string{"overview", "load", "storage", "history?key=" + id("/team/b/00")} {
 			root.get(t, http.StatusOK, "/api/"+path)
 			alice.get(t, http.StatusForbidden, "/api/"+path)
-			anonymous.get(t, http.StatusUnauthorized, "/api/"+path)
 		}
-		for _, path := range []string{"session", "keys", "tail", "leases"} {
+		anonymous.get(t, http.StatusForbidden, "/api/history?key="+id("/team/b/00")) // etcd's error for a read
+		for _, path := range []string{"overview", "load", "storage", "session", "keys", "tail", "leases"} {
 			anonymous.get(t, http.StatusUnauthorized, "/api/"+path)
 			root.with("Authorization", "expired").get(t, http.StatusUnauthorized, "/api/"+path)
 		}

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 

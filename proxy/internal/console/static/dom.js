@@ -42,6 +42,16 @@ export function table(titles, rows, empty) {
     h('tbody', {}, rows.map(row => h('tr', {}, row.map((cell, i) => h('td', kind(i), cell)))))));
 }
 
+/**
+ * redraw replaces the content of an element, and keeps the position to which its table was scrolled.
+ * @type {(parent: Element, content: Element) => void}
+ */
+export function redraw(parent, content) {
+  const left = parent.querySelector('.scroll')?.scrollLeft;
+  parent.replaceChildren(content);
+  parent.querySelector('.scroll')?.scrollTo({left});
+}
+
 /** @type {(page: string, parameters: Record<string, string>) => string} */
 export const address = (page, parameters) => `#${page}?${new URLSearchParams(parameters)}`;
 

@@ -3,7 +3,7 @@
 
 import {get, report, request} from './api.js';
 import {diff} from './diff.js';
-import {address, bytes, card, dim, h, keyLink, number, table, text} from './dom.js';
+import {address, bytes, card, dim, h, keyLink, number, redraw, table, text} from './dom.js';
 import {stored} from './overview.js';
 
 /**
@@ -64,7 +64,7 @@ async function tail(page, prefix, result) {
   let changes = [], state = 'following', drawing = false;
   const draw = () => {
     drawing = false;
-    result.replaceChildren(card('tail', `The last ${tailMax} changes`, state, table(['#Revision', 'Change', 'Key', 'Value'], changes.map(e =>
+    redraw(result, card('tail', `The last ${tailMax} changes`, state, table(['#Revision', 'Change', 'Key', 'Value'], changes.map(e =>
       [e.revision, e.deleted ? h('span', {class: 'bad'}, 'delete') : 'put', keyLink(e.key, e.deleted ? String(BigInt(e.revision) - 1n) : undefined), text(e.value)]),
     'Waiting for a change.')));
   };

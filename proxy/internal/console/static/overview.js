@@ -2,7 +2,7 @@
 // The pages about the whole cluster.
 
 import {every, get} from './api.js';
-import {bytes, card, dim, h, keyLink, number, prefixLink, table} from './dom.js';
+import {bytes, card, dim, h, keyLink, number, prefixLink, redraw, table} from './dom.js';
 
 /**
  * @typedef {import('./api.js').Page} Page
@@ -121,7 +121,7 @@ export async function slow(page) {
   every(page, 2, async () => {
     /** @type {{incomplete: string, slowest: {ms: number, age: number, method: string, key: Shown, client: Client, code: string, bytes: number, trace: string}[]}} */
     const {incomplete, slowest} = await get(page, 'load');
-    page.main.replaceChildren(card('slow', 'Slowest requests', incomplete || 'last minute, all proxies',
+    redraw(page.main, card('slow', 'Slowest requests', incomplete || 'last minute, all proxies',
       table(['#Took', '#Ago', 'Method', 'Key', 'Client', 'Result', '#Size', 'Trace'], slowest.map(s =>
         [`${number(s.ms)} ms`, `${s.age} s`, s.method, s.key.size > 0 && keyLink(s.key), client(s.client), s.code, bytes(s.bytes), trace(s.trace)]),
       'No recent calls.')));
