@@ -4,7 +4,8 @@
 #   docker compose up --build -d --scale proxy=3 --scale watch-hub=2 --scale lease-service=2
 #
 # Clients connect to the load balancer at http://127.0.0.1:2379. Traces are at
-# http://127.0.0.1:16686, and HAProxy's status page is at http://127.0.0.1:8404.
+# http://127.0.0.1:16686, and HAProxy's status page is at http://127.0.0.1:8404. The console is at
+# http://127.0.0.1:2400.
 #
 # Profiles: observe (Prometheus on 127.0.0.1:9090), grafana (Prometheus, plus Grafana on
 # 127.0.0.1:3000) and nats-cluster (three NATS servers).
@@ -159,6 +160,10 @@ services:
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
       ETCD_ADVERTISE_CLIENT_URLS: "${HOLDFAST_ADVERTISE_CLIENT_URLS:-http://haproxy:2379}"
       ETCD_METRICS: extensive
+      HOLDFAST_LISTEN_CONSOLE_URLS: http://0.0.0.0:2400
+      HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
+      # HAProxy names the client. Docker takes its address from one of these networks.
+      HOLDFAST_TRUSTED_FORWARDERS: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
       # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
       HOLDFAST_DRAIN_TIMEOUT: 5s
@@ -195,6 +200,7 @@ services:
       - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
     ports:
       - "127.0.0.1:${HOLDFAST_CLIENT_PORT:-2379}:2379"
+      - "127.0.0.1:${HOLDFAST_CONSOLE_PORT:-2400}:2400"
       - "127.0.0.1:${HOLDFAST_BALANCER_PORT:-8404}:8404"
     depends_on: [proxy]
 

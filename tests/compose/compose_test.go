@@ -72,6 +72,7 @@ func TestWholeSystem(t *testing.T) {
 	l.progress(t, "at the start")
 	e.spread(t, 3)
 	e.pages(t)
+	e.console(t)
 	e.scale(t, l)
 	e.changesAreSentOnce(t, l)
 	for _, fault := range []struct {

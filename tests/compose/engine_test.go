@@ -44,7 +44,7 @@ func newEngine(t *testing.T) *engine {
 	root, err := framework.Root()
 	require.NoError(t, err)
 	e := &engine{root: root, timeout: commandTimeout, project: fmt.Sprintf("holdfast-test-%d", os.Getpid()), ports: map[string]int{
-		"HOLDFAST_CLIENT_PORT": 2379, "HOLDFAST_BALANCER_PORT": 8404, "HOLDFAST_JAEGER_PORT": 16686,
+		"HOLDFAST_CLIENT_PORT": 2379, "HOLDFAST_BALANCER_PORT": 8404, "HOLDFAST_JAEGER_PORT": 16686, "HOLDFAST_CONSOLE_PORT": 2400,
 	}}
 	e.compose = []string{"docker-compose"}
 	if _, err := exec.LookPath(e.compose[0]); err != nil {
