@@ -46,6 +46,9 @@ func (c console) lease(ctx context.Context, id int64, withKeys bool) lease {
 
 // leases lists one page of leases in the order of their IDs, starting after the parameter after.
 func (c console) leases(ctx context.Context, r *http.Request) (any, error) {
+	if _, err := c.Viewer(ctx); err != nil { // etcd lists leases without keys to anonymous callers too
+		return nil, err
+	}
 	all, err := pb.NewLeaseClient(c.Conn).LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
 	if err != nil {
 		return nil, err
