@@ -89,7 +89,7 @@ func TestRestartKeepsKeysAndLeases(t *testing.T) {
 func TestClusterInOneProcess(t *testing.T) {
 	t.Parallel()
 	// Sockets in the test's own directory cannot be taken by another process, unlike free ports.
-	sockets, err := os.MkdirTemp("", "peers") //nolint:usetesting // the path of a socket must be short
+	sockets, err := os.MkdirTemp("", "peers") // the path of a socket must be short
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(sockets) })
 	peer := func(i int) string { return fmt.Sprintf("unix://%s/%d", sockets, i) }

@@ -68,7 +68,7 @@ func TestFullDiskDropsLinesAndReportsTheGap(t *testing.T) {
 			}
 			return lines
 		}())
-		require.EqualValues(t, 3, testutil.ToFloat64(l.dropped))
+		require.Equal(t, 3, int(testutil.ToFloat64(l.dropped)))
 		require.Equal(t, 1, strings.Count(errors.String(), "no space left"))
 	})
 }

@@ -126,7 +126,7 @@ func (s *source) refresh(ctx context.Context, stdout io.Writer) error {
 		screen := bytes.NewBufferString(home)
 		switch err := s.print(ctx, screen); {
 		case ctx.Err() != nil:
-			return nil
+			return nil //nolint:nilerr // Ctrl-C is the normal end
 		case err != nil && first:
 			return err
 		case err != nil:

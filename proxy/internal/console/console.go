@@ -45,7 +45,7 @@ type Viewer struct {
 type Config struct {
 	Conn grpc.ClientConnInterface
 	// AsClient returns the context for calls on Conn, and for Viewer, that count as the request's.
-	AsClient func(*http.Request) context.Context
+	AsClient func(context.Context, *http.Request) context.Context
 	Viewer   func(context.Context) (Viewer, error)
 	// Hosts are the names under which the console may be reached, besides localhost and IP addresses.
 	Hosts []string
@@ -70,7 +70,7 @@ func New(config Config) http.Handler {
 		"GET /api/keys": c.keys, "GET /api/history": c.history, "GET /api/leases": c.leases,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			ctx, cancel := context.WithTimeout(c.AsClient(r), requestTimeout)
+			ctx, cancel := context.WithTimeout(c.AsClient(r.Context(), r), requestTimeout)
 			defer cancel()
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout + writeTimeout)) // the server's writers support it
 			r.Body = http.MaxBytesReader(w, r.Body, loginBytesMax)

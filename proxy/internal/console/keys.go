@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -63,9 +64,9 @@ func (c console) readable(ctx context.Context, r *http.Request, from []byte) (pa
 
 // prefixEnd returns the range end that selects all keys with a prefix.
 func prefixEnd(prefix []byte) string {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return string(prefix[:i]) + string([]byte{prefix[i] + 1})
+	for i, b := range slices.Backward(prefix) {
+		if b < 0xff {
+			return string(prefix[:i]) + string([]byte{b + 1})
 		}
 	}
 	return "\x00"
@@ -139,7 +140,7 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 // tail streams the changes of a prefix, one JSON line per watch response, until the browser leaves. An
 // empty list is sent when the watches have started.
 func (c console) tail(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithCancel(c.AsClient(r))
+	ctx, cancel := context.WithCancel(c.AsClient(r.Context(), r))
 	defer cancel()
 	stream, waiting, err := c.watch(ctx, r)
 	if err != nil {

@@ -22,8 +22,8 @@ import (
 // AsHTTPClient returns a function that makes the context in which in-process calls, and RightsOf, count as
 // those of an HTTP request's sender. The Authorization header is the token. With certAuth, a verified
 // certificate names the user otherwise.
-func AsHTTPClient(certAuth bool) func(*http.Request) context.Context {
-	return func(r *http.Request) context.Context {
+func AsHTTPClient(certAuth bool) func(context.Context, *http.Request) context.Context {
+	return func(ctx context.Context, r *http.Request) context.Context {
 		conn := &connection{Addr: &net.UnixAddr{Net: "direct", Name: "http"}, remote: r.RemoteAddr}
 		if certAuth && r.TLS != nil {
 			conn.commonName = access.CommonName(credentials.TLSInfo{State: *r.TLS})
@@ -32,7 +32,7 @@ func AsHTTPClient(certAuth bool) func(*http.Request) context.Context {
 		if token := r.Header.Get("Authorization"); token != "" {
 			headers.Set(rpctypes.TokenFieldNameGRPC, token)
 		}
-		ctx := metadata.NewIncomingContext(peer.NewContext(r.Context(), &peer.Peer{Addr: conn.Addr, LocalAddr: conn}), headers)
+		ctx = metadata.NewIncomingContext(peer.NewContext(ctx, &peer.Peer{Addr: conn.Addr, LocalAddr: conn}), headers)
 		return direct.WithValues(ctx, ctx)
 	}
 }
