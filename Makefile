@@ -19,8 +19,9 @@ TOOL_BUILD := GOWORK=off GOFLAGS=-mod=readonly $(GO_BUILD)
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/released
 # The released commit. Its data, flags, protocols and Go API must work with every later one.
 RELEASED := a59a0669fdb09a10bc0c76ec1c1ba245af45ed63
-# The longest packages take about five minutes on an idle machine.
-GO_TEST_FLAGS := -race -shuffle=on -p 2 -timeout 30m
+# The longest packages take about five minutes on an idle machine. -trimpath lets all checkouts share the
+# build cache, and `make lint` runs go vet.
+GO_TEST_FLAGS := -race -shuffle=on -p 2 -timeout 30m -trimpath -vet=off
 
 # A recipe line stops at its first failing command.
 .SHELLFLAGS := -eu -c
