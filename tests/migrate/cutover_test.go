@@ -2,12 +2,14 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -216,7 +218,9 @@ func TestCutoverIsOvertaken(t *testing.T) {
 
 func TestCutoverFindsADifference(t *testing.T) {
 	t.Parallel()
-	m := prepared(t)
+	// The comparison must split its transactions for this target.
+	m := between(startEtcd(t, framework.Options{}), newSide(t, framework.Standalone(t, framework.Options{Args: []string{"--max-txn-ops=3"}})))
+	m.follow(t).kill()
 	// The relay changes a value on its way to the target: first one that is written just before the fence.
 	corrupt := relay(t, m.source, func(_ context.Context, p passage) error {
 		if p.method != "Watch" || p.response == nil {
@@ -234,6 +238,7 @@ func TestCutoverFindsADifference(t *testing.T) {
 	})
 	lying := &migration{source: &side{conn: framework.Dial(t, corrupt)}, target: m.target, flags: m.flags}
 	c := lying.cutoverUntil(t, beforeFence)
+	m.source.fill(t, "intact/", 20, 10)
 	m.source.put(t, "damaged", "value", 0)
 	c.resume <- nil
 	c.fails(t, "the target differs from the source", `"damaged"`, "the source accepts writes")
@@ -279,12 +284,24 @@ func TestRefusals(t *testing.T) {
 	m.start(t, "cutover").fails(t, "a CORRUPT alarm for member 7")
 	m.start(t, "abort").fails(t, "a CORRUPT alarm for member 7")
 	require.False(t, source.writable(t))
-	alarm.Action = pb.AlarmRequest_DEACTIVATE
-	call(t, source, source.Alarm, alarm)
+}
 
-	// A full source can be migrated, and is then fenced against deletes too.
-	call(t, source, source.Alarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_NOSPACE})
-	m.start(t, "cutover").succeeds(t)
+// A full source can be migrated, and is then fenced against deletes too.
+func TestSourceOverItsQuota(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, framework.Options{Args: []string{"--quota-backend-bytes=1000000"}})
+	m := between(source, newSide(t, framework.Standalone(t, framework.Options{})))
+	source.fill(t, "k/", 10, 10)
+	m.follow(t).kill()
+	await(t, "the source to fill up", func() bool {
+		_, err := source.Put(source.ctx(t), &pb.PutRequest{Key: []byte("large"), Value: make([]byte, 300_000)})
+		return errors.Is(err, rpctypes.ErrGRPCNoSpace)
+	})
+	c := m.cutoverUntil(t, beforeFence)
+	source.deletePrefix(t, "k/")
+	c.resume <- nil
+	c.succeeds(t)
 	m.requireWritable(t, false, true)
-	target.put(t, "key", "the alarms are not copied", 0)
+	m.requireEqual(t)
+	m.target.put(t, "key", "the alarms are not copied", 0)
 }

@@ -27,6 +27,14 @@ const (
 	pageBytes     = 4 << 20
 )
 
+// Single keys are read in transactions, which costs both sides far less than a call for each. etcd's
+// default limit is 128 operations.
+const (
+	txnRanges      = 128
+	txnKeyBytes    = 256 << 10
+	concurrentTxns = 4
+)
+
 // errDiffers is returned, wrapped, if the key spaces are not equal.
 var errDiffers = errors.New("the target differs from the source, so migrate into a new cluster")
 
@@ -36,36 +44,73 @@ func keyAfter(page *pb.RangeResponse) []byte {
 	return append(slices.Clip(last), 0)
 }
 
-// compareRange reads the same range from both sides, and returns the target's response if they agree.
-func (c *copier) compareRange(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
-	var source, target *pb.RangeResponse
+// read reads ranges from one side, in a transaction if there are several.
+func (c *copier) read(ctx context.Context, side string, kv pb.KVClient, ranges []*pb.RangeRequest) (all []*pb.RangeResponse, _ error) {
+	if len(ranges) == 1 {
+		response, err := connect.Call(ctx, c.log, "read the "+side, kv.Range, ranges[0])
+		return append(all, response), err
+	}
+	request := &pb.TxnRequest{}
+	for _, r := range ranges {
+		request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}})
+	}
+	response, err := connect.Call(ctx, c.log, "read the "+side, kv.Txn, request)
+	// --max-txn-ops may be lower, and etcd 3.4 refuses every transaction while it is over its quota.
+	if errors.Is(err, rpctypes.ErrGRPCTooManyOps) || errors.Is(err, rpctypes.ErrGRPCNoSpace) {
+		first, err := c.read(ctx, side, kv, ranges[:len(ranges)/2])
+		if err != nil {
+			return nil, err
+		}
+		second, err := c.read(ctx, side, kv, ranges[len(ranges)/2:])
+		return append(first, second...), err
+	}
+	for _, r := range response.GetResponses() {
+		all = append(all, r.GetResponseRange())
+	}
+	return all, err
+}
+
+// compare reads the same ranges from both sides, and returns the target's first response if they agree.
+func (c *copier) compare(ctx context.Context, ranges ...*pb.RangeRequest) (*pb.RangeResponse, error) {
+	var source, target []*pb.RangeResponse
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
-		source, err = connect.Call(ctx, c.log, "read the source", pb.NewKVClient(c.source.Client).Range, request)
+		source, err = c.read(ctx, "source", pb.NewKVClient(c.source.Client), ranges)
 		return err
 	})
 	group.Go(func() (err error) {
-		target, err = connect.Call(ctx, c.log, "read the target", pb.NewKVClient(c.target).Range, request)
+		target, err = c.read(ctx, "target", pb.NewKVClient(c.target), ranges)
 		return err
 	})
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	at := func(kvs []*mvccpb.KeyValue, i int) *mvccpb.KeyValue {
-		if i < len(kvs) {
-			return kvs[i]
+	for i, r := range ranges {
+		if err := difference(at(source, i), at(target, i), r); err != nil {
+			return nil, err
 		}
-		return nil
 	}
+	return at(target, 0), nil
+}
+
+// at returns an element of the list, or nil beyond its end.
+func at[T any](list []*T, i int) *T {
+	if i < len(list) {
+		return list[i]
+	}
+	return nil
+}
+
+func difference(source, target *pb.RangeResponse, request *pb.RangeRequest) error {
 	for i := range max(len(source.GetKvs()), len(target.GetKvs())) {
 		if s, t := at(source.GetKvs(), i), at(target.GetKvs(), i); !proto.Equal(s, t) {
-			return nil, fmt.Errorf("%w: at revision %d the source has %s and the target %s", errDiffers, request.GetRevision(), describe(s), describe(t))
+			return fmt.Errorf("%w: at revision %d the source has %s and the target %s", errDiffers, request.GetRevision(), describe(s), describe(t))
 		}
 	}
 	if request.GetCountOnly() && source.GetCount() != target.GetCount() {
-		return nil, fmt.Errorf("%w: at revision %d the source has %d keys and the target %d", errDiffers, request.GetRevision(), source.GetCount(), target.GetCount())
+		return fmt.Errorf("%w: at revision %d the source has %d keys and the target %d", errDiffers, request.GetRevision(), source.GetCount(), target.GetCount())
 	}
-	return target, nil
+	return nil
 }
 
 // describe omits the value, which may be a secret.
@@ -92,7 +137,7 @@ func (c *copier) compareAll(ctx context.Context) error {
 	defer task.End()
 	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, Limit: pageKeysFirst}
 	for {
-		page, err := c.compareRange(ctx, request)
+		page, err := c.compare(ctx, request)
 		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
 			if request.Revision, err = c.sync(ctx); err == nil {
 				continue
@@ -116,16 +161,17 @@ func (c *copier) compareChanged(ctx context.Context) (revision int64, compared i
 		}
 		keys = append(keys, c.writer.takeChanged(revision)...)
 		group, ctx := errgroup.WithContext(ctx)
-		group.SetLimit(concurrentReads)
-		compare := func(request *pb.RangeRequest) {
+		group.SetLimit(concurrentTxns)
+		ranges := []*pb.RangeRequest{{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, CountOnly: true}}
+		longest := 1
+		for _, key := range keys {
+			ranges, longest = append(ranges, &pb.RangeRequest{Key: []byte(key), Revision: revision}), max(longest, len(key))
+		}
+		for chunk := range slices.Chunk(ranges, min(max(txnKeyBytes/longest, 1), txnRanges)) {
 			group.Go(func() error {
-				_, err := c.compareRange(ctx, request)
+				_, err := c.compare(ctx, chunk...)
 				return err
 			})
-		}
-		compare(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, CountOnly: true})
-		for _, key := range keys {
-			compare(&pb.RangeRequest{Key: []byte(key), Revision: revision})
 		}
 		if err = group.Wait(); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
 			return revision, len(keys), err

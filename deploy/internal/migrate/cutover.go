@@ -142,12 +142,16 @@ func (a *attempt) prepare(ctx context.Context) error {
 	if err := a.copyCompaction(ctx); err != nil {
 		return err
 	}
-	for range roundsMax {
-		if _, compared, err := a.compareChanged(ctx); err != nil || compared <= settledKeys {
+	for round := 1; ; round++ {
+		_, compared, err := a.compareChanged(ctx)
+		if err != nil || compared <= settledKeys {
 			return err
 		}
+		if round == roundsMax {
+			a.log.Warn("keys change about as fast as they are copied and compared, which lengthens the pause", "changed_keys", compared)
+			return nil
+		}
 	}
-	return nil
 }
 
 // switchOver is the part during which neither side accepts writes.

@@ -17,9 +17,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
-// concurrentReads limits the reads of single keys or leases that are in flight.
-const concurrentReads = 32
-
 // migrator holds what the commands share.
 type migrator struct {
 	*options

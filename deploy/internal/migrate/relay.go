@@ -17,6 +17,9 @@ import (
 // any TTL.
 const sourceTimeout = time.Second
 
+// concurrentLeases limits the leases that are being checked at one time.
+const concurrentLeases = 32
+
 // relayed is a lease that clients may still renew on the source.
 type relayed struct {
 	due   time.Time
@@ -60,7 +63,7 @@ func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
 
 func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(concurrentReads)
+	group.SetLimit(concurrentLeases)
 	now := time.Now()
 	for id, lease := range leases {
 		if all || !lease.due.After(now) {
