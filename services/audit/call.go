@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
@@ -30,10 +29,9 @@ func (l *Log) Covers(m methods.Method) bool {
 	return l != nil && (m.Writes || m.MayWrite || administrative(m))
 }
 
-// administrative reports whether a method needs privileges or checks a password. Monitoring and
-// clients poll the other methods of the same services.
+// administrative reports whether a method needs privileges or belongs to the Auth service.
 func administrative(m methods.Method) bool {
-	return m.Access == methods.RootOnly || strings.HasSuffix(m.Service, ".Auth") && m.ID != consensusv1.Method_METHOD_AUTH_STATUS
+	return !m.Polled && (m.Access == methods.RootOnly || strings.HasSuffix(m.Service, ".Auth"))
 }
 
 // Denied reports whether err refuses a call because of the caller's identity or permissions.
@@ -43,13 +41,13 @@ func Denied(err error) bool {
 		code == codes.InvalidArgument && (errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision))
 }
 
-// Call logs a call, unless it was a permitted read or a transaction that changed nothing.
+// Call logs a call, unless it was a permitted read or a write that changed nothing.
 func (l *Log) Call(c Call) {
 	denied := Denied(c.Err)
 	if l == nil || !denied && !l.Covers(c.Method) {
 		return
 	}
-	entry := &line{Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err)}
+	entry := &line{Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err), brief: denied || c.Method.Access == methods.Public}
 	if changes := entry.describe(c); !changes && !denied {
 		return
 	}

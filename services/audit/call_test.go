@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
@@ -60,7 +61,7 @@ func TestLines(t *testing.T) {
 		want              string
 	}{
 		{"Put", &pb.PutRequest{Key: []byte("a\n\"b"), Value: []byte("secret"), Lease: 255}, nil, nil, `"keys":[{"op":"put","key":"a\n\"b","lease":"ff"}],"outcome":"ok"`},
-		{"DeleteRange", &pb.DeleteRangeRequest{Key: []byte{0xff}, RangeEnd: []byte("z")}, nil, nil, `"keys":[{"op":"delete","key_hex":"ff","range_end":"z"}],"outcome":"ok"`},
+		{"DeleteRange", &pb.DeleteRangeRequest{Key: []byte{0xff}, RangeEnd: []byte("z")}, &pb.DeleteRangeResponse{Deleted: 1}, nil, `"keys":[{"op":"delete","key_hex":"ff","range_end":"z"}],"outcome":"ok"`},
 		{"Put", put("a").GetRequestPut(), nil, rpctypes.ErrGRPCTimeout, `"keys":[{"op":"put","key":"a"}],"outcome":"unknown","error":"etcdserver: request timed out"`},
 		{"Range", get.GetRequestRange(), nil, nil, ""},
 		{"Range", get.GetRequestRange(), nil, rpctypes.ErrGRPCCompacted, ""},
@@ -83,6 +84,19 @@ func TestLines(t *testing.T) {
 		{"Alarm", &pb.AlarmRequest{}, nil, nil, ""},
 		{"Alarm", &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE}, nil, nil, `"details":{"action":"DEACTIVATE","alarm":"NOSPACE"},"outcome":"ok"`},
 		{"Snapshot", &pb.SnapshotRequest{}, nil, nil, `"outcome":"ok"`},
+		{"DeleteRange", &pb.DeleteRangeRequest{Key: []byte("missing")}, &pb.DeleteRangeResponse{}, nil, ""},
+		{
+			"Txn", &pb.TxnRequest{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{}}}}},
+			&pb.TxnResponse{Responses: []*pb.ResponseOp{{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{}}}}}, nil, "",
+		},
+		{
+			"Import", &migrationv1.ImportRequest{Claim: &migrationv1.Claim{Token: 7}, Step: &migrationv1.ImportRequest_Finish{Finish: &migrationv1.Finish{Revision: 9}}}, nil, nil,
+			`"details":{"purpose":"PURPOSE_UNSPECIFIED","revision":9,"step":"finish"},"outcome":"ok"`,
+		},
+		{"Import", &migrationv1.ImportRequest{Step: &migrationv1.ImportRequest_Part{Part: &migrationv1.Part{Data: []byte("secret")}}}, nil, nil, ""},
+		{"ImportStatus", nil, nil, nil, ""},
+		{"Changes", nil, nil, nil, ""},
+		{"Changes", nil, nil, rpctypes.ErrGRPCPermissionDenied, `"outcome":"refused","error":"etcdserver: permission denied"`},
 		{"Status", &pb.StatusRequest{}, nil, nil, ""},
 		{"AuthStatus", &pb.AuthStatusRequest{}, nil, nil, ""},
 	} {
@@ -103,4 +117,7 @@ func TestLineFitsIntoTheSmallestFile(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(text), &got))
 	require.True(t, got.Truncated)
 	require.Less(t, len(text)+writeBytesMax, 1<<20)
+
+	require.Less(t, len(logged(t, "Txn", txn, nil, rpctypes.ErrGRPCUserEmpty)), 5000, "an anonymous caller's line")
+	require.Less(t, len(logged(t, "Authenticate", &pb.AuthenticateRequest{Name: strings.Repeat("n", 10_000)}, nil, rpctypes.ErrGRPCAuthFailed)), 1000)
 }

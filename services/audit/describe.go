@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
@@ -23,11 +24,18 @@ func (l *line) describe(c Call) (changes bool) {
 		l.addKey("put", r.GetKey(), nil, r.GetLease())
 	case *pb.DeleteRangeRequest:
 		l.addKey("delete", r.GetKey(), r.GetRangeEnd(), 0)
+		response := new(pb.DeleteRangeResponse)
+		return c.Err != nil || proto.Unmarshal(c.Response, response) != nil || response.GetDeleted() > 0
+	case *migrationv1.ImportRequest:
+		return l.addImport(r) || c.Err != nil
 	case *pb.RangeRequest:
 		l.addKey("get", r.GetKey(), r.GetRangeEnd(), 0)
 	case *pb.WatchRequest:
 		l.addKey("watch", r.GetCreateRequest().GetKey(), r.GetCreateRequest().GetRangeEnd(), 0)
 	case *pb.TxnRequest:
+		if c.Err == nil && !mayWrite(r) { // spares decoding the response of a large read
+			return false
+		}
 		var response *pb.TxnResponse
 		if decoded := new(pb.TxnResponse); c.Err == nil && proto.Unmarshal(c.Response, decoded) == nil {
 			response = decoded
@@ -47,7 +55,7 @@ func (l *line) describe(c Call) (changes bool) {
 	return true
 }
 
-// decodeRequest returns nil if the request is malformed or not one of etcd's API. It uses the full
+// decodeRequest returns nil if the request is malformed or of an unknown type. It uses the full
 // decoder, so that the log shows what the node saw even if a field is repeated.
 func decodeRequest(c Call) proto.Message {
 	prototype := requestTypes[[2]string{c.Method.Service, c.Method.Name}]
@@ -59,6 +67,26 @@ func decodeRequest(c Call) proto.Message {
 		return nil
 	}
 	return request
+}
+
+func mayWrite(txn *pb.TxnRequest) bool {
+	writes := func(op *pb.RequestOp) bool {
+		return op.GetRequestPut() != nil || op.GetRequestDeleteRange() != nil || mayWrite(op.GetRequestTxn())
+	}
+	return slices.ContainsFunc(txn.GetSuccess(), writes) || slices.ContainsFunc(txn.GetFailure(), writes)
+}
+
+// addImport describes a step of a live migration. It returns false for the parts between the start and
+// the end, which carry the source's data and arrive continually.
+func (l *line) addImport(r *migrationv1.ImportRequest) bool {
+	l.Details = map[string]any{"step": "part", "purpose": r.GetClaim().GetPurpose().String()}
+	if take := r.GetTake(); take != nil {
+		l.Details["step"], l.Details["source"], l.Details["reopen"] = "take", id(take.GetSourceClusterId()), take.GetReopen()
+	}
+	if finish := r.GetFinish(); finish != nil {
+		l.Details["step"], l.Details["revision"] = "finish", finish.GetRevision()
+	}
+	return r.GetPart() == nil
 }
 
 // addTxn adds the writes of the branch that ran, or of both if response is nil. With reads, it also
@@ -76,23 +104,25 @@ func (l *line) addTxn(request *pb.TxnRequest, response *pb.TxnResponse, reads bo
 		ops = request.GetSuccess()
 	}
 	for i, op := range ops {
+		var result *pb.ResponseOp
+		if i < len(response.GetResponses()) {
+			result = response.GetResponses()[i]
+		}
 		switch r := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestPut:
 			l.addKey("put", r.RequestPut.GetKey(), nil, r.RequestPut.GetLease())
 			writes = true
 		case *pb.RequestOp_RequestDeleteRange:
-			l.addKey("delete", r.RequestDeleteRange.GetKey(), r.RequestDeleteRange.GetRangeEnd(), 0)
-			writes = true
+			if result == nil || result.GetResponseDeleteRange().GetDeleted() > 0 {
+				l.addKey("delete", r.RequestDeleteRange.GetKey(), r.RequestDeleteRange.GetRangeEnd(), 0)
+				writes = true
+			}
 		case *pb.RequestOp_RequestRange:
 			if reads {
 				l.addKey("get", r.RequestRange.GetKey(), r.RequestRange.GetRangeEnd(), 0)
 			}
 		case *pb.RequestOp_RequestTxn:
-			var nested *pb.TxnResponse
-			if i < len(response.GetResponses()) {
-				nested = response.GetResponses()[i].GetResponseTxn()
-			}
-			writes = l.addTxn(r.RequestTxn, nested, reads) || writes
+			writes = l.addTxn(r.RequestTxn, result.GetResponseTxn(), reads) || writes
 		}
 	}
 	return writes
@@ -130,12 +160,12 @@ func (l *line) addDetails(request protoreflect.Message) {
 	}
 }
 
-// requestTypes maps the service and name of each method of etcd's API to its request type.
+// requestTypes maps the service and name of each method to its request type.
 var requestTypes = func() map[[2]string]protoreflect.MessageType {
 	types := map[[2]string]protoreflect.MessageType{}
 	for m := range methods.All() {
 		found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(m.Service + "." + m.Name))
-		if method, ok := found.(protoreflect.MethodDescriptor); err == nil && ok && method.ParentFile() == pb.File_rpc_proto {
+		if method, ok := found.(protoreflect.MethodDescriptor); err == nil && ok {
 			types[[2]string{m.Service, m.Name}], _ = protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())
 		}
 	}

@@ -14,6 +14,12 @@ const (
 	keyBytesMax  = 64 << 10 // of all keys in a line
 )
 
+// Limits for callers without a permission, who must not be able to fill the log quickly.
+const (
+	briefTextBytesMax = 128
+	briefKeysMax      = 5
+)
+
 // The outcomes of a call.
 const (
 	done    = "ok"
@@ -36,7 +42,15 @@ type line struct {
 	Error       string         `json:"error,omitempty"`
 	Dropped     int            `json:"dropped,omitempty"`
 
+	brief    bool // selects the lower limits
 	keyBytes int
+}
+
+func (l *line) limits() (textBytes, keys int) {
+	if l.brief {
+		return briefTextBytesMax, briefKeysMax
+	}
+	return textBytesMax, keysMax
 }
 
 // key is one operation on a key or range. Bytes that are not UTF-8 go into the fields for hex.
@@ -50,7 +64,7 @@ type key struct {
 }
 
 func (l *line) addKey(op string, first, end []byte, lease int64) {
-	if len(l.Keys) == keysMax || l.keyBytes >= keyBytesMax {
+	if _, limit := l.limits(); len(l.Keys) == limit || l.keyBytes >= keyBytesMax {
 		l.Truncated = true
 		return
 	}
@@ -65,8 +79,8 @@ func (l *line) addKey(op string, first, end []byte, lease int64) {
 
 func (l *line) textOrHex(b []byte) (text, hexadecimal string) {
 	isText := utf8.Valid(b)
-	if len(b) > textBytesMax {
-		b, l.Truncated = b[:textBytesMax], true
+	if limit, _ := l.limits(); len(b) > limit {
+		b, l.Truncated = b[:limit], true
 	}
 	l.keyBytes += len(b)
 	if isText {
@@ -77,8 +91,8 @@ func (l *line) textOrHex(b []byte) (text, hexadecimal string) {
 
 // cut limits a text that a client has chosen.
 func (l *line) cut(text string) string {
-	if len(text) > textBytesMax {
-		text, l.Truncated = text[:textBytesMax], true
+	if limit, _ := l.limits(); len(text) > limit {
+		text, l.Truncated = text[:limit], true
 	}
 	return text
 }

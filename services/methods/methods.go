@@ -30,6 +30,8 @@ type Method struct {
 	// LongRunning is set if the work can grow with the database, so a server's request timeout does not
 	// apply to it.
 	LongRunning bool
+	// Polled is set if tools call the method continually, so that the audit log has only its refusals.
+	Polled bool
 	// Access says who may call the method while auth is enabled.
 	Access Access
 }

@@ -49,7 +49,7 @@ var table = []Method{
 
 	{Service: auth, Name: "AuthEnable", ID: consensusv1.Method_METHOD_AUTH_ENABLE, Writes: true},
 	{Service: auth, Name: "AuthDisable", ID: consensusv1.Method_METHOD_AUTH_DISABLE, Writes: true},
-	{Service: auth, Name: "AuthStatus", ID: consensusv1.Method_METHOD_AUTH_STATUS, Access: Public},
+	{Service: auth, Name: "AuthStatus", ID: consensusv1.Method_METHOD_AUTH_STATUS, Polled: true, Access: Public},
 	{Service: auth, Name: "Authenticate", ID: consensusv1.Method_METHOD_AUTHENTICATE, Access: Public},
 	{Service: auth, Name: "UserAdd", ID: consensusv1.Method_METHOD_USER_ADD, Writes: true},
 	{Service: auth, Name: "UserGet", ID: consensusv1.Method_METHOD_USER_GET, Access: ByRequest},
@@ -65,9 +65,9 @@ var table = []Method{
 	{Service: auth, Name: "RoleGrantPermission", ID: consensusv1.Method_METHOD_ROLE_GRANT_PERMISSION, Writes: true},
 	{Service: auth, Name: "RoleRevokePermission", ID: consensusv1.Method_METHOD_ROLE_REVOKE_PERMISSION, Writes: true},
 
-	// The proxy serves these with KV, Watch and Lease calls, which carry the caller's identity.
-	{Service: changelog, Name: "Changes", ID: consensusv1.Method_METHOD_CHANGES},
+	{Service: changelog, Name: "Changes", ID: consensusv1.Method_METHOD_CHANGES, Polled: true},
 
+	// The proxy serves these with KV, Watch and Lease calls, which carry the caller's identity.
 	{Service: lock, Name: "Lock", Writes: true, LongRunning: true, Access: ByRequest},
 	{Service: lock, Name: "Unlock", Writes: true, Access: ByRequest},
 	{Service: election, Name: "Campaign", Writes: true, LongRunning: true, Access: ByRequest},
@@ -77,7 +77,7 @@ var table = []Method{
 	{Service: election, Name: "Resign", Writes: true, Access: ByRequest},
 
 	{Service: migration, Name: "Import", ID: consensusv1.Method_METHOD_IMPORT, Writes: true},
-	{Service: migration, Name: "ImportStatus", ID: consensusv1.Method_METHOD_IMPORT_STATUS},
+	{Service: migration, Name: "ImportStatus", ID: consensusv1.Method_METHOD_IMPORT_STATUS, Polled: true},
 
 	{ID: consensusv1.Method_METHOD_FENCE},
 	{ID: consensusv1.Method_METHOD_CHECK, Access: Public},

@@ -45,6 +45,9 @@ func TestTopMergesAllProxiesForRootOnly(t *testing.T) {
 			"bytes": {{User: "bob", Address: "127.0.0.1"}, {Prefix: "/blobs/large/"}},
 		} {
 			require.EventuallyWithT(t, func(ct *assert.CollectT) {
+				// These refused reads count too, in case the lookup of a user has timed out.
+				alice.get(t, "/jobs/\x1b[2J/")
+				bob.get(t, "/blobs/large/")
 				out, err := top(root, "-w", "json", "--sort", order)
 				require.NoError(ct, err, out)
 				var got struct{ Clients, Prefixes, Slowest, Storage []row }

@@ -6,9 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -101,6 +104,7 @@ func TestConsoleWithTLSAndAuth(t *testing.T) {
 			anonymous.get(t, http.StatusUnauthorized, "/api/"+path)
 			root.with("Authorization", "expired").get(t, http.StatusUnauthorized, "/api/"+path)
 		}
+		as("no-such-user").get(t, http.StatusUnauthorized, "/api/session")
 		anonymous.do(t, http.StatusBadRequest, http.MethodPost, "/api/login", `{"name":"alice","password":"wrong"}`)
 		alice.get(t, http.StatusForbidden, "/api/tail?prefix="+id("/team/b/"))
 		alice.get(t, http.StatusBadRequest, "/api/keys?prefix=no")
@@ -143,4 +147,20 @@ func TestConsoleWithTLSAndAuth(t *testing.T) {
 		require.NotContains(t, history, "gone")
 		require.Regexp(t, fmt.Sprintf(`"count":1,"leases":\[\{"id":"%x".*"text":"k"`, lease.ID), root.get(t, http.StatusOK, "/api/leases"))
 	})
+}
+
+// A proxy that has reached no node cannot know whether auth is enabled.
+func TestConsoleIsClosedUntilTheProxyReachesANode(t *testing.T) {
+	url := consoleURL(t, "http")
+	proxy := exec.CommandContext(t.Context(), framework.Program(t, "proxy"),
+		"--listen-console-urls", url, "--listen-client-urls", consoleURL(t, "http"), "--consensus-endpoints", consoleURL(t, "http"))
+	require.NoError(t, proxy.Start())
+	t.Cleanup(func() { _ = proxy.Wait() }) // the end of the context kills it
+	require.Eventually(t, func() bool {
+		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", framework.HostPort(t, url))
+		return err == nil && conn.Close() == nil
+	}, timeout, 20*time.Millisecond)
+	for _, path := range []string{"session", "load", "keys"} {
+		require.Contains(t, visitor{url: url, client: http.DefaultClient}.get(t, http.StatusServiceUnavailable, "/api/"+path), "cannot check permissions")
+	}
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
@@ -25,7 +24,7 @@ type object = map[string]any
 func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	viewer, err := c.Viewer(ctx)
 	if err == nil && !viewer.Root {
-		err = rpctypes.ErrGRPCPermissionDenied
+		err = c.Deny(ctx)
 	}
 	if err != nil {
 		return nil, err

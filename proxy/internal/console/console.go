@@ -47,6 +47,8 @@ type Config struct {
 	// AsClient returns the context for calls on Conn, and for Viewer, that count as the request's.
 	AsClient func(context.Context, *http.Request) context.Context
 	Viewer   func(context.Context) (Viewer, error)
+	// Deny records that the console itself refuses the caller, and returns the error for that.
+	Deny func(context.Context) error
 	// Hosts are the names under which the console may be reached, besides localhost and IP addresses.
 	Hosts []string
 	// JaegerURL is the base URL of Jaeger's UI, or empty.

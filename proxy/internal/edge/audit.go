@@ -2,8 +2,10 @@ package edge
 
 import (
 	"context"
+	"path"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -19,6 +21,9 @@ func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, do ans
 	entry := audit.Call{Method: m, Request: x.Data, User: e.userBefore(ctx, m)}
 	if entry.Err = e.call(ctx, x, do); entry.Err == nil {
 		entry.Response, entry.Revision = x.Data, x.revision
+		if entry.User == "" { // the first lookup may have fallen into an election
+			entry.User = e.userBefore(ctx, m)
+		}
 	}
 	e.audit(ctx, &entry)
 	return entry.Err
@@ -59,19 +64,28 @@ func (e *Edge) AuditWatch(ctx context.Context, denial watch.Denial) {
 	request, _ := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{ // bytes always encode
 		CreateRequest: &pb.WatchCreateRequest{Key: []byte(denial.Key), RangeEnd: []byte(denial.End)},
 	}})
-	e.auditRefusal(ctx, "Watch", request, denial.Err)
+	e.AuditRefusal(ctx, "Watch", request, denial.Err)
 }
 
-// auditRefusal logs err if it denies access to the named method, whose permitted calls are not logged.
-func (e *Edge) auditRefusal(ctx context.Context, name string, request []byte, err error) {
+// AuditRefusal logs err if it denies access to the named method, whose permitted calls are not logged.
+// request may be nil.
+func (e *Edge) AuditRefusal(ctx context.Context, name string, request []byte, err error) {
 	if !audit.Denied(err) {
 		return
 	}
+	method := methods.Method{Name: name, Access: methods.ByRequest}
 	for m := range methods.All() {
 		if m.Name == name {
-			e.audit(ctx, &audit.Call{Method: m, Request: request, Err: err})
+			method = m
 		}
 	}
+	e.audit(ctx, &audit.Call{Method: method, Request: request, Err: err})
+}
+
+// auditOwnMethod is AuditRefusal for the gRPC call of ctx, which is one of Holdfast's own services.
+func (e *Edge) auditOwnMethod(ctx context.Context, err error) {
+	name, _ := grpc.Method(ctx)
+	e.AuditRefusal(ctx, path.Base(name), nil, err)
 }
 
 // auditUnread logs a call whose request was too large to be received.

@@ -2,11 +2,10 @@ package edge
 
 import (
 	"context"
-	"path"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -16,8 +15,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/audit"
-	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // credentialsOf returns the credentials of a client's call. conn may be nil.
@@ -60,18 +57,23 @@ func (e *Edge) PermitStatus(ctx context.Context) error {
 	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
 		Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx)),
 	}))
+	e.auditOwnMethod(ctx, err)
 	return err
 }
 
+// errAuthUnknown keeps a proxy that has just started from treating everybody as root.
+var errAuthUnknown = status.Error(codes.Unavailable, "holdfast: the proxy has not reached a consensus node, so it cannot check permissions")
+
 // PermitRoot returns an error unless the client of ctx has the root role. It needs no quorum.
 func (e *Edge) PermitRoot(ctx context.Context) error {
+	if e.config.Topology.Table().ClusterID == 0 {
+		return errAuthUnknown
+	}
 	if !e.config.Rights.Enabled() {
 		return nil
 	}
 	err := e.askForRoot(ctx)
-	if name, _ := grpc.Method(ctx); audit.Denied(err) {
-		e.audit(ctx, &audit.Call{Method: methods.Method{Name: path.Base(name), Access: methods.ByRequest}, Err: err})
-	}
+	e.auditOwnMethod(ctx, err)
 	return err
 }
 
@@ -79,6 +81,9 @@ func (e *Edge) askForRoot(ctx context.Context) error {
 	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
 		Method: consensusv1.Method_METHOD_HASH_KV, Credentials: credentialsOf(ctx, connectionOf(ctx)), // any method for root only
 	}))
+	if errors.Is(err, rpctypes.ErrGRPCUserNotFound) { // the certificate names no user, so a login is needed
+		return rpctypes.ErrGRPCUserEmpty
+	}
 	return err
 }
 

@@ -48,6 +48,9 @@ type ClientRights struct {
 // RightsOf returns the rights of the client of ctx, or etcd's error for missing or invalid credentials. It
 // needs no quorum.
 func (e *Edge) RightsOf(ctx context.Context) (ClientRights, error) {
+	if e.config.Topology.Table().ClusterID == 0 {
+		return ClientRights{}, errAuthUnknown
+	}
 	if !e.config.Rights.Enabled() {
 		return ClientRights{Root: true, Readable: access.Everything()}, nil
 	}

@@ -220,7 +220,7 @@ func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
 func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
 	ctx := stream.Context()
 	err := e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, raiseOf(ctx), e.keepAliveTrace(ctx))
-	e.auditRefusal(ctx, "LeaseKeepAlive", nil, err)
+	e.AuditRefusal(ctx, "LeaseKeepAlive", nil, err)
 	return err
 }
 

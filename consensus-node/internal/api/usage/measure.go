@@ -16,9 +16,11 @@ import (
 const (
 	// exactRevisions is the size up to which all revisions of a group are read, within readsMax.
 	exactRevisions = 512
-	// readsMax limits the reads of one scan. After that, groups get the average size.
-	readsMax    = 100_000
-	prefixesMax = 100
+	// After readsMax reads, a group is sampled only each time it doubles, from lateRevisions on. Smaller
+	// ones get the average size.
+	readsMax      = 100_000
+	lateRevisions = 8
+	prefixesMax   = 100
 )
 
 type index interface {
@@ -56,7 +58,8 @@ func measure(ctx context.Context, index index, values values, prefix string, dep
 		if g.revisions++; current {
 			g.keys++
 		}
-		if unsized := g.revisions - g.sized; unsized*exactRevisions >= g.revisions && s.reads < readsMax {
+		unsized := g.revisions - g.sized
+		if unsized*exactRevisions >= g.revisions && (s.reads < readsMax || unsized >= max(lateRevisions, g.sized)) {
 			if stored, err := values.Encoded(rev); err == nil { // an old revision may be compacted already
 				g.bytes, g.sized = g.bytes+unsized*int64(len(stored)), g.revisions
 				s.reads, s.readBytes = s.reads+1, s.readBytes+int64(len(stored))

@@ -81,6 +81,14 @@ func TestLargeKeySpacesAreSampled(t *testing.T) {
 	require.EqualValues(t, 300_000, response.GetTotal().GetKeys())
 	require.InEpsilon(t, 150_000*600, response.GetTotal().GetBytes(), 0.05)
 
+	for i := range 100 {
+		revisions = append(revisions, stored{fmt.Sprint("late/", i), 1000, true})
+	}
+	s = newStore(revisions...)
+	response, err = measure(t.Context(), s, s, "", 2)
+	require.NoError(t, err)
+	require.EqualValues(t, 100*1000, response.GetPrefixes()[1].GetBytes(), "a prefix of large values after the budget is used up")
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	s.reads = 0
