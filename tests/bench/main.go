@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 func main() {
@@ -65,7 +66,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	var s settings
 	set := flag.NewFlagSet("bench", flag.ContinueOnError)
 	set.SetOutput(stderr)
-	root, err := root()
+	root, err := framework.Root()
 	if err != nil {
 		return s, err
 	}
@@ -132,22 +133,6 @@ func fields(list string) []string {
 }
 
 func inSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
-
-// root returns the repository root: the nearest enclosing directory with a go.work.
-func root() (string, error) {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for parent := filepath.Dir(dir); ; dir, parent = parent, filepath.Dir(parent) {
-		if _, err := os.Stat(filepath.Join(dir, "go.work")); err == nil {
-			return dir, nil
-		}
-		if parent == dir {
-			return "", errors.New("go.work not found: run bench inside the repository")
-		}
-	}
-}
 
 // run measures the selected rows in sequence and prints the comparison.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
