@@ -77,7 +77,7 @@ func TestWholeSystem(t *testing.T) {
 	e.changesAreSentOnce(t, l)
 	for _, fault := range []struct {
 		name string
-		do   func(t *testing.T, service, container string) (mend func())
+		do   func(t *testing.T, service, container string) (heal func())
 	}{{"killed", e.kill}, {"cut off", e.cut}} {
 		for _, service := range []string{"proxy", "watch-hub", "lease-service", "nats", "jaeger", "leader", "follower", "haproxy"} {
 			e.without(t, l, service, fault.name, fault.do)
@@ -128,7 +128,7 @@ func (e *engine) requestsAreFound(t *testing.T) {
 
 // without takes one container of the service away, sees that everything goes on, and gives it back. Without the balancer nothing can.
 func (e *engine) without(
-	t *testing.T, l *load, service, how string, do func(t *testing.T, service, container string) (mend func()),
+	t *testing.T, l *load, service, how string, do func(t *testing.T, service, container string) (heal func()),
 ) {
 	t.Helper()
 	switch service {
@@ -140,12 +140,12 @@ func (e *engine) without(
 		}
 	}
 	container, begun := e.containers(t, service)[0], time.Now()
-	mend := do(t, service, container)
+	heal := do(t, service, container)
 	if service != "haproxy" {
 		l.progress(t, service+" "+how)
 	}
 	gone := time.Since(begun)
-	mend()
+	heal()
 	l.progress(t, service+" is back, having been "+how)
 	e.recovered(t, container)
 	t.Logf("%s %s: writes and watches went on within %v, and all was back after %v", service, how,
@@ -189,8 +189,8 @@ func (e *engine) scale(t *testing.T, l *load) {
 	l.progress(t, "with three proxies again")
 }
 
-// changesAreSentOnce takes a proxy away that has passed changes on and has no answers for them yet. Whoever sent them is told that their
-// outcome is not known; neither the balancer nor the client's own gRPC may send them again.
+// changesAreSentOnce removes a proxy that has forwarded writes and has no answers yet. The clients
+// get an unknown outcome. Neither the balancer nor the client's gRPC library may resend the writes.
 func (e *engine) changesAreSentOnce(t *testing.T, l *load) {
 	t.Helper()
 	const changes = 60

@@ -162,14 +162,14 @@ func (e *engine) recovered(t *testing.T, container string) {
 }
 
 // kill ends the container's process at once; what is given back starts it again.
-func (e *engine) kill(t *testing.T, _, container string) (mend func()) {
+func (e *engine) kill(t *testing.T, _, container string) (heal func()) {
 	t.Helper()
 	e.must(t, "docker", "kill", container)
 	return func() { e.must(t, "docker", "start", container) }
 }
 
 // cut takes the container off the network; what is given back joins it again, under the service's name.
-func (e *engine) cut(t *testing.T, service, container string) (mend func()) {
+func (e *engine) cut(t *testing.T, service, container string) (heal func()) {
 	t.Helper()
 	network := e.project + "_holdfast"
 	e.must(t, "docker", "network", "disconnect", network, container)

@@ -212,7 +212,7 @@ func TestRunningMembersStay(t *testing.T) {
 	}
 }
 
-// TestAdvertisedClientURL: clients in other namespaces reach what they are told.
+// TestAdvertisedClientURL checks that the advertised URL is reachable from other namespaces.
 func TestAdvertisedClientURL(t *testing.T) {
 	all := workloads(objects(t))
 	for _, name := range []string{"consensus", "proxy"} {
