@@ -83,7 +83,8 @@ func (f *Flags) checkListed(ctx context.Context, cluster config.Cluster) error {
 	if err := cluster.CheckNewContext(ctx, f.Name, f.PeerURLs); err != nil {
 		return err
 	}
-	// The two flags may spell the same address differently. The member list will have this spelling.
+	// --initial-cluster and --initial-advertise-peer-urls may write the same address differently. Use the
+	// form in --initial-cluster, which the member list will have.
 	return f.PeerURLs.Set(strings.Join(cluster.Strings(f.Name), ","))
 }
 
@@ -108,12 +109,12 @@ func (f *Flags) member(cluster config.Cluster) (datadir.Member, error) {
 	return datadir.Member{Name: f.Name, Initial: initial, Existing: f.Existing, Unnamed: f.Discovery.Domain != ""}, nil
 }
 
-// Result is what Discover learned. With the zero value the member goes by its flags alone.
+// Result is what Discover learned. The zero value means that the member uses only its flags.
 type Result struct {
 	// PeerURLs, if set, replace --initial-advertise-peer-urls.
 	PeerURLs []string
-	// FlagURLs are the replaced URLs after a restart. The member may have moved there without a
-	// member update.
+	// FlagURLs are those of --initial-advertise-peer-urls if, on a restart, they differ from the stored
+	// member list. The member may have moved to them without "etcdctl member update".
 	FlagURLs []string
 	// Others are the peer URLs of the other members in the stored member list.
 	Others []string
@@ -128,10 +129,10 @@ type discovery struct {
 	log    *slog.Logger
 }
 
-// Discover reads the data directory and queries the other members. It writes nothing, except to
-// convert a directory that etcdutl restored. With discovery it sets flags.Cluster. Call it before
-// binding the peer address, so that members that start together refuse each other's queries instead
-// of waiting for each other.
+// Discover reads the data directory and queries the other members. It writes nothing, except to convert a
+// directory that etcdutl restored. With discovery it sets flags.Cluster. Call it before binding the peer
+// address, so that members that start together get "connection refused" from each other instead of waiting
+// for each other's replies.
 func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.Logger) (Result, error) {
 	if err := flags.Dir.ConvertRestored(ctx, log); err != nil {
 		return Result{}, err

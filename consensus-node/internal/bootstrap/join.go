@@ -36,7 +36,7 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 		return err
 	}
 	clusterID, foreign := member.ClusterID(flagged.Initial), uint64(0)
-	taken := map[uint64]bool{} // initial members' addresses where another cluster runs, by the member there
+	taken := map[uint64]bool{} // IDs of the members of another cluster that answer at our peers' URLs
 	for _, topology := range d.client.Topologies(ctx, cluster.PeerURLs(d.Name)) {
 		members := membersOf(topology)
 		if len(members) > 0 && topology.GetClusterId() != clusterID {
@@ -81,8 +81,8 @@ func (d discovery) join(ctx context.Context, cluster config.Cluster, fresh bool)
 		d.log.Warn("the cluster to join is not responding yet", "error", err)
 		return Result{}, nil
 	}
-	// Advertise the URLs under which the member was added, in the member list's spelling. There are
-	// none if a member that has a log lists only others in --initial-cluster.
+	// Advertise the URLs under which the member was added, as the member list writes them. added is empty if
+	// --initial-cluster omits this member, which is allowed once it has a log.
 	added := cluster.Strings(d.Name)
 	if self := findByURLs(ctx, joined.Members, added); self != nil {
 		added = self.PeerURLs
@@ -190,8 +190,8 @@ func errRanBefore(id uint64, name string) error {
 		`member with "etcdctl member remove %x", add it again, and start it with --initial-cluster-state existing`, id, name, id)
 }
 
-// findByURLs returns the member with these peer URLs, or nil. It resolves host names only if no
-// member has the same text.
+// findByURLs returns the member with these peer URLs, or nil. It resolves host names only if no member's URLs
+// are equal as strings.
 func findByURLs(ctx context.Context, members []member.Member, urls []string) *member.Member {
 	i := slices.IndexFunc(members, func(m member.Member) bool { return sameURLs(m.PeerURLs, urls) })
 	if i < 0 {

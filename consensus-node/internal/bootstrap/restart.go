@@ -24,7 +24,8 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 		members = append(members, m)
 		return err
 	})
-	// A sole member may be renamed. A joining member's only entry may be another member.
+	// The only member of a cluster may be renamed. This does not apply while joining, when the only stored
+	// member may be another one.
 	if len(members) == 1 && !d.Existing {
 		members[0].Name = d.Name
 	}
@@ -38,15 +39,16 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 		}
 	}
 	var self member.Member
-	if len(named) == 1 { // otherwise nothing was applied yet, or only the flags distinguish the members
+	if len(named) == 1 { // otherwise nothing was applied yet, or the name does not identify one member
 		self = named[0]
 		result.PeerURLs, result.FlagURLs = d.listedURLs(ctx, self, result.Others)
 	}
 	return result, d.checkForce(ctx, self.ID, result.Others)
 }
 
-// listedURLs returns this member's peer URLs and those of the flag if the two differ. The others are
-// queried then, because the member may have been updated while it was down.
+// listedURLs returns this member's peer URLs from the member list and from --initial-advertise-peer-urls, or
+// nil for both if they are equal. If they differ, it takes the listed URLs from the other members' newest
+// list, because this member may have been updated while it was down.
 func (d discovery) listedURLs(ctx context.Context, self member.Member, others []string) (listed, flagged []string) {
 	listed, flagged = self.PeerURLs, d.PeerURLs.Strings()
 	if sameURLs(listed, flagged) {
@@ -74,9 +76,9 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 	return listed, flagged
 }
 
-// The others are observed for forceElections election timeouts before a new cluster is forced, which
-// is enough for them to elect a leader. A leader that has lost its majority keeps claiming leadership
-// for one or two timeouts, so claims count only after claimElections.
+// --force-new-cluster first polls the other members for forceElections election timeouts, which is enough for
+// them to elect a leader. A leader that has lost its majority still reports itself as leader for one or two
+// timeouts, so such reports count only after claimElections timeouts.
 const (
 	forceElections = 5
 	claimElections = 3

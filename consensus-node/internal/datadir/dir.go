@@ -115,7 +115,7 @@ func (d Dir) Create(m Member) error {
 const rebuildHint = "choices: remove this member from the cluster, empty its data directory and add it again, so that it copies the data " +
 	"from the others; or, if a majority is lost, restore a snapshot on all members, which loses the writes made after it"
 
-// openError describes why a part of the directory cannot be opened, with the remedy.
+// openError describes why part ("raft log" or "database") cannot be opened, with the remedy.
 func (d Dir) openError(part string, err error) error {
 	var damage *wal.DamageError
 	separate := part == "raft log" && d.WALDir != ""

@@ -84,8 +84,9 @@ func (d Dir) migrationTarget(name string) string {
 	return filepath.Clean(d.Path) + ".new"
 }
 
-// checkEtcdVisit handles a directory of ours that etcd was started on. Call it with the log locked
-// and the database closed. logIsWhole reports whether the log still begins at its first entry.
+// checkEtcdVisit returns an error if etcd was started on this Holdfast directory and may have changed its
+// database. Call it with the log locked and the database closed. logIsWhole reports whether the log still
+// begins at its first entry.
 //
 // etcd ignores our log, starts one of its own at index 1, and skips its entries up to the index that
 // the database has applied. Until it gets that far the directory is safe to use. From then on etcd

@@ -70,9 +70,9 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 	return d.reopenStore(options, offline)
 }
 
-// forcedBefore reports whether the last start had --force-new-cluster. If the flag stayed in effect,
-// any restart would remove the members added since: they may come up later than this one after a
-// power failure, or may not have elected a leader yet after this one crashed.
+// forcedBefore reports whether the last start had --force-new-cluster. It lets a start refuse a flag that was
+// left set, which would remove the members added since. Asking those members is not enough: they may come up
+// later than this one after a power failure, or may not have elected a leader yet after this one crashed.
 func (d Dir) forcedBefore() bool {
 	_, err := os.Stat(d.ForcedPath())
 	return !errors.Is(err, fs.ErrNotExist)
@@ -152,8 +152,9 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 	}
 	generation := before.GetLineage()
 	if !d.dir.forcedBefore() { // otherwise the flag was left set, and no data is lost
-		// Use the clock, so that forcing a second member's data gives another generation. If the clocks
-		// disagree, services refuse that member and log it instead of exiting.
+		// Derive the cluster generation from the wall clock, so that forcing a second member's data gives a
+		// different one. If clock skew makes that generation the lower one, services refuse the second member
+		// and log it instead of exiting.
 		generation = max(generation+1, uint64(time.Now().UnixNano()))
 	}
 	entry := &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{
@@ -164,7 +165,7 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 	return f.entries, f.err
 }
 
-// forcing builds consecutive entries.
+// forcing builds the consecutive log entries that --force-new-cluster appends.
 type forcing struct {
 	index, term uint64
 	entries     []*raftpb.Entry

@@ -15,8 +15,8 @@ type Member struct {
 	Name string
 	// Initial are the members of --initial-cluster, with the IDs that etcd would give them.
 	Initial []member.Member
-	// Unnamed means that the names of the other Initial members are placeholders. No name is stored then
-	// until its member publishes it.
+	// Unnamed means that the names of the other Initial members are placeholders. The member list then stores
+	// no name for a member until that member publishes its own.
 	Unnamed bool
 	// Existing is true for --initial-cluster-state existing.
 	Existing bool

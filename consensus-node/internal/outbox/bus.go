@@ -25,7 +25,7 @@ type BusPublisher struct {
 	Interest *Interest
 	Origin   Origin
 	Raft     *raftnode.Node
-	// Always makes a follower publish too.
+	// Always makes this node publish even as a follower. By default only the leader publishes.
 	Always bool
 	Tracer trace.Tracer
 }
@@ -42,13 +42,13 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	var signalling sync.WaitGroup
 	signalling.Go(func() { p.signalLeadership(ctx, leaderChanged) })
 	defer signalling.Wait()
-	// After a lost message, assume that a hub has watchers.
+	// Hubs announce on this subject that they have watches. Treat a lost message as such an announcement.
 	hubs, err := p.Bus.Subscribe(
 		bus.WatchedSubject(p.Origin.ClusterID), func(bus.Message) { p.Interest.Heard() }, func(bus.Cause) { p.Interest.Heard() })
 	if err != nil {
 		return fmt.Errorf("bus: %w", err)
 	}
-	defer func() { _ = hubs.Unsubscribe() }() // no message can be lost any more
+	defer func() { _ = hubs.Unsubscribe() }() // publishing has ended, so a failure here loses nothing
 	publishes := func() bool { return p.Always || p.Raft.Status().Leader == p.Origin.MemberID }
 	Publish(ctx, p.Ring.BusCursor(p.Origin, p.Bus.PayloadBytesMax), p.Interest, publishes, leaderChanged, func(message *feedv1.Message) {
 		span := publishSpan(ctx, p.Tracer, subject, message)

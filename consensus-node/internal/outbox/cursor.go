@@ -24,7 +24,7 @@ type Leadership struct {
 type Origin struct {
 	ClusterID uint64
 	MemberID  uint64
-	// Run changes at each start of the process.
+	// Run identifies one start of the publisher's process.
 	Run uint64
 	// Leadership returns the current term and leader. It is called for every message.
 	Leadership func() Leadership
@@ -121,8 +121,8 @@ func (c *Cursor) Next() (*feedv1.Message, <-chan struct{}) {
 	return m, nil
 }
 
-// Heartbeat returns a message with no changes at the cursor's position, carrying the ring's state.
-// If its head is beyond the subscriber's position, changes are missing or still in flight.
+// Heartbeat returns a message with no changes at the cursor's position, carrying the ring's state. If its
+// head revision is beyond the last revision that the subscriber has, changes are missing or still in flight.
 func (c *Cursor) Heartbeat() *feedv1.Message {
 	m := &feedv1.Message{}
 	c.ring.mu.Lock()
@@ -134,8 +134,8 @@ func (c *Cursor) Heartbeat() *feedv1.Message {
 	return m
 }
 
-// fill writes the next interval into m and advances the cursor. It returns the revisions instead of
-// decoding them into m. The caller must hold the ring's lock.
+// fill writes the next interval of revisions and lease changes into m and advances the cursor. It returns the
+// revisions instead of decoding them into m. The caller must hold the ring's lock.
 func (c *Cursor) fill(m *feedv1.Message) []packed.Run {
 	r := c.ring
 	c.head(m)

@@ -11,10 +11,10 @@
 // milliseconds. Hubs still receive every change, in fewer messages. Lease changes are never
 // delayed.
 //
-// The messages of one cursor cover contiguous intervals and contain whole revisions, and at least
-// one is sent every HeartbeatInterval. Delivery is not guaranteed: the bus may lose, duplicate or
-// delay messages. Subscribers handle that by accepting the interval (prev, last] exactly when
-// prev <= position < last.
+// The messages of one cursor cover contiguous intervals and contain whole revisions, and at least one is sent
+// every HeartbeatInterval. Delivery is not guaranteed: the bus may lose, duplicate or delay messages.
+// Subscribers handle that by accepting the interval (prev, last] exactly when prev <= position < last, where
+// position is the last revision that they have.
 //
 // Only the apply goroutine may call Append, and revisions must be contiguous. Messages alias the
 // revisions' memory and must not be modified.

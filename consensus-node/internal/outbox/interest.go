@@ -10,7 +10,7 @@ const (
 	// InterestEvery is how often a hub with registered watches announces them. The first
 	// announcement is immediate.
 	InterestEvery = time.Second
-	// InterestFor is how long an announcement stays valid.
+	// InterestFor is how long the publisher assumes that watches exist after a hub has announced them.
 	InterestFor = 3 * InterestEvery
 	// LingerFor is the longest that changes are delayed for batching while there are no watches.
 	LingerFor = 20 * time.Millisecond

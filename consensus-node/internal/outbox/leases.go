@@ -6,10 +6,10 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Leases filters one cursor's messages for a subscriber that needs only leases, so that it is not
-// woken by every put. It forwards lease changes and sequence jumps immediately, and the current
-// sequence and revision at least every HeartbeatInterval while messages arrive. It is not safe for
-// concurrent use.
+// Leases filters one cursor's messages for a subscriber that needs only leases, so that it is not woken by
+// every put. It immediately forwards resets and every message that advances the lease sequence number, and
+// forwards the current number and revision at least every HeartbeatInterval while messages arrive. It is not
+// safe for concurrent use.
 type Leases struct{ sentAt time.Time }
 
 // Of returns the message to send for m, or nil if there is none. It does not modify m.

@@ -8,11 +8,10 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Publish passes the cursor's messages to send until ctx ends. It sends changes as they arrive,
-// batched while there are no watches, and a heartbeat after each idle HeartbeatInterval. While
-// speaks returns false, as on a follower when only the leader publishes, it sends nothing and skips
-// ahead. turned signals that speaks may have changed; once it returns true, a heartbeat is sent
-// immediately.
+// Publish passes the cursor's messages to send until ctx ends. It sends changes as they arrive, batched while
+// there are no watches, and a heartbeat after each idle HeartbeatInterval. While publishes returns false, as
+// on a follower when only the leader publishes, it sends nothing and skips ahead. turned signals that the
+// result of publishes may have changed; once it returns true, a heartbeat is sent immediately.
 //
 // A failed send drops the message. Subscribers detect the gap and fetch the missing changes.
 func Publish(

@@ -8,7 +8,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// State is the publisher's position, which every message carries in addition to its changes.
+// State is how far the publishing node has applied, which every message carries in addition to its changes.
 type State struct {
 	// Head is the last applied revision, Compact the compact revision.
 	Head, Compact int64
@@ -37,8 +37,8 @@ type Ring struct {
 	urgent    chan struct{} // like changed, but only for lease changes and resets
 }
 
-// NewRing returns an empty ring at the given state. It retains up to bytesMax bytes of changes, but
-// always keeps the last run.
+// NewRing returns an empty ring at the given state. It retains up to bytesMax bytes of changes, but always
+// keeps the newest packed.Run (a batch of consecutive revisions).
 func NewRing(state State, bytesMax int) *Ring {
 	return &Ring{
 		bytesMax:  bytesMax,

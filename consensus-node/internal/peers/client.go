@@ -34,7 +34,7 @@ type Client struct {
 	Hello *consensusv1.Hello
 }
 
-// invoke is dial for the Consensus service.
+// invoke runs call with a Consensus client on a new connection.
 func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (T, error) {
 	return dial(c, peerURLs, func(conn grpc.ClientConnInterface) (T, error) { return call(consensusv1.NewConsensusClient(conn)) })
 }

@@ -29,7 +29,8 @@ func NewEvents() *Events {
 // Changed reports that the member list may have changed.
 func (e *Events) Changed() { notify(e.changed) }
 
-// Removed reports that a peer considers this member removed. This member may never receive the entry.
+// Removed reports that a peer considers this member removed. This member may never receive the log entry that
+// removes it.
 func (e *Events) Removed() { notify(e.removed) }
 
 // Hello records the peer URLs that a member sent in its handshake.

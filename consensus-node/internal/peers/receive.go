@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 )
 
-// Receiver is the Raft loop as the transport sees it. It verifies a received snapshot before Raft sees it:
-// once the log records the snapshot, the node cannot go back to its own database.
+// Receiver wraps the Raft node for the transport, to verify a received snapshot before Raft sees it: once the
+// log records the snapshot, the node cannot go back to its own database.
 type Receiver struct{ *raftnode.Node }
 
 // ReceiveSnapshot refuses a snapshot that is damaged or differs from its message.

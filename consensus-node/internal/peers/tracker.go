@@ -49,7 +49,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 			_ = clock.Pause(ctx, t.Linger)
 			return err
 		}
-		// Check after every change: replayed entries may be older than the database was at the start.
+		// Check after every change, because a replayed log entry may restore an older name or client URLs.
 		var retry <-chan time.Time
 		if !t.Listed() {
 			t.publish(ctx)
@@ -81,7 +81,7 @@ func (t *Tracker) Sync() error {
 	peers := map[uint64][]string{}
 	for i, m := range members {
 		if m.ID == self {
-			t.Disk.Store.SetCommitSlot(i, len(members)) // stagger commits, so that they never delay a quorum
+			t.Disk.Store.SetCommitSlot(i, len(members)) // stagger database commits, so that they never delay a quorum
 		}
 		peers[m.ID] = m.PeerURLs
 	}
@@ -137,7 +137,7 @@ type Levels struct {
 	Transport *transport.Transport
 }
 
-// InUse returns the level of the applied state.
+// InUse returns the feature level of the applied state.
 func (l Levels) InUse() feature.Level {
 	if state := l.Views.State(); state != nil {
 		return state.Level
@@ -148,7 +148,8 @@ func (l Levels) InUse() feature.Level {
 // Usable returns the highest level that may be proposed.
 func (l Levels) Usable() feature.Level { return l.usable(true) }
 
-// OfStarted is Usable without the members that have never started, and so cannot have reported a level.
+// OfStarted is like Usable, but ignores members that have never started and so cannot have reported their
+// feature level.
 func (l Levels) OfStarted() feature.Level { return l.usable(false) }
 
 func (l Levels) usable(countUnstarted bool) feature.Level {

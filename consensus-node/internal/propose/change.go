@@ -9,10 +9,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 )
 
-// Change proposes a membership change and waits for its outcome, which is of the same three kinds
-// as a write's. The change has its own entry and does not queue behind writes. build creates the
-// change with the given proposal ID; its error is returned with NotProposed. If the context ends,
-// the outcome is unknown, as after any timeout.
+// Change proposes a membership change and waits for its outcome, which, as for a write, is the result of
+// apply, NotProposed, or an error that leaves the result unknown. The change has its own entry and does not
+// queue behind writes. build creates the change with the given proposal ID; its error is returned with
+// NotProposed. If the context ends, the outcome is unknown, as after any timeout.
 func (p *Packer) Change(ctx context.Context, build func(id uint64) (raftpb.ConfChangeI, error)) Outcome {
 	done := make(chan Outcome, 1)
 	id := p.StartChange(ctx, build, func(o Outcome) { done <- o })
@@ -43,7 +43,8 @@ func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.
 	return b.first
 }
 
-// admit creates a pack with one waiter. It returns false if the Packer has stopped.
+// admit assigns a proposal ID to a membership change and registers done for its outcome, as a pack (one
+// proposed entry) of its own. It returns false if the Packer has stopped.
 func (p *Packer) admit(done Done) (*pack, bool) {
 	term, now := p.cfg.Raft.Term(), p.cfg.Now()
 	p.mu.Lock()

@@ -6,40 +6,41 @@ import (
 )
 
 const (
-	// LingerWritersMin is the write concurrency below which writes never linger, because batching
-	// would save little.
+	// LingerWritersMin is the write concurrency below which writes never linger (wait for more writes to
+	// share their entry), because batching would save little.
 	LingerWritersMin = 8
 	// LingerPerWriter is the maximum linger time per concurrent writer. It is about twice the time
 	// to respond to a client, notify a watcher and receive the client's next request.
 	LingerPerWriter = 200 * time.Microsecond
 	// LingerMax limits the total linger time.
 	LingerMax = 20 * time.Millisecond
-	// lingerPercent is the share of the writers to wait for. The others may never return.
+	// lingerPercent is the share of the recent writers whose writes must be queued to end the wait. The
+	// others may never write again.
 	lingerPercent = 80
-	// Each pack reduces the number of missing writers by 1/forgetShare.
+	// Each proposed entry lowers linger.writers by 1/forgetShare of its excess over the writes that are
+	// queued or in flight.
 	forgetShare = 8
-	// A pause of forgetAfter between two writes resets the number of writers.
+	// A pause of forgetAfter between two writes resets linger.writers, the estimate of concurrent writers.
 	forgetAfter = 5 * LingerMax
 )
 
-// linger makes writes linger for batching while the CPUs are saturated; see the package comment.
-// The Packer's lock guards it.
+// linger delays writes, so that more of them share an entry, while the CPUs are saturated; see the package
+// comment. The Packer's lock guards it.
 type linger struct {
 	saturated func() bool // nil disables lingering
 	// writers is the recent peak of writes queued or in flight.
 	writers int
 	last    time.Duration // arrival time of the last write
 	timer   *time.Timer   // nil until needed
-	// expected is the time.Duration until which another entry is expected. It is read without the
-	// lock.
+	// expected is the Config.Now reading until which another entry is expected. It is read without the lock.
 	expected atomic.Int64
 }
 
-// Expects reports whether writes are lingering or just were, so that another entry is likely within
-// LingerMax. It never blocks.
+// Expects reports whether writes are being delayed for batching or just were, so that another entry is likely
+// within LingerMax. It never blocks.
 func (p *Packer) Expects() bool { return p.cfg.Now() < time.Duration(p.linger.expected.Load()) }
 
-// active reports whether writes should linger.
+// active reports whether writes should be delayed for batching.
 func (g *linger) active() bool {
 	return g.saturated != nil && g.writers >= LingerWritersMin && g.saturated()
 }
@@ -55,8 +56,9 @@ func (g *linger) came(outstanding int, now time.Duration) {
 	}
 }
 
-// packed decays the number of writers after a pack. Clients that are about to send again are not
-// visible here. If they were dropped at once, a group that had split in two would stay split.
+// packed lowers the estimate of concurrent writers toward outstanding after an entry is packed. It does so
+// gradually, because outstanding omits clients that are about to send again. If the estimate fell at once,
+// writers that had split into two alternating batches would never merge again.
 func (g *linger) packed(outstanding int) {
 	g.writers -= (g.writers - outstanding + forgetShare - 1) / forgetShare
 }
@@ -64,9 +66,9 @@ func (g *linger) packed(outstanding int) {
 // outstanding returns the number of writes queued or in flight. The caller holds the lock.
 func (p *Packer) outstanding() int { return p.backlog.len() + len(p.waiting) }
 
-// lingers reports whether the ordinary writes should wait for more, and if so wakes Run when their
-// linger time ends. The caller holds the lock and has checked that there are some and that they fit
-// in one entry.
+// lingers reports whether the ordinary writes should wait for more, and if so wakes Run when their linger
+// time ends. The caller holds the lock and has checked that ordinary writes are queued and that they fit in
+// one entry.
 func (p *Packer) lingers() bool {
 	g, q := &p.linger, &p.backlog.ordinary
 	if !g.active() || q.writes[0].alone() || 100*len(q.writes) >= lingerPercent*g.writers {

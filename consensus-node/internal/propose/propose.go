@@ -1,16 +1,15 @@
 // Package propose batches writes into Raft entries and waits for their outcomes.
 //
-// A Packer queues the writes of all streams, packs them into one entry (up to PackBytesMax, or a
-// single larger or exclusive request) and proposes it. At most PacksInFlight packs await their
-// outcome unless the next pack is full, and never more than PacksInFlightMax. An idle node thus
-// proposes at once, and under load all writes that arrive during one round of append, replication
-// and apply share the next entry.
+// A Packer queues the writes of all streams, combines them into one entry, called a pack (up to PackBytesMax,
+// or a single larger or exclusive request), and proposes it. At most PacksInFlight packs await their outcome
+// unless the next pack is full, and never more than PacksInFlightMax. An idle node thus proposes at once, and
+// under load all writes that arrive during one round of append, replication and apply share the next entry.
 //
-// Lease commands (grants, revokes, expiries, checkpoints and views) are urgent. They have their own
-// queue, which puts cannot fill, and go first in the next entry, but leave at least half of an
-// entry, or every fourth entry, to ordinary writes. Ordinary writes wait while InFlightBytesMax is
-// in flight, and while apply would have to wait for the disk, which would delay reads. That limit
-// is below Raft's own (raftnode's UncommittedBytesMax), which leaves capacity for urgent writes.
+// Lease commands (grants, revokes, expiries, checkpoints and changes of the lease-service membership) are
+// urgent. They have their own queue, which puts cannot fill, and go first in the next entry, but leave at
+// least half of an entry, or every fourth entry, to ordinary writes. Ordinary writes wait while
+// InFlightBytesMax is in flight, and while apply would have to wait for the disk, which would delay reads.
+// That limit is below Raft's own (raftnode's UncommittedBytesMax), which leaves capacity for urgent writes.
 //
 // A write fails with "too many requests" if its queue is full, if its caller has gone when it is
 // dequeued (Write.Wanted), or if Raft's limit is reached, which happens only when packs time out
@@ -62,15 +61,16 @@ import (
 )
 
 const (
-	// PacksInFlight is the number of packs in flight from which further packs must be full.
+	// PacksInFlight is a soft limit on the packs (entries of batched writes) that await their outcome. Once
+	// it is reached, a pack is proposed only if waiting could not make it larger.
 	PacksInFlight = 2
-	// PacksInFlightMax is the hard limit, needed because exclusive and urgent writes can each make
-	// a small pack. Raft stops sending messages when four times as many entries wait for apply,
-	// which may include packs that timed out.
+	// PacksInFlightMax is the hard limit, needed because exclusive and urgent writes can each make a small
+	// pack. It is a quarter of raftnode's apply queue, at whose limit Raft stops sending messages; that queue
+	// may also hold packs that timed out.
 	PacksInFlightMax = 256
-	// InFlightBytesMax limits the bytes in flight; beyond it ordinary writes wait. A proposal
-	// cannot be withdrawn, so a log that writes 5 MB/s must drain this much before the callers time
-	// out. It equals 80 ms of a 100 MB/s network.
+	// InFlightBytesMax limits the bytes in flight; beyond it ordinary writes wait. A proposal cannot be
+	// withdrawn, so the limit is low enough for a log that writes 5 MB/s to drain it before the callers time
+	// out. It equals 80 ms of traffic on a 100 MB/s network.
 	InFlightBytesMax = 8 << 20
 )
 
@@ -140,9 +140,9 @@ type Packer struct {
 	inFlightBytes int      // size of their commands
 	nextID        uint64
 	waiting       map[uint64]*waiter
-	// order holds the waiters by age, for the sweep.
+	// order holds the waiters, oldest first, for Sweep to time them out.
 	order  []*waiter
-	packs  map[*pack]struct{} // with open waiters
+	packs  map[*pack]struct{} // packs with writes that await their outcome
 	closed bool
 	// term is the highest applied term, and jumped the index of the last installed snapshot.
 	term, jumped uint64
@@ -170,15 +170,15 @@ type pack struct {
 // Config holds the dependencies of a Packer. None of its functions may block.
 type Config struct {
 	Raft Raft
-	// FirstID must differ, in its upper 32 bits, between nodes and between runs of one node.
+	// FirstID must differ, in its upper 32 bits, between nodes and between process starts of one node.
 	FirstID uint64
-	// Timeout is when a write without an outcome fails with one of etcd's timeout errors.
+	// Timeout is how long a write waits for its outcome before it fails with one of etcd's timeout errors.
 	Timeout time.Duration
 	// Now reads a monotonic clock.
 	Now func() time.Duration
-	// Follows reports that this node is not the leader. No write waits then, because Raft refuses it.
-	// Full reports that apply would have to wait for the disk; ordinary writes wait meanwhile. Call
-	// Resume when either may have changed. Nil means never.
+	// Follows reports that this node is not the leader. Writes are then proposed without delay, so that Raft
+	// refuses them at once. Full reports that apply would have to wait for the disk; ordinary writes wait
+	// meanwhile. Call Resume when either may have changed. Nil means never.
 	Follows, Full func() bool
 	// Saturated reports that the CPUs are saturated; see the package comment. Nil means never.
 	Saturated func() bool

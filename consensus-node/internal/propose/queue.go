@@ -21,8 +21,9 @@ const (
 	UrgentRunMax = 3
 )
 
-// urgent reports whether a command bypasses ordinary writes. Lease commands are small, and delaying
-// an expiry, a takeover or a keepalive's checkpoint clearing costs more than delaying a put.
+// urgent reports whether a command bypasses ordinary writes. Lease commands are small, and delaying an
+// expiry, a lease's move to a new owner, or a keepalive that must first clear its lease's checkpoint costs
+// more than delaying a put.
 func urgent(c *journalv1.Command) bool {
 	switch c.GetCommand().(type) {
 	case *journalv1.Command_LeaseGrant, *journalv1.Command_LeaseRevoke, *journalv1.Command_LeaseExpire,
@@ -42,9 +43,9 @@ type queued struct {
 // alone reports whether the write needs its own entry.
 func (q *queued) alone() bool { return q.Exclusive || q.Term != 0 }
 
-// unwanted reports whether the write should be dropped. A cancelled write always is. One whose
-// Wanted deadline has passed, which precedes its request timeout, is dropped only if the queue is
-// long: a short queue, as after a brief disk stall, drains quickly.
+// unwanted reports whether the write should be dropped. A cancelled write always is. One whose Wanted
+// deadline has passed, which precedes its request timeout, is dropped only if the queue is long (many is
+// set): a short queue, as after a brief disk stall, drains quickly.
 func (q *queued) unwanted(many bool) bool {
 	return q.Wanted != nil && q.Wanted.Err() != nil && (many || errors.Is(q.Wanted.Err(), context.Canceled))
 }
@@ -113,9 +114,8 @@ func (b *backlog) of(c *journalv1.Command) (q *queue, bytesMax int) {
 	return &b.ordinary, QueueBytesMax
 }
 
-// next returns the number of urgent and ordinary writes for the next entry, and their size. Urgent
-// writes come first and leave half of the entry to ordinary ones. If held is set, ordinary writes
-// wait.
+// next returns the number of urgent and ordinary writes for the next entry, and their size. Urgent writes
+// come first and leave half of the entry to ordinary ones. If held is set, it counts only urgent writes.
 func (b *backlog) next(held bool) (urgents, ordinaries, bytes int) {
 	if held || len(b.ordinary.writes) == 0 {
 		urgents, bytes = b.urgent.fits(PackBytesMax)

@@ -27,8 +27,8 @@ func (p *Packer) Jumped(index uint64) {
 	p.settle()
 }
 
-// stands records the log position of a pack. The entry that decides its fate may already be
-// applied.
+// stands records the log position at which Raft accepted a pack. It also fails the pack if a snapshot or an
+// entry of a later term has meanwhile made its outcome unavailable.
 func (p *Packer) stands(b *pack, position Position) {
 	p.mu.Lock()
 	b.position = position

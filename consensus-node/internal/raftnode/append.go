@@ -23,7 +23,7 @@ type appendWork struct {
 	cut      *wal.SnapshotRecord
 }
 
-// appender batches append work into groups. The append goroutine owns it.
+// appender batches queued log work into groups, each of which is one log write. The append goroutine owns it.
 type appender struct {
 	n         *Node
 	entries   []*raftpb.Entry
@@ -44,7 +44,7 @@ func startAppender(n *Node) *appender {
 // run writes the log until the node stops. All queued work is written as one group with at
 // most one sync.
 func (a *appender) run() error {
-	quiet := time.NewTimer(a.n.cfg.ConfirmAfter) // armed at startup too, to confirm the existing log
+	quiet := time.NewTimer(a.n.cfg.ConfirmAfter) // armed at startup too, so that Log.Confirm covers the existing log
 	defer quiet.Stop()
 	for {
 		select {
@@ -64,7 +64,7 @@ func (a *appender) run() error {
 	}
 }
 
-// smallBytes is the largest append that is treated as a single client write.
+// smallBytes is the largest append that yield treats as a single client write.
 const smallBytes = 1 << 10
 
 // yield lets other goroutines run before a small write that no other member is waiting for. The
@@ -189,8 +189,8 @@ func (a *appender) write() error {
 	return nil
 }
 
-// put writes the group's entries and hard state. If answered is set, it makes them and all earlier
-// entries and votes durable.
+// put writes the group's entries and hard state. If answered is set, meaning that responses depend on them,
+// it makes them and all earlier entries and votes durable.
 func (a *appender) put(answered bool) error {
 	n := a.n
 	if len(a.entries) > 0 || a.votesDiffer() {

@@ -19,13 +19,15 @@ type delayedCommits struct {
 
 	byMember map[uint64]*raftpb.Message
 	timer    *time.Timer
-	// beaten is the commit index in the last heartbeat to each member, capped at its known log.
+	// beaten is the commit index in the last heartbeat to each member. Raft caps it at the last index that
+	// the member is known to have.
 	beaten map[uint64]uint64
 	// eager holds the members whose last acknowledgement asked for commits without delay.
 	eager map[uint64]bool
 }
 
-// eagerFlag is the context of such an acknowledgement. Raft ignores it.
+// eagerFlag is the Context of an append acknowledgement that asks the leader for commit notifications without
+// delay. Raft ignores it.
 var eagerFlag = []byte("eager") //nolint:gochecknoglobals // a constant
 
 // flagEager flags the acknowledgements among msgs if this member wants commits without delay.
@@ -40,8 +42,8 @@ func (a *appender) flagEager(msgs []*raftpb.Message) {
 	}
 }
 
-// noteEager records whether an acknowledgement is flagged. When a member becomes eager, the delayed
-// notifications are sent.
+// noteEager records whether the sender of an append acknowledgement asks for commit notifications without
+// delay. When a member starts to ask, all delayed notifications are sent.
 func (h *delayedCommits) noteEager(m *raftpb.Message) {
 	if h.n.cfg.CommitDelay == 0 || m.GetType() != raftpb.MsgAppResp {
 		return
@@ -58,7 +60,8 @@ func (h *delayedCommits) noteEager(m *raftpb.Message) {
 	h.release()
 }
 
-// delays reports whether it has delayed m. An append with entries replaces the delayed notification.
+// delays holds m back and returns true if m is a commit notification that may be delayed. An append with
+// entries replaces the notification held for its member.
 func (h *delayedCommits) delays(m *raftpb.Message) bool {
 	if h.n.cfg.CommitDelay == 0 || m.GetType() != raftpb.MsgApp || h.eager[m.GetTo()] {
 		return false
@@ -79,8 +82,8 @@ func (h *delayedCommits) beats(m *raftpb.Message) {
 	h.beaten[m.GetTo()] = m.GetCommit()
 }
 
-// answers appends a read index response to out. A read is waiting on that member, so its delayed
-// notification goes first, unless the round's heartbeat already carried the index.
+// answers appends a read index response to out. A read is waiting on that member, so its delayed notification
+// goes first, unless a heartbeat has already told it that the read index is committed.
 func (h *delayedCommits) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
 	if waiting, ok := h.byMember[m.GetTo()]; ok && waiting.GetTerm() == m.GetTerm() && h.beaten[m.GetTo()] < m.GetIndex() {
 		out = append(out, waiting)
@@ -89,8 +92,8 @@ func (h *delayedCommits) answers(out []*raftpb.Message, m *raftpb.Message) []*ra
 	return append(out, m)
 }
 
-// delayEnded sends the delayed notifications, unless more entries are expected. On saturated CPUs
-// writers take longer than the delay to return, just when separate notifications cost the most.
+// delayEnded sends the delayed notifications, unless more entries are expected. On saturated CPUs, clients
+// take longer than the delay to send their next write, and separate notifications cost the most.
 func (h *delayedCommits) delayEnded() {
 	if len(h.byMember) > 0 && h.n.cfg.Expects != nil && h.n.cfg.Expects() {
 		h.timer.Reset(h.n.cfg.CommitDelay)

@@ -27,9 +27,10 @@ type catchUp struct {
 	still int    // ticks since the member was last active
 }
 
-// followCatchUps stops retaining the log for members that are within the normal retention, have
-// timed out, or have become inactive. Raft limits the entries in flight to a member, so the unsent
-// ones must be retained or the member would immediately need another snapshot.
+// followCatchUps stops retaining extra log entries for a member that installed a snapshot once the normal
+// retention covers its lag, its lag has not shrunk for catchUpMax, or it has become inactive. Raft limits the
+// entries in flight to a member, so the unsent ones must be retained or the member would immediately need
+// another snapshot.
 func (s *snapshotSends) followCatchUps() {
 	if len(s.catchUps) == 0 {
 		return

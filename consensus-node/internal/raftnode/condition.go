@@ -17,7 +17,7 @@ type Condition struct {
 	// LowSpace means that Fault includes a lack of disk space. The member then accepts no entries
 	// from its leader unless the leader has restricted writes.
 	LowSpace bool
-	// HeadroomBytes limits the entries accepted from the leader until the next SetCondition,
+	// HeadroomBytes limits the size of the entries accepted from the leader until the next SetCondition,
 	// including those not yet written. Without LowSpace, 0 means no limit.
 	HeadroomBytes int64
 }
@@ -36,8 +36,8 @@ const (
 	// pauseAfterTicks is how long a member that is low on space still accepts entries, so that
 	// reads in progress can reach their read index.
 	pauseAfterTicks = 3
-	// campaignAfterTimeouts is how many election timeouts a faulty member waits before campaigning.
-	// It must campaign eventually, because its log may be the only one that can win.
+	// campaignAfterTimeouts is how many election timeouts a member with a Condition.Fault waits before
+	// campaigning. It must campaign eventually, because its log may be the only one that can win.
 	campaignAfterTimeouts = 2
 )
 
@@ -46,8 +46,9 @@ type sharedCondition struct {
 	own       atomic.Pointer[Condition]
 	headroom  atomic.Int64
 	unwritten atomic.Int64 // bytes of the entries that wait for the append goroutine
-	// restricted is whether this node leads and restricts writes, and restrictedIfLow whether it would
-	// if it were low on space itself: that must take effect before the next tick.
+	// restricted is whether this node is the leader and refuses writes that need disk space. restrictedIfLow
+	// is whether it would if it were low on space itself; it is computed in advance so that the restriction
+	// starts at once instead of at the next tick.
 	restricted, restrictedIfLow atomic.Bool
 }
 
@@ -102,7 +103,8 @@ func (n *Node) lowSpace() bool {
 // paused reports whether this member has stopped accepting entries for lack of space.
 func (c *conditions) paused() bool { return c.lowTicks >= pauseAfterTicks }
 
-// admits notes the flags in a peer's message and reports whether raft may see the message.
+// admits records the disk space and fault flags in a peer's message and reports whether raft may see the
+// message.
 func (c *conditions) admits(m *raftpb.Message) bool {
 	switch m.GetType() { //nolint:exhaustive // other messages do not depend on the condition
 	case raftpb.MsgHeartbeat:
@@ -121,8 +123,8 @@ func (c *conditions) admits(m *raftpb.Message) bool {
 	return true
 }
 
-// admitsEntries reports whether an append from the leader may be accepted, and charges it to the
-// headroom.
+// admitsEntries reports whether an append from the leader may be accepted, and subtracts its size from what
+// remains of Condition.HeadroomBytes.
 func (c *conditions) admitsEntries(entries []*raftpb.Entry) bool {
 	own := c.n.condition.own.Load()
 	if own == nil || !own.LowSpace && own.HeadroomBytes == 0 {
@@ -169,7 +171,8 @@ func (c *conditions) spaceRegained() <-chan struct{} {
 	return c.regained
 }
 
-// releases adds this member's flags to a message for a peer and reports whether it may be sent.
+// releases adds this member's disk space and fault flags to a message for a peer and reports whether it may
+// be sent.
 func (c *conditions) releases(m *raftpb.Message) bool {
 	switch m.GetType() { //nolint:exhaustive // other messages do not depend on the condition
 	case raftpb.MsgHeartbeat:
@@ -184,7 +187,7 @@ func (c *conditions) releases(m *raftpb.Message) bool {
 		}
 	case raftpb.MsgPreVote:
 		return c.n.Fault() == nil || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
-	case raftpb.MsgApp: // a paused peer would drop it
+	case raftpb.MsgApp: // a peer that is low on space would drop it, unless writes are restricted
 		return !c.has(m.GetTo(), flagLowSpace) || c.n.WritesRestricted()
 	}
 	return true
@@ -211,7 +214,7 @@ func (c *conditions) tick() {
 	}
 }
 
-// forgetPeers is called when this node does not lead.
+// forgetPeers clears the peers' reports and the write restriction when this node is not the leader.
 func (c *conditions) forgetPeers() {
 	c.leadTicks, c.nextHandOver = 0, 0
 	clear(c.reports)
@@ -219,7 +222,8 @@ func (c *conditions) forgetPeers() {
 	c.n.condition.restrictedIfLow.Store(false)
 }
 
-// lacksSpace reports whether this leader cannot commit without a member that is low on space.
+// lacksSpace reports whether this leader cannot commit without a member that is low on space, or is low on
+// space itself (selfLow) with no healthy peer to take over.
 func (c *conditions) lacksSpace(selfLow bool) bool {
 	low, spacious, healthyPeers := 0, 0, 0
 	for _, id := range c.l.voters {
@@ -241,7 +245,7 @@ func (c *conditions) lacksSpace(selfLow bool) bool {
 	return low > 0 && spacious <= len(c.l.voters)/2 || selfLow && healthyPeers == 0
 }
 
-// updateRestriction decides whether this leader restricts writes.
+// updateRestriction decides whether this leader refuses writes that need disk space.
 func (c *conditions) updateRestriction() {
 	restricted := c.lacksSpace(c.n.lowSpace())
 	c.n.condition.restrictedIfLow.Store(c.lacksSpace(true))

@@ -50,16 +50,15 @@ type Config struct {
 	// replaces it while a snapshot is being sent. Entries that every member has are truncated once
 	// they reach a sixteenth of LogBytesKept, regardless of their number.
 	LogBytesKept, LogBytesMax uint64
-	// LogDiskBytes, if not 0, is the log's share of the disk. It caps LogBytesMax, and half of it
+	// LogDiskBytes, if not 0, is the disk space that the log may use. It caps LogBytesMax, and half of it
 	// caps LogBytesKept.
 	LogDiskBytes uint64
 	// UncommittedBytesMax limits a leader's uncommitted entries (default 64 MiB). Further proposals
 	// are dropped.
 	UncommittedBytesMax uint64
-	// CommitDelay is how long a leader may delay a commit notification to piggyback it on the next
-	// entries; 0 disables the delay. It delays apply on followers, never the leader's responses. A
-	// follower gets the commit index immediately when it requests a read index or its Eager returns
-	// true.
+	// CommitDelay is how long a leader may delay a commit notification to piggyback it on the next entries; 0
+	// disables the delay. It delays apply on followers, never the leader's responses. A follower gets the
+	// commit index immediately when it requests a read index or its Config.Eager returns true.
 	CommitDelay time.Duration
 	// Expects reports whether a proposal is imminent. While it returns true, a commit notification
 	// is delayed by another CommitDelay, until the next tick at most. It must not block. Nil means
@@ -68,8 +67,8 @@ type Config struct {
 	// Eager reports whether a client is waiting for this node to apply entries. It is called for
 	// each acknowledgement and must be fast. Nil means false.
 	Eager func() bool
-	// ConfirmAfter is how long the log must be idle before its last write is confirmed (default 50
-	// ms).
+	// ConfirmAfter is how long the log must be idle before Log.Confirm is called, which makes corruption of
+	// the last write detectable (default 50 ms).
 	ConfirmAfter time.Duration
 
 	// Snapshot, Entries and HardState are the log's content at startup (zero for a new log). Entries

@@ -3,7 +3,7 @@
 //
 // # Guarantees
 //
-//   - [Applier.Apply] receives every committed entry once per run, in order, on one goroutine, and
+//   - [Applier.Apply] receives every committed entry once per process start, in order, on one goroutine, and
 //     only after the entry is durable in this node's log.
 //   - No vote or append acknowledgement leaves this node before the log write behind it is durable.
 //   - [Node.Propose] returns an error only if the entry was definitely not proposed. On success the

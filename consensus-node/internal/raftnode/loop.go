@@ -219,7 +219,7 @@ func (l *loop) storageBusy() bool {
 }
 
 func (l *loop) tick() {
-	if !l.storageBusy() { // otherwise heartbeats pile up behind a hung disk; let the others elect
+	if !l.storageBusy() { // skip Raft's tick behind a hung disk: heartbeats would pile up, and the others should elect a leader
 		l.conditions.tick()
 		l.raw.Tick()
 		l.countHeartbeat()
@@ -261,7 +261,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	}
 	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
-	if m.GetType() == raftpb.MsgHeartbeat { // this timestamp is later than the start of any read it confirms
+	if m.GetType() == raftpb.MsgHeartbeat { // Now is later than the start of any read that m helps to confirm
 		l.obeyed.helped(m.GetTerm(), l.n.cfg.Now())
 		l.everywhere = m.GetIndex()
 	}

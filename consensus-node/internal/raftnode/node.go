@@ -164,7 +164,7 @@ func (n *Node) Step(ctx context.Context, m *raftpb.Message) error {
 		return nil
 	}
 	in := n.urgent
-	if m.GetType() == raftpb.MsgApp { // one queue for all appends: a reordered one is rejected
+	if m.GetType() == raftpb.MsgApp { // all appends share one queue, because Raft rejects a reordered one
 		in = n.bulk
 	}
 	select {

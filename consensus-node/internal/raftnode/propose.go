@@ -19,7 +19,8 @@ type Position struct{ Index, Term uint64 }
 type proposal struct {
 	entry  *raftpb.Entry
 	answer chan proposalAnswer // buffered
-	// claimed is set once: by the loop before it proposes, or by a caller that gives up first.
+	// claimed decides a race. Either the loop sets it first and proposes the entry, or the caller does and
+	// withdraws it.
 	claimed atomic.Bool
 }
 
@@ -92,7 +93,8 @@ func (n *Node) proposeEntry(ctx context.Context, e *raftpb.Entry) (Position, err
 	return a.pos, a.err
 }
 
-// claim claims the proposals in batch for the loop and drops those that were withdrawn.
+// claim marks the proposals in batch as no longer withdrawable, and drops those that their callers have
+// already withdrawn.
 func claim(batch []*proposal) []*proposal {
 	return slices.DeleteFunc(batch, func(p *proposal) bool { return !p.claimed.CompareAndSwap(false, true) })
 }

@@ -20,7 +20,7 @@ type readRound struct {
 	readers atomic.Int32
 }
 
-// readQueue holds the round that can still be joined.
+// readQueue holds the next read index request, which new readers can still join because it has not been sent.
 type readQueue struct {
 	mu      sync.Mutex
 	next    *readRound

@@ -15,14 +15,15 @@ import (
 // ErrOtherTerm means that the node is not in the requested term.
 var ErrOtherTerm = errors.New("raft: the node is in a different term")
 
-// obeyed records when this node last supported a leader, that is, counted toward a quorum with
-// which the leader could confirm its leadership. It is initialized at startup, because the previous
-// process's activity is unknown.
+// obeyed records when this node last acknowledged a leader: it received that leader's heartbeat or was that
+// leader, and so counted toward the quorum that confirms leadership. Startup counts as such a time, because
+// the previous process's activity is unknown.
 type obeyed struct {
-	// term is the newest leader's term, and last is when this node last supported that leader.
+	// term is the newest leader's term, and last is when this node last acknowledged that leader.
 	term uint64
 	last time.Duration
-	// before is when this node last supported an earlier leader or the membership last changed.
+	// before is when this node last acknowledged an earlier leader or the membership last changed, whichever
+	// is later.
 	before time.Duration
 }
 
@@ -37,11 +38,12 @@ func (o *obeyed) helped(term uint64, now time.Duration) {
 	}
 }
 
-// moved records a membership change. Old and new quorums need not intersect, but once this node
-// knows the new membership, an earlier leader with an outdated one can no longer confirm anything.
+// moved records a membership change as if this node had just acknowledged an earlier leader. Quorums of the
+// old and the new membership need not intersect, but once this node knows the new one, an earlier leader that
+// still has the old one can no longer confirm its leadership.
 func (o *obeyed) moved(now time.Duration) { o.before = now }
 
-// by returns when this node last supported a leader of a term below term.
+// by returns when this node last counted toward the quorum of a leader of a term below term.
 func (o *obeyed) by(term uint64) time.Duration {
 	if o.term < term {
 		return max(o.before, o.last)
@@ -49,16 +51,17 @@ func (o *obeyed) by(term uint64) time.Duration {
 	return o.before
 }
 
-// noteLead records this node's support for itself. It is called while the node is the leader, and
-// once more as it steps down.
+// noteLead records that this node, as leader, counts toward its own quorum now. It is called while the node
+// is the leader, and once more as it steps down.
 func (l *loop) noteLead() {
 	if l.state == raft.StateLeader {
 		l.obeyed.helped(l.term, l.n.cfg.Now())
 	}
 }
 
-// Silence returns how long ago this node last supported a leader of a term below term. It returns
-// [ErrOtherTerm] if the node is not in that term, or the context's error or [ErrStopped].
+// Silence returns how long ago this node last received a heartbeat from, or was itself, a leader of a term
+// below term. Startup and membership changes count as such events. It returns [ErrOtherTerm] if the node is
+// not in that term, or the context's error or [ErrStopped].
 func (n *Node) Silence(ctx context.Context, term uint64) (silent time.Duration, err error) {
 	done := n.do(ctx, func() {
 		at, _, otherTerm := n.loop.silentSince(term)
@@ -83,12 +86,12 @@ func (l *loop) silentSince(term uint64) (at time.Duration, voters []uint64, err 
 	return l.obeyed.by(term), slices.Clone(l.voters), nil
 }
 
-// Inherited returns a local clock reading after which no earlier leader started a successful
-// leadership confirmation. This node must be the leader of term. The bound holds because the
-// earlier leader's quorum intersects the quorum that responds here.
+// Inherited returns a time on the local clock after which no leader of an earlier term began a heartbeat
+// round that a quorum confirmed. This node must be the leader of term. It asks a quorum when they last heard
+// from an earlier leader, and that leader's quorum shares a member with this one.
 //
-// ask calls Silence on another member, and each result is measured back from its arrival. Durations
-// from different clocks are comparable as long as their drift is within the allowed limit.
+// ask calls Silence on another member, and each result is subtracted from the local time of its arrival.
+// Durations from different clocks are comparable as long as their drift is within the allowed limit.
 // Inherited returns [ErrOtherTerm], the context's error or [ErrStopped] on failure.
 func (n *Node) Inherited(
 	ctx context.Context, term uint64, ask func(ctx context.Context, member, term uint64) (time.Duration, error),
@@ -115,9 +118,10 @@ func (n *Node) Inherited(
 	return n.collect(ctx, at, since, len(voters)-1)
 }
 
-// collect returns the earliest time that a quorum including this node agrees is an upper bound. It
-// waits one more tick after reaching a quorum, because the old leader may be alive and respond
-// first, with the latest time of all.
+// collect returns the earliest time by which a quorum, including this node, had stopped acknowledging earlier
+// leaders. own is this node's time, and since delivers those of the other voters. It waits one more tick
+// after reaching a quorum, because the old leader may be alive and respond first, with the latest time of
+// all.
 func (n *Node) collect(ctx context.Context, own time.Duration, since <-chan time.Duration, others int) (time.Duration, error) {
 	enough := (others + 1) / 2
 	var reports []time.Duration

@@ -22,7 +22,8 @@ const snapshotSendersMax = 2
 // and the cause of the failure may persist.
 const snapshotPauseLeast, snapshotPauseMost = 500 * time.Millisecond, 30 * time.Second
 
-// nothingHeld replaces the snapshot index during backoff, when no log is retained for the member.
+// nothingHeld is a member's value in snapshotSends.sending during the backoff after a failed send. No log
+// entries are retained for the member then.
 const nothingHeld = math.MaxUint64
 
 // receivedSnapshot is a snapshot waiting to be installed.
@@ -182,7 +183,7 @@ type snapshotSends struct {
 	calm     int                // consecutive ticks with sending and catchUps empty
 	short    int                // consecutive ticks in which the quorum needs a snapshot receiver
 	failures map[uint64]int     // consecutive failed snapshot sends, by member
-	leading  context.Context    // context of snapshot sends; nil until this leader's first
+	leading  context.Context    // context of snapshot sends; nil until this leader sends one
 	depose   context.CancelFunc
 }
 
@@ -225,14 +226,13 @@ func (s *snapshotSends) countOpen() (count int) {
 	return count
 }
 
-// shortTicks is how many consecutive ticks the quorum must depend on snapshot receivers before
-// their snapshots become urgent. All peers briefly appear inactive after an election and whenever
-// Raft resets its activity flags.
+// shortTicks is for how many consecutive ticks a quorum must be impossible without the members that await a
+// snapshot before their snapshots bypass the rate limit. All peers briefly appear inactive after an election
+// and whenever Raft resets its activity flags.
 const shortTicks = 3
 
-// tick marks outgoing snapshots as urgent if nothing can commit until one arrives, or if a
-// member fell behind the log again while catching up from a snapshot, which could otherwise repeat
-// forever.
+// tick lets outgoing snapshots bypass the rate limit if nothing can commit until one arrives, or if a member
+// fell behind the log again while catching up from a snapshot, which could otherwise repeat forever.
 func (s *snapshotSends) tick() {
 	if s.calm++; len(s.sending)+len(s.catchUps) > 0 {
 		s.calm = 0

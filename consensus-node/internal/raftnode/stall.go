@@ -6,8 +6,8 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// arrears counts the ticks that an index takes to reach what was the last index when counting
-// began.
+// arrears measures lag in ticks: how long a log position, such as the commit index, takes to reach index,
+// which was the log's last index when counting began.
 type arrears struct {
 	index uint64
 	ticks int
@@ -24,7 +24,7 @@ func (a *arrears) tick(reached, last uint64) int {
 // paces compares the latency of the leader's own log with the quorum's. The loop owns it.
 type paces struct {
 	own, quorum arrears
-	slowest     int // highest quorum count; decays whenever own restarts
+	slowest     int // recent peak of quorum.ticks; decays whenever own reaches its target
 }
 
 // leaveSlowLog runs on each tick and transfers leadership if this leader's disk is hung or much

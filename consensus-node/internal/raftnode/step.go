@@ -169,7 +169,7 @@ func (s *Stepper) appendAll() error {
 	return s.append.write()
 }
 
-// Confirm confirms the log, as the append goroutine does when idle.
+// Confirm calls Log.Confirm, as the append goroutine does when idle.
 func (s *Stepper) Confirm() error {
 	if s.install != nil {
 		return nil
@@ -237,13 +237,13 @@ func (p *Proposal) Withdraw() bool { return p.p.claimed.CompareAndSwap(false, tr
 // Read is one reader in a read index round.
 type Read struct{ r *readRound }
 
-// JoinRead joins the next round, as [Node.ReadIndex] does.
+// JoinRead joins the next read index round, as [Node.ReadIndex] does.
 func (s *Stepper) JoinRead() *Read { return &Read{s.n.reads.join()} }
 
-// CanAsk reports whether there is a new round that the loop has not seen.
+// CanAsk reports whether there is a new read index round that the loop has not seen.
 func (s *Stepper) CanAsk() bool { return len(s.n.reads.wake) > 0 }
 
-// Ask notifies the loop of a new round.
+// Ask notifies the loop of a new read index round.
 func (s *Stepper) Ask() error {
 	return s.input(func() {
 		if s.CanAsk() {

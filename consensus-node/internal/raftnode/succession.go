@@ -47,7 +47,8 @@ func (s *succession) heard(l *loop, m *raftpb.Message) {
 	}
 }
 
-// tick forgets a leader that is gone and campaigns in this node's turn.
+// tick makes Raft forget a leader whose process has exited, and campaigns when it is this node's turn. The
+// remaining voters take turns of one tick, in ID order.
 func (s *succession) tick(l *loop) {
 	s.quiet++
 	if s.gone == 0 || s.quiet < quietTicks {

@@ -1,6 +1,5 @@
-// Package saturation reports whether the CPUs available to this process are saturated by any
-// process. A node that shares them with proxies and hubs runs short long before its own usage is
-// high.
+// Package saturation reports whether the CPUs available to this process are saturated by any process. A node
+// that shares them with proxies and hubs runs short of CPU time long before its own usage is high.
 //
 // It samples only while it is being queried, so it never wakes an idle process. On systems without
 // CPU statistics it never reports saturation.

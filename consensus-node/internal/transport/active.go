@@ -18,7 +18,7 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 	return p.active
 }
 
-// FeatureLevel returns the highest level that member id reported when it last connected, or 0 if it
+// FeatureLevel returns the highest feature level that member id reported when it last connected, or 0 if it
 // has not connected since this process started.
 func (t *Transport) FeatureLevel(id uint64) feature.Level {
 	if id == t.cfg.ID {

@@ -50,7 +50,8 @@ type Node interface {
 	// ReceiveSnapshot takes ownership of the database snapshot at path. If it returns
 	// raftnode.ErrSnapshotRefused, the transport still owns the file.
 	ReceiveSnapshot(ctx context.Context, m *raftpb.Message, path string) error
-	// Silence is documented at raftnode.Node.Silence.
+	// Silence returns how long ago this member last received a heartbeat from, or was itself, a leader of a
+	// term below term; see raftnode.Node.Silence.
 	Silence(ctx context.Context, term uint64) (time.Duration, error)
 }
 
@@ -59,8 +60,8 @@ type Config struct {
 	ID, ClusterID uint64
 	// Name is the member name that Identify returns.
 	Name string
-	// PeerURLs are this member's peer addresses. They are sent in the hello, for receivers that do
-	// not know them yet.
+	// PeerURLs are this member's peer addresses. They are sent in each stream's handshake, for receivers that
+	// do not know them yet.
 	PeerURLs []string
 	// Dir is the directory for received snapshots.
 	Dir string
@@ -71,8 +72,8 @@ type Config struct {
 	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
 	// MiB/s; 0 means no limit.
 	SnapshotBytesPerSecond int64
-	// KeepRate applies the rate limit to urgent snapshots too, so that they cannot starve the
-	// leader's heartbeats on a slow network.
+	// KeepRate applies the rate limit even to snapshots that the Raft node marks as urgent, so that they
+	// cannot starve the leader's heartbeats on a slow network.
 	KeepRate bool
 	// ClaimCopy reserves disk space for a snapshot until release is called, or returns an error. If
 	// nil, space is not checked.

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// reception is the single slot for an incoming snapshot.
+// reception allows one incoming snapshot at a time. The transfer in progress holds its only slot.
 type reception struct {
 	mu      sync.Mutex
 	term    uint64             // term of the sending leader

@@ -100,8 +100,8 @@ func (t *Transport) reportGone(id uint64) {
 	}
 }
 
-// Silence asks member id how long ago it last supported a leader of a term below term. It uses a
-// dedicated connection, so that Raft messages cannot delay the request.
+// Silence asks member id how long ago it last received a heartbeat from, or was itself, a leader of a term
+// below term. It uses a dedicated connection, so that Raft messages cannot delay the request.
 func (t *Transport) Silence(ctx context.Context, id, term uint64) (time.Duration, error) {
 	p, err := t.peer(id)
 	if err != nil {

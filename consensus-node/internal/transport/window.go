@@ -24,8 +24,8 @@ func (w *window) sent(bytes int) {
 	w.bytes += bytes
 }
 
-// ack records a cumulative acknowledgement of taken batches. It ignores one that is stale or
-// exceeds the number sent.
+// ack records that the receiver has accepted the first taken batches of the stream. It ignores one that is
+// stale or exceeds the number sent.
 func (w *window) ack(taken uint64) {
 	if taken <= w.marked || taken-w.marked > uint64(len(w.sizes)) {
 		return

@@ -30,7 +30,7 @@ type Record struct {
 	File   string
 	Offset int64 // byte offset in File
 	Kind   RecordKind
-	// Durable is the offset that the record's group claims as durable.
+	// Durable is the offset up to which File was synced when this record was written.
 	Durable int64
 
 	Metadata  Metadata // set for RecordSegment

@@ -116,7 +116,7 @@ func intactAs(b []byte, v uint32) bool {
 	return crc32.Checksum(fixed[:headerSize-4], castagnoli) == order.Uint32(fixed[headerSize-4:])
 }
 
-// groupKind distinguishes seals from data groups.
+// groupKind distinguishes data groups from seals, the empty groups that end full segments.
 type groupKind uint32
 
 const (
@@ -124,8 +124,8 @@ const (
 	kindSeal groupKind = 2
 )
 
-// groupHeader starts a group. It has its own checksum, so its durability claim can be trusted even
-// if the preceding bytes are unreadable.
+// groupHeader starts a group, the records of one write. It has its own checksum, so its durability claim (the
+// durable field) can be trusted even if the preceding bytes are unreadable.
 type groupHeader struct {
 	kind    groupKind
 	seq     uint64

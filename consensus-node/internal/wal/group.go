@@ -23,7 +23,8 @@ const (
 // does not pin memory forever.
 const keepBufferBytes = 8 << 20
 
-// group builds one group. Add its records first, then call finish, which fixes its position.
+// group builds the bytes of one log write: a header and its records. Add the records first, then call finish,
+// which binds the checksums to an offset in a segment.
 type group struct {
 	buf   []byte
 	count uint32
@@ -116,7 +117,7 @@ func (m SnapshotRecord) message() *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{Index: &m.Index, Term: &m.Term, ConfState: m.ConfState}
 }
 
-// addState appends the records of an opening group.
+// addState appends the records that open a segment: the last index, the hard state and the snapshot record.
 func (g *group) addState(t *tail) error {
 	if err := g.addBase(t.last); err != nil {
 		return err

@@ -39,7 +39,7 @@ type Log struct {
 	place
 	size    int64 // size of the last segment
 	durable int64 // everything before this offset is on the disk
-	claimed int64 // highest durability claim in a header that is itself durable
+	claimed int64 // highest offset that a synced header records as durable
 	dataEnd int64 // end of the last group with records
 }
 
@@ -153,8 +153,9 @@ func (l *Log) RecordSnapshot(m SnapshotRecord) error {
 	return nil
 }
 
-// Confirm syncs the log and then writes and syncs a durability claim for it, so that a flipped bit
-// in the last group is also detected as corruption. It does nothing if the claim already exists.
+// Confirm syncs the log and then writes and syncs a header that records the log as durable, so that a flipped
+// bit in the last write is detected as corruption instead of truncated as a torn tail. It does nothing if
+// such a header already exists.
 func (l *Log) Confirm() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -177,15 +178,15 @@ func (l *Log) confirm() error {
 	return l.write(true, true)
 }
 
-// write appends the group in a single write, rotating first if necessary, and syncs if asked. An
-// empty group is written only to confirm.
+// write appends the group in a single write, rotating first if necessary, and syncs if asked. An empty group
+// is written only if confirm is set, to record in its header that the earlier data is durable.
 func (l *Log) write(sync, confirm bool) error {
 	if l.group.count > 0 || confirm {
 		if l.end+l.group.size()+sealSize > l.size {
 			if err := l.rotate(l.group.size()); err != nil {
 				return l.fail("start a new segment of the raft log", err)
 			}
-			// The new segment's header confirms everything before it.
+			// The new segment's header records everything before it as durable.
 		}
 		if !confirm || l.claimed < l.dataEnd {
 			if err := l.put(kindData); err != nil {
@@ -225,7 +226,7 @@ func (l *Log) sync() error {
 	if l.opts.ObserveSync != nil {
 		l.opts.ObserveSync(time.Since(start))
 	}
-	// The newly synced group headers were written with the old l.durable as their claim.
+	// The newly synced group headers record the old l.durable as the durable offset.
 	l.claimed, l.durable = max(l.claimed, l.durable), l.end
 	return nil
 }
@@ -243,8 +244,8 @@ func (l *Log) LastIndex() uint64 {
 	return l.last
 }
 
-// Close syncs and confirms the log and releases the lock. After a failure it skips the sync and
-// returns that failure. A second Close returns ErrClosed.
+// Close syncs the log as Confirm does and releases the lock. After a failure it skips the sync and returns
+// that failure. A second Close returns ErrClosed.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -92,9 +92,9 @@ func (l *Log) resume(s *scan) error {
 	return nil
 }
 
-// sealPrevious repeats the last step of a possibly interrupted rotation. Even a seal that was read
-// back may exist only in the page cache. It is known to be durable only once a group has been
-// appended to the new segment.
+// sealPrevious rewrites the previous segment's seal (its end marker), the last step of a rotation that may
+// have been interrupted. Even a seal that was read back may exist only in the page cache. It is known to be
+// durable only once a group has been appended to the new segment.
 func (l *Log) sealPrevious(seg *segment) error {
 	f, err := l.fs.Open(seg.path)
 	if err != nil {
@@ -104,8 +104,8 @@ func (l *Log) sealPrevious(seg *segment) error {
 	return errors.Join(err, f.Close())
 }
 
-// repairTail rewrites the data after the last durability claim, which a failed sync may have left
-// only in the page cache. It then zeroes the remainder of the segment, so that records from the
+// repairTail rewrites the data after the highest offset that a header records as durable, which a failed sync
+// may have left only in the page cache. It then zeroes the remainder of the segment, so that records from the
 // torn tail can never be read as following new ones.
 func repairTail(f vfs.File, s *scan) error {
 	data, end := s.cur.data, s.cur.off

@@ -64,8 +64,8 @@ func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) err
 	return fmt.Errorf("unknown record type %d", t)
 }
 
-// base initializes the last index from the first remaining segment, and verifies it for each later
-// one.
+// base handles the record that gives the log's last index at the start of a segment. It takes the index from
+// the first remaining segment, and verifies it for each later one.
 func (s *scan) base(payload []byte, opening bool) error {
 	if !opening || len(payload) != 8 {
 		return errors.New("base record outside a segment's opening group")
@@ -119,8 +119,8 @@ func (s *scan) setSnapshot(m SnapshotRecord, reset bool) error {
 	return nil
 }
 
-// capLastIndexes lowers each segment's lastIndex to at most index after a reset, so that discarded
-// entries do not prevent a segment's release.
+// capLastIndexes lowers each segment's lastIndex to at most index after a snapshot has replaced the whole
+// log, so that discarded entries do not prevent a segment's release.
 func capLastIndexes(infos []segmentInfo, index uint64) {
 	for i := range infos {
 		infos[i].lastIndex = min(infos[i].lastIndex, index)

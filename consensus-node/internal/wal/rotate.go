@@ -25,9 +25,9 @@ func (l *Log) create() error {
 	return l.startSegment(segmentHeader{md: l.md, seq: 1}, 0)
 }
 
-// rotate ends the current segment and starts one that can hold a group of need bytes. The seal is
-// written last, so that it claims only synced data and a seal without a successor proves that a
-// file was lost.
+// rotate ends the current segment and starts one that can hold a group of need bytes. The old segment's seal
+// (its end marker) is written last, so that it marks only synced data as durable and a seal without a
+// successor proves that a file was lost.
 func (l *Log) rotate(need int64) error {
 	if l.durable < l.end {
 		if err := l.sync(); err != nil {
@@ -147,8 +147,8 @@ func (l *Log) Release(index uint64) error {
 	return nil
 }
 
-// drop turns a segment into a spare or removes it. It syncs the directory each time, so that a
-// crash cannot leave a gap between segments.
+// drop renames a segment to a spare file, for reuse, or removes it. It syncs the directory each time, so that
+// a crash cannot leave a gap between segments.
 func (l *Log) drop(info segmentInfo) error {
 	name := path(l.dir, info.seq)
 	if len(l.spares) < l.opts.Spares && !l.preparing && info.size == l.opts.SegmentBytes {

@@ -33,11 +33,11 @@ type scan struct {
 
 	// State of the last segment.
 	cur     segment
-	claimed int64 // highest durability claim in an intact header
+	claimed int64 // highest offset that an intact header records as durable
 	dataEnd int64 // end of the last group with records
 	sealed  bool
-	// prev is the previous segment, positioned at its seal. The seal may be missing (unsealed) only
-	// while the last segment is empty.
+	// prev is the previous segment, positioned at its seal (its end marker). The seal may be missing
+	// (unsealed) only while the last segment is empty.
 	prev     *segment
 	unsealed bool
 }

@@ -156,7 +156,7 @@ func recordExtent(b []byte) int {
 	return int(n)
 }
 
-// claimed returns the highest durability claim in the intact group headers at or after from. It
+// claimed returns the highest offset that any intact group header at or after from records as durable. It
 // tries every aligned offset, because the bytes before a header may be unreadable.
 func (s *segment) claimed(from int64) int64 {
 	durable := int64(0)

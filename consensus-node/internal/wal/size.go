@@ -2,7 +2,7 @@ package wal
 
 import "github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 
-// A new segment takes at most these shares of the volume and of its free space, so that
+// A new segment takes at most 1/volumeShare of the volume and 1/freeShare of its free space, so that
 // preallocation never fills a small or nearly full volume. It is not scaled below scaledBytesMin.
 const (
 	volumeShare    = 16

@@ -72,7 +72,8 @@ func (t *tail) conflicts(m SnapshotRecord) bool {
 	return known && term != m.Term
 }
 
-// setSnapshot applies a snapshot record. reset is the result of conflicts when it was written.
+// setSnapshot applies a snapshot record. reset means that the record discards all entries, as conflicts
+// decided when the record was written.
 func (t *tail) setSnapshot(m SnapshotRecord, reset bool) {
 	t.snapshot = m
 	if reset {
