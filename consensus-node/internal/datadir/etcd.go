@@ -129,7 +129,7 @@ func (d Dir) errMixed(logIsWhole bool) error {
 	const found = "etcd was started on the Holdfast data directory %s and may have written to its database: "
 	if logIsWhole {
 		return refuse(found+"move %s and %s out of it and start again; Holdfast then rebuilds the database from its own log, "+
-			"with every write that it acknowledged and none that etcd did", d.Path, d.etcdWALDir(), d.DatabasePath())
+			"with every write that Holdfast acknowledged and none of etcd's writes", d.Path, d.etcdWALDir(), d.DatabasePath())
 	}
 	return refuse(found+"if other members are healthy, remove this member and add it again with an empty --data-dir; otherwise "+
 		`copy the directory and run "holdfast snapshot restore %s --skip-hash-check", which LOSES the newest writes, those that `+

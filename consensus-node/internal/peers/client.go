@@ -42,7 +42,7 @@ func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusC
 // dial runs call on a new connection. Closing the connection ends any stream that call opened.
 func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface) (T, error)) (none T, _ error) {
 	if len(peerURLs) == 0 {
-		return none, errors.New("the member to call is not known")
+		return none, errors.New("no peer URL is known for the member to call")
 	}
 	conn, err := c.Network.Dial(grpcclient.Config{}, peerURLs...)
 	if err != nil {

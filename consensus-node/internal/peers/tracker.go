@@ -89,7 +89,7 @@ func (t *Tracker) Sync() error {
 	delete(peers, self)
 	for id, urls := range peers {
 		if err := t.Transport.AddPeer(id, urls); err != nil && !slices.Equal(urls, t.peers[id]) {
-			t.Log.Warn("a member cannot be reached: change its peer URLs", "member", fmt.Sprintf("%x", id), "error", err)
+			t.Log.Warn("failed to add a member to the raft transport: if its peer URLs are invalid, run etcdctl member update", "member", fmt.Sprintf("%x", id), "error", err)
 		}
 	}
 	for id := range t.peers {

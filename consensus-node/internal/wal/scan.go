@@ -130,7 +130,7 @@ func (s *scan) segment(seg, next *segment) error {
 		return err
 	}
 	if int64(len(s.buf)) < seg.size {
-		return s.damage(seg.path, int64(len(s.buf)), fmt.Sprintf("the file is shorter than its %d bytes", seg.size))
+		return s.damage(seg.path, int64(len(s.buf)), fmt.Sprintf("the file is shorter than the %d bytes recorded in its header", seg.size))
 	}
 	seg.data = s.buf[:seg.size]
 	s.infos = append(s.infos, segmentInfo{seq: seg.seq, size: seg.size})
