@@ -14,16 +14,16 @@ import (
 
 // Config is the configuration of an instance.
 type Config struct {
-	// Name identifies the instance in the view. Two instances with the same name displace each
-	// other.
+	// Name identifies the instance in the lease-service membership. Two instances with the same name displace
+	// each other.
 	Name string
 	// ConsensusEndpoints are peer URLs of consensus nodes; further members are learned from them.
 	ConsensusEndpoints []string
 	// AdvertisePeerURLs is where proxies reach the instance. Only the first URL is used.
 	AdvertisePeerURLs *config.URLs
 
-	// DriftPercent limits the difference between clock rates in the cluster. The instance shortens
-	// its ownership lease by this percentage.
+	// DriftPercent limits the difference between clock rates in the cluster. The time for which a confirmed
+	// heartbeat lets the instance acknowledge keepalives is shortened by this percentage.
 	DriftPercent uint
 
 	// DeclareProcess declares the remaining fields, which apply only to a separate process.

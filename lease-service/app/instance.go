@@ -53,8 +53,8 @@ type Dependencies struct {
 	Address func() string
 	// Clock is the clock of all deadlines; nil is the time since boot.
 	Clock clock.Clock
-	// Incarnation must be unique among all runs of an instance with this name; 0 uses the current
-	// time. If it is not larger than the previous run's, the consensus tier waits until that run is
+	// Incarnation must be unique among all process starts of an instance with this name; 0 uses the current
+	// time. If it is not larger than the previous process's, the consensus tier waits until that process is
 	// known to be gone.
 	Incarnation uint64
 }
@@ -107,9 +107,9 @@ func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 	leasev1.RegisterHandoverServer(registrar, i.service)
 }
 
-// Parts returns the instance's components in start order. serving are the optional parts that run
-// the server passed to Register. They start before the instance joins the view and stop after it
-// has given up its leases.
+// Parts returns the instance's components in start order. serving are the optional parts that run the server
+// passed to Register. They start before the instance joins the lease-service membership and stop after it has
+// given up its leases.
 func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 	return slices.Concat(i.nodes.Parts(), serving, i.service.Parts())
 }
@@ -117,7 +117,7 @@ func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 // Close closes the connections. Call it after the Parts have ended.
 func (i *Instance) Close() { i.nodes.Pool().Close() }
 
-// Serving reports whether the instance is in the view and may acknowledge keepalives.
+// Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives.
 func (i *Instance) Serving() bool { return i.service.Serving() }
 
 // HTTP returns the handler for /health and /metrics. /health returns 200 while the instance is

@@ -52,7 +52,8 @@ type Dependencies struct {
 	// Prefer is the address of the node to ask first for missed changes. If empty, any node is
 	// used.
 	Prefer string
-	// Run identifies this start of the process. If 0, the current time is used.
+	// Run distinguishes this start of the process from earlier ones with the same name. If 0, the current
+	// time is used.
 	Run uint64
 }
 
@@ -154,7 +155,8 @@ func (h *Hub) check() error {
 	return errors.New("not following the change feed yet")
 }
 
-// status returns the lag and the problem that the hub announces.
+// status returns the health that the hub reports to the consensus nodes: the number of known revisions that
+// it has not matched yet, and why it is unhealthy, or nil.
 func (h *Hub) status() (lag uint64, problem error) {
 	lag, unhealthy := h.engine.Lag()
 	if problem = h.check(); problem == nil && unhealthy {

@@ -8,12 +8,13 @@
 //
 //   - Settled is never earlier than the last moment at which another instance could acknowledge a
 //     keepalive of the lease. The service's DESIGN.md has the proof.
-//   - A Right, the instance's ownership lease, is valid only in the epoch of the last confirmed
-//     heartbeat, and only until the removal timeout minus a margin has passed since that heartbeat
-//     was sent.
+//   - An OwnershipLease, the instance's permission to acknowledge keepalives, is valid only in the epoch
+//     of the last confirmed heartbeat, and only until the removal timeout minus a margin has passed since
+//     that heartbeat was sent.
 //
 // # Requirements
 //
-// The caller adopts views in lease sequence order, with a time read after the view arrived. The
-// time of a heartbeat must be read before it is sent. Methods are not safe for concurrent use.
+// The caller passes views (versions of the lease-service membership) to Adopt in lease sequence order, with a
+// time read after the view arrived. The time of a heartbeat must be read before it is sent. Methods are not
+// safe for concurrent use.
 package assignment

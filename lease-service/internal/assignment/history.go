@@ -11,7 +11,7 @@ import (
 // timeout, treating the oldest as unknown costs little.
 const stepsMax = 32
 
-// Identity identifies one run of an instance.
+// Identity identifies one process of a lease-service instance. A restart changes Incarnation.
 type Identity struct {
 	Name        string
 	Incarnation uint64
@@ -19,7 +19,7 @@ type Identity struct {
 
 func identityOf(i *feedv1.Instance) Identity { return Identity{i.GetName(), i.GetIncarnation()} }
 
-// step is a view and when it was learned.
+// step is a view (one version of the lease-service membership) and the time when this instance learned it.
 type step struct {
 	view    *feedv1.View
 	owners  rendezvous.Set
@@ -34,7 +34,8 @@ func (s *step) owner(id int64) (owner Identity, ok bool) {
 	return Identity{}, false
 }
 
-// released reports whether the view marks an instance as departed without an ownership lease.
+// released reports whether the view lists an instance as departed and known to have stopped acknowledging
+// keepalives.
 func (s *step) released(who Identity) bool {
 	for _, d := range s.view.GetDeparted() {
 		if d.GetReleased() && d.GetName() == who.Name && d.GetIncarnation() == who.Incarnation {
@@ -44,14 +45,16 @@ func (s *step) released(who Identity) bool {
 	return false
 }
 
-// History holds the newest view and the earlier ones that still matter: an owner in one of them may
-// acknowledge keepalives until the removal timeout after the next view was learned.
+// History holds the newest view (version of the lease-service membership) and the earlier ones that still
+// matter: an owner in one of them may acknowledge keepalives until the removal timeout after the next view
+// was learned.
 type History struct {
 	self    Identity
 	removal time.Duration
 	// steps are views of consecutive epochs, the newest last.
 	steps []step
-	// unknown is the time until which ownership leases from views outside steps may be valid.
+	// unknown is the time until which an owner under a view that is not in steps may still acknowledge
+	// keepalives.
 	unknown time.Duration
 }
 
@@ -105,7 +108,8 @@ func (h *History) Blank() {
 	h.unknown = h.newest().learned
 }
 
-// SettledBy applies the consensus tier's bound on when owners under unknown views stop acknowledging keepalives.
+// SettledBy records the consensus tier's report that owners under views that this History does not hold stop
+// acknowledging keepalives by the given time. It only ever shortens the wait for them.
 func (h *History) SettledBy(at time.Duration) { h.unknown = min(h.unknown, at) }
 
 // begin discards earlier views and assumes that any instance may have owned any lease until now,
@@ -118,7 +122,8 @@ func (h *History) begin(first step) {
 	}
 }
 
-// prune drops views whose ownership leases have all run out, and the oldest beyond stepsMax.
+// prune drops the views under which no owner can acknowledge keepalives any more, and the oldest beyond
+// stepsMax.
 func (h *History) prune(now time.Duration) {
 	drop := 0
 	for drop < len(h.steps)-1 && (h.steps[drop+1].learned+h.removal <= now || len(h.steps)-drop > stepsMax) {
@@ -131,7 +136,8 @@ func (h *History) prune(now time.Duration) {
 	h.steps = append(h.steps[:0], h.steps[drop:]...)
 }
 
-// Removal returns the removal timeout in effect.
+// Removal returns the removal timeout in effect: the minimum time without a heartbeat after which the leader
+// removes an instance from the membership.
 func (h *History) Removal() time.Duration { return h.removal }
 
 // Lengthen raises the removal timeout. It reports whether existing deadlines were computed with too
@@ -165,7 +171,7 @@ func (h *History) Mine(id int64) bool {
 	return ok && owner == h.self
 }
 
-// Present reports whether this incarnation is in the newest view.
+// Present reports whether this process, identified by name and incarnation, is in the newest membership view.
 func (h *History) Present() bool { return contains(h.View(), h.self) }
 
 func contains(view *feedv1.View, who Identity) bool {

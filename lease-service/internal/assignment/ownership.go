@@ -32,8 +32,8 @@ type Confirmation struct {
 	Removal time.Duration
 }
 
-// OwnershipLease is an instance's ownership lease: its permission to acknowledge keepalives. Create one with
-// NewOwnershipLease.
+// OwnershipLease is an instance's time-limited permission to acknowledge keepalives, which each confirmed
+// heartbeat renews. It is not an etcd lease. Create one with NewOwnershipLease.
 type OwnershipLease struct {
 	drift    Drift
 	held     bool
@@ -46,7 +46,7 @@ type OwnershipLease struct {
 	ended  bool
 }
 
-// NewOwnershipLease returns a Right that is not valid yet.
+// NewOwnershipLease returns an OwnershipLease that is not valid until a heartbeat is confirmed.
 func NewOwnershipLease(drift Drift) OwnershipLease { return OwnershipLease{drift: drift} }
 
 // Margin returns the part of the removal timeout that is reserved for drift.

@@ -13,7 +13,8 @@ const (
 	// retryGrace is how long a new owner keeps a checkpointed lease that is about to run out, so that a keepalive which waited for
 	// the move can still arrive.
 	retryGrace = 700 * time.Millisecond
-	// retryGraceMax limits how far beyond its checkpoint that keeps a lease, however often it moves.
+	// retryGraceMax limits how long retryGrace can keep a lease alive after its checkpointed TTL has run out,
+	// however often the lease changes owner.
 	retryGraceMax = 2 * time.Second
 )
 
@@ -26,8 +27,9 @@ func (c *Core) checkpointed(now time.Duration, checkpoint *feedv1.LeaseCheckpoin
 	delete(c.clears, id)
 }
 
-// limit returns when a lease runs out whose checkpoint was committed before now. A checkpoint of the whole TTL may have been capped
-// while a former owner could still renew the lease, so it counts from when that ends.
+// limit returns the time at which a lease runs out, given a checkpoint of remainingS that was committed
+// before now. A checkpoint of the whole TTL may have been capped at the TTL while a former owner could still
+// renew the lease, so it counts from when no former owner can.
 func (c *Core) limit(now time.Duration, id, ttlS, remainingS int64) time.Duration {
 	if remainingS >= ttlS {
 		return expiry.Deadline(c.base(now, id), ttlS)
@@ -35,7 +37,8 @@ func (c *Core) limit(now time.Duration, id, ttlS, remainingS int64) time.Duratio
 	return expiry.Deadline(now, remainingS)
 }
 
-// loadLimit sets the limit of a checkpointed lease from a table. An earlier limit is discarded: the gap may hide a clearing.
+// loadLimit sets the time at which a checkpointed lease runs out, from its entry in a lease table read. It
+// discards the previous time, because the checkpoint may have been cleared in a change that was missed.
 func (c *Core) loadLimit(now time.Duration, entry *consensusv1.LeaseEntry) {
 	if entry.GetRemainingTtlS() == 0 {
 		return
@@ -48,7 +51,7 @@ func (c *Core) loadLimit(now time.Duration, entry *consensusv1.LeaseEntry) {
 	c.clocks.SetLimit(entry.GetId(), limit)
 }
 
-// takeOverDeadline returns the deadline of a lease that becomes this instance's at now.
+// takeOverDeadline returns the deadline of a lease that this instance takes over at now.
 func (c *Core) takeOverDeadline(now time.Duration, lease expiry.Lease) time.Duration {
 	if lease.RemainingS == 0 {
 		return expiry.Deadline(c.base(now, lease.ID), lease.TTLS)

@@ -15,7 +15,7 @@ import (
 // RemovalDefault is the removal timeout assumed until a heartbeat response supplies it.
 const RemovalDefault = 2 * time.Second
 
-// Core is the state of one instance. Create one with New.
+// Core is the state of one lease-service instance. Create one with New.
 type Core struct {
 	self      assignment.Identity
 	history   *assignment.History
@@ -28,7 +28,7 @@ type Core struct {
 	ticked time.Duration
 	// recent holds events of other owners' leases, in case the owner dies before publishing them.
 	recent recent
-	// out is set during an outage: no keepalive could be acknowledged since outSince.
+	// out is set during an outage: this instance has been unable to acknowledge keepalives since outSince.
 	out      bool
 	outSince time.Duration
 	blocks   renewalBlocks
@@ -37,9 +37,8 @@ type Core struct {
 	handover handover
 }
 
-// New returns the Core for one run of an instance. checkpoint is the longest interval between two
-// checkpoints of a lease; 0 disables them. drift shortens the ownership lease to allow for clock
-// drift.
+// New returns the Core for a newly started instance. checkpoint is the longest interval between two
+// checkpoints of a lease; 0 disables them. drift shortens the ownership lease to allow for clock drift.
 func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift) *Core {
 	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	clocks := expiry.New(checkpoint)
@@ -49,13 +48,14 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 	}
 }
 
-// Sequence returns the sequence of the last applied change; ok is false before the first table.
+// Sequence returns the sequence number of the last applied lease change; ok is false until the lease table
+// has been loaded.
 func (c *Core) Sequence() (sequence uint64, ok bool) { return c.sequence, c.loaded }
 
-// View returns the newest view, or nil. The caller must not modify it.
+// View returns the newest known lease-service membership, or nil. The caller must not modify it.
 func (c *Core) View() *feedv1.View { return c.history.View() }
 
-// Epoch returns the epoch of the newest view.
+// Epoch returns the version number of the newest known lease-service membership.
 func (c *Core) Epoch() uint64 { return c.history.View().GetEpoch() }
 
 // Owned returns the number of leases that the instance owns.
@@ -67,13 +67,15 @@ func (c *Core) Bytes() int { return c.clocks.Bytes() }
 // Known returns the total number of leases.
 func (c *Core) Known() int { return c.clocks.Len() }
 
-// Holds reports whether the instance's ownership lease is valid at now.
+// Holds reports whether the instance's ownership lease, its permission to acknowledge keepalives, is valid at
+// now.
 func (c *Core) Holds(now time.Duration) bool {
 	epoch, ok := c.history.Epoch()
 	return ok && c.ownership.Holds(now, epoch)
 }
 
-// Serving reports whether the instance is in the view and has a table and a valid ownership lease.
+// Serving reports whether the instance is in the lease-service membership, has loaded the lease table and has
+// a valid ownership lease (its permission to acknowledge keepalives).
 func (c *Core) Serving(now time.Duration) bool {
 	return c.loaded && c.history.Present() && c.Holds(now)
 }
@@ -110,13 +112,13 @@ func (c *Core) outages(now time.Duration) {
 	}
 }
 
-// Leave gives up the ownership lease permanently.
+// Leave permanently gives up the instance's permission to acknowledge keepalives.
 func (c *Core) Leave() { c.ownership.End() }
 
-// Load applies a table read at one lease sequence, and ignores one that is not newer than the
-// current state. After a gap it appends events for the missed changes: the ends of leases that this
-// instance owned, and the grants of those it owns now. The ends carry the table's sequence, because
-// their own is unknown.
+// Load applies a snapshot of the lease table, and ignores one that is not newer than the current state. If an
+// earlier table was loaded, it appends events for the missed changes: the revokes and expiries of leases that
+// this instance owned, and the grants of those it owns now. The revokes and expiries carry the table's
+// sequence number, because their own is unknown.
 func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) []Event {
 	sequence, view, leases := table.Sequence, table.View, table.Leases
 	if c.loaded && sequence <= c.sequence {
@@ -152,7 +154,8 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 	return events
 }
 
-// missing appends end events for the leases that this instance owned and that the table lacks.
+// missing appends a revoked or expired event for each lease that this instance owned and that the table
+// lacks.
 func (c *Core) missing(now time.Duration, sequence uint64, leases []*consensusv1.LeaseEntry, events []Event) []Event {
 	there := make(map[int64]uint64, len(leases))
 	for _, entry := range leases {
@@ -287,8 +290,9 @@ func (c *Core) reassign(now time.Duration, contiguous bool) {
 	})
 }
 
-// cancelStaleDecisions cancels the expiry decisions and checkpoints of earlier epochs. Had they succeeded, they
-// would precede the new view in the lease sequence; after it, apply rejects them.
+// cancelStaleDecisions cancels the expiries and checkpoints proposed under earlier membership epochs. Had
+// they succeeded, they would precede the new view in the lease sequence; after it, the consensus nodes reject
+// them.
 func (c *Core) cancelStaleDecisions() {
 	c.clocks.Recorded()
 	c.clocks.Each(func(lease expiry.Lease) {
@@ -313,7 +317,8 @@ func (c *Core) restore(now, since time.Duration) {
 			}
 			return end
 		}
-		// Limits of other owners' leases move too: those owners may not have survived the outage.
+		// Also extend the checkpointed end times of other owners' leases: this instance takes them over if
+		// their owners did not survive the outage.
 		c.clocks.SetLimit(lease.ID, extend(lease.Limit))
 		if lease.State != expiry.Foreign {
 			c.clocks.Start(lease.ID, extend(lease.Deadline))

@@ -10,8 +10,9 @@ import (
 const (
 	// TickEvery is the longest time between two calls of Tick.
 	TickEvery = 100 * time.Millisecond
-	// outage is the shortest period without acknowledgements that is not charged to leases. Clients
-	// could not renew during it, and may not retry until they learn that their lease still exists.
+	// outage is the minimum time for which the instance must be unable to acknowledge keepalives before that
+	// time is given back to its leases. Clients could not renew during it, and may not retry until they learn
+	// that their lease still exists.
 	outage = time.Second
 )
 
@@ -45,8 +46,8 @@ func (c *Core) Decide(now time.Duration, limit int) Decision {
 	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: c.clocks.Due(now, limit)}
 }
 
-// Standing reports whether a decision still needs an outcome. One from another epoch was or will be
-// rejected.
+// Standing reports whether a decision was made in the current membership epoch, and so still needs an
+// outcome. One from another epoch was or will be rejected.
 func (c *Core) Standing(d Decision) bool { return d.Epoch == c.Epoch() }
 
 // Outcome applies the outcomes of a decision, which are in the order of its IDs.

@@ -37,8 +37,8 @@ type recentEvent struct {
 	owner assignment.Identity
 }
 
-// recent is a ring of the last recentMax events of other owners. Stale events stay until they are
-// overwritten.
+// recent is a ring buffer of the last recentMax events of leases that other instances own. Stale events stay
+// until they are overwritten.
 type recent struct {
 	events []recentEvent
 	oldest int // index of the oldest event once the ring is full
@@ -71,8 +71,8 @@ func (r *recent) remember(history *assignment.History, now time.Duration, event 
 	}
 }
 
-// inherited appends the recent events of departed owners for leases that this instance now owns.
-// They may not have been published.
+// inherited appends the recent events of leases that this instance has taken over from departed owners,
+// because those owners may have died before publishing them.
 func (r *recent) inherited(history *assignment.History, now time.Duration, view *feedv1.View, events []Event) []Event {
 	for recent := range r.all() {
 		departed := slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool {

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
-// JoinDelay is the longest that keepalives are delayed for an instance that is about to join. It is below what a client with the
-// shortest default TTL, 2 s, has left when it renews.
+// JoinDelay is the longest that keepalives are delayed for an instance that is about to join. It is less than
+// the time that a lease with the default minimum TTL, 2 s, has left when its client renews it.
 const JoinDelay = 800 * time.Millisecond
 
 // handover tracks the planned moves that take leases away from this instance.
@@ -20,7 +20,9 @@ type handover struct {
 	leaving bool
 	// joining holds the instances that are about to join, and until when they are expected.
 	joining map[string]time.Duration
-	// owners ranks the instances of the view, then those of joining. until has the latter's times, and 0 for the former.
+	// owners assigns leases as they will be after the joins: to the current instances, followed by those in
+	// joining. until has the same indexes, and holds each joiner's time from joining, or 0 for a current
+	// instance.
 	owners rendezvous.Set
 	until  []time.Duration
 }
@@ -44,8 +46,9 @@ func (h *handover) awaitsJoiner(now time.Duration, id int64) bool {
 	return len(h.joining) > 0 && now < h.until[h.owners.Owner(id)]
 }
 
-// PrepareLeave schedules checkpoints of all leases that this instance owns. Keepalives go on: a lease that is renewed from here on
-// needs no checkpoint, because the next owner starts its TTL only a moment later.
+// PrepareLeave schedules checkpoints of all leases that this instance owns. Keepalives are still
+// acknowledged: a lease that is renewed from here on needs no checkpoint, because the next owner restarts its
+// TTL only a moment later.
 func (c *Core) PrepareLeave(now time.Duration) {
 	c.handover.leaving = true
 	c.planCheckpoints(now)
@@ -61,7 +64,8 @@ func (c *Core) PrepareJoin(now time.Duration, name string) {
 // HandoverPending returns the number of leases whose checkpoint or expiry PrepareLeave or PrepareJoin still waits for.
 func (c *Core) HandoverPending() int { return c.clocks.Leaving() }
 
-// planCheckpoints raises the urgency of leases when a view has changed or is about to.
+// planCheckpoints schedules earlier checkpoints of this instance's leases when the membership has changed or
+// is about to.
 func (c *Core) planCheckpoints(now time.Duration) {
 	c.handover.plan(now, c.View())
 	c.clocks.Each(func(lease expiry.Lease) {

@@ -55,7 +55,7 @@ func (c *Core) Remaining(now time.Duration, id int64) (Verdict, int64) {
 	return Known, min(remainingS(now, lease.Deadline), max(0, lease.TTLS-1))
 }
 
-// judge returns a lease and whether a request about it can be answered at now.
+// judge returns a lease and the verdict for a request about it at now, which is Known if it can be answered.
 func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 	lease, ok := c.clocks.Get(id)
 	if !ok || lease.State == expiry.Foreign {
@@ -79,9 +79,9 @@ func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 	return lease, Known
 }
 
-// Current reports whether the ownership lease is valid and the table has caught up with the last
-// confirmed heartbeat. Because of the second check, a lease revoked without the owner's knowledge is
-// acknowledged only until the ownership lease from a heartbeat before the revoke ends.
+// Current reports whether the ownership lease is valid and the local lease table has reached the lease
+// sequence of the last confirmed heartbeat. The second check covers a revoke that this instance has not seen:
+// keepalives of that lease are acknowledged only while a heartbeat from before the revoke is valid.
 func (c *Core) Current(now time.Duration) bool {
 	return c.Holds(now) && c.sequence >= c.ownership.Sequence()
 }

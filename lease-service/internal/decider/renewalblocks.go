@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// renewalBlocksMax limits the number of concurrent renewal blocks.
+	// renewalBlocksMax limits the number of concurrent renewal blocks. A block suspends the renewals of a
+	// lease while a client revokes it.
 	renewalBlocksMax = 1 << 16
 	// StoppedFor is the minimum duration of a renewal block whose revoke has no known outcome.
 	StoppedFor = 10 * time.Second
@@ -18,17 +19,20 @@ const (
 // ErrTooManyRenewalBlocks is returned when too many leases are being revoked at once.
 var ErrTooManyRenewalBlocks = errors.New("decider: too many concurrent lease revokes; retry later")
 
-// stop is the renewal block for a client's revoke that may be in flight.
+// stop is a renewal block: it suspends the renewals of a lease while a client's revoke may be in flight.
+// ticket is the proxy's unique ID for that revoke.
 type stop struct {
 	ticket uint64
-	// granted distinguishes the blocked lease from a later one with the same ID.
+	// granted is the lease sequence of the grant. It distinguishes the blocked lease from a later one with
+	// the same ID.
 	granted uint64
 	// until is when the block times out. over is when the proxy reported that the revoke is no
 	// longer in flight, or 0.
 	until, over time.Duration
 }
 
-// due reports whether a read that started at began may end the block.
+// due reports whether the block timed out, or its revoke was reported as over, by began. A linearizable read
+// that started at began may then end the block.
 func (s stop) due(began time.Duration) bool {
 	return s.over > 0 && s.over <= began || s.until <= began
 }
@@ -62,7 +66,7 @@ func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Dura
 	return Known, nil
 }
 
-// Over records that the revoke with this ticket had no effect and is no longer in flight.
+// Over records that the revoke identified by ticket had no effect and is no longer in flight.
 func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
 	blocks := c.blocks.byLease[id]
 	if i := slices.IndexFunc(blocks, func(s stop) bool { return s.ticket == ticket }); i >= 0 {
@@ -70,7 +74,8 @@ func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
 	}
 }
 
-// Stopped returns up to limit leases with renewal blocks that a read starting now may end.
+// Stopped returns up to limit leases with a renewal block that has timed out or whose revoke is over. The
+// caller then makes a linearizable read and passes its result to Resume.
 func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	var ids []int64
 	for id, blocks := range c.blocks.byLease {
@@ -82,9 +87,9 @@ func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	return ids
 }
 
-// Resume ends the renewal blocks of a lease that are due for a read which started at began and
-// returned sequence. It does nothing if the read is ahead of the table, because the table
-// determines whether the lease still exists.
+// Resume ends the renewal blocks of a lease that had timed out, or whose revoke was over, by began. began and
+// sequence are the start time and the lease sequence of a linearizable read. It does nothing if the read is
+// ahead of the local lease table, because the table determines whether the lease still exists.
 func (c *Core) Resume(began time.Duration, id int64, sequence uint64) {
 	if sequence > c.sequence {
 		return
@@ -121,7 +126,8 @@ func (b *renewalBlocks) dropStale() {
 	}
 }
 
-// reapply stops the timer of a blocked lease again after it has started or resumed.
+// reapply blocks renewals of a lease again if it still has a renewal block. Call it after a takeover or a
+// cancelled expiry, which make the lease renewable.
 func (b *renewalBlocks) reapply(id int64) {
 	if len(b.byLease[id]) > 0 {
 		b.clocks.Stop(id)

@@ -30,7 +30,7 @@ const (
 	Leaving
 )
 
-// Raise increases the urgency of a lease of this owner. A renewal resets it.
+// Raise increases the checkpoint urgency of a lease that this instance owns. A renewal resets the urgency.
 func (c *Clocks) Raise(now time.Duration, id int64, urgency Urgency) {
 	if i, ok := c.find(id); ok && c.slot(i).State != Foreign && c.slot(i).State != Gone {
 		s := c.slot(i)
@@ -83,7 +83,8 @@ func (c *Clocks) checkpointAt(now time.Duration, s *slot) time.Duration {
 		}
 		return end - max(inTable-idle, 0)
 	case s.urgency == Moved:
-		// Back off while ownership is stable: if every process dies now, a quarter of that stable time is lost.
+		// Checkpoint less often the longer no lease has moved. If every process dies now, the countdown loses
+		// the time since the last checkpoint, which is about a quarter of that stable period at most.
 		step := min(max(((now-c.lastMove)/4).Truncate(time.Second), time.Second), c.every)
 		return nextWholeSecond(max(now, end-max(inTable-step, 0)), end, refreshRoundingMax)
 	}
@@ -111,8 +112,8 @@ func (c *Clocks) considerCheckpoint(now time.Duration, s *slot) {
 	s.key = min(s.Deadline, at)
 }
 
-// TakeCheckpoints calls fn for up to limit leases that Due queued and whose checkpoint is still due, with the remaining time in
-// seconds. Each of them is Recording from then on.
+// TakeCheckpoints calls fn for up to limit leases that Due queued and whose checkpoint is still due, with the
+// remaining time in seconds. It sets Recording on each, to mark that a checkpoint may be in flight.
 func (c *Clocks) TakeCheckpoints(now time.Duration, limit int, fn func(id, remainingS int64)) {
 	for limit > 0 && len(c.queue) > 0 {
 		i, ok := c.find(c.queue[0])
@@ -144,9 +145,10 @@ func (c *Clocks) TakeCheckpoints(now time.Duration, limit int, fn func(id, remai
 	}
 }
 
-// Checkpoint applies a change of a lease's checkpoint; remainingS 0 clears it. No other checkpoint of the lease can be committed any
-// more. The lease runs out by limit unless the checkpoint is cleared; the earliest limit since the last clearing is kept, so
-// that rounding does not accumulate.
+// Checkpoint applies a committed change of a lease's checkpoint; remainingS 0 clears it. It resets Recording,
+// because no checkpoint of the lease that was proposed earlier can be committed any more. The lease runs out
+// by limit unless the checkpoint is cleared; the earliest limit since the last clearing is kept, so that
+// rounding does not accumulate.
 func (c *Clocks) Checkpoint(now time.Duration, id, remainingS int64, limit time.Duration) {
 	i, ok := c.find(id)
 	if !ok {
@@ -161,14 +163,14 @@ func (c *Clocks) Checkpoint(now time.Duration, id, remainingS int64, limit time.
 	}
 	s.RemainingS, s.Limit, s.Recording = remainingS, limit, false
 	if remainingS == 0 {
-		c.reschedule(s, now+checkpointRetry) // the keepalive that asked for the clearing goes first
+		c.reschedule(s, now+checkpointRetry) // let the waiting keepalive renew before the next checkpoint
 		return
 	}
 	c.setUrgency(s, min(s.urgency, Moved))
 	c.reschedule(s, c.checkpointAt(now, s))
 }
 
-// SetLimit replaces the Limit of a lease.
+// SetLimit replaces the time at which the checkpointed TTL of a lease runs out.
 func (c *Clocks) SetLimit(id int64, limit time.Duration) {
 	if i, ok := c.find(id); ok {
 		c.slot(i).Limit = limit

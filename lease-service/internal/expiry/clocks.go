@@ -29,8 +29,8 @@ func (s State) runs() bool { return s == Live || s == Stopped }
 // Lease is the local state of one lease.
 type Lease struct {
 	ID int64
-	// Granted is the unique lease sequence of the grant, or 0 if the consensus tier did not record
-	// it.
+	// Granted is the sequence number of the lease's grant, which is unique, or 0 if the consensus tier did
+	// not record it.
 	Granted uint64
 	TTLS    int64
 	// RemainingS is the checkpointed remaining TTL in seconds, or 0 if there is no checkpoint.
@@ -82,7 +82,7 @@ type slot struct {
 	key time.Duration
 	// pos is the index in the heap, or -1.
 	pos int32
-	// loaded is the value of Clocks.round at the last Put.
+	// loaded is the value of Clocks.round at the last Put. Sweep removes the leases where the two differ.
 	loaded  bool
 	urgency Urgency
 	// queued is set while the lease is in Clocks.queue.
@@ -106,7 +106,7 @@ type Clocks struct {
 	leaving int
 	// lastMove is when a lease was last raised to Moved or Leaving.
 	lastMove time.Duration
-	// listed holds overdue leases for Due, in the order of the consensus tier's table.
+	// listed holds the IDs of overdue leases for Due, in the row order of the consensus tier's lease table.
 	listed []uint64
 }
 
@@ -149,7 +149,7 @@ func places(entries int) int {
 	return n
 }
 
-// Running returns the number of leases that are not Foreign.
+// Running returns the number of leases that this instance owns.
 func (c *Clocks) Running() int { return c.running }
 
 // Get returns a lease and whether it exists.
@@ -161,8 +161,8 @@ func (c *Clocks) Get(id int64) (Lease, bool) {
 	return c.slot(i).Lease, true
 }
 
-// Put adds a lease as Foreign, or updates the TTL and checkpoint of a known one without affecting
-// its timer. A different grant sequence means a different lease, which replaces the known one.
+// Put adds a lease as Foreign (not owned here), or updates the TTL and checkpoint of a known one without
+// affecting its timer. A different grant sequence means a different lease, which replaces the known one.
 func (c *Clocks) Put(id int64, granted uint64, ttlS, remainingS int64) {
 	i, ok := c.find(id)
 	if ok && c.slot(i).Granted != granted {

@@ -5,7 +5,7 @@ import "time"
 // The heap has four children per node: half as deep as a binary one, and the children share a cache line.
 const children = 4
 
-// in returns the element at a heap index.
+// in returns the lease at a heap index.
 func (c *Clocks) in(at int) *slot { return c.slot(*c.heap.at(at)) }
 
 func (c *Clocks) less(a, b int) bool { return c.in(a).key < c.in(b).key }

@@ -85,7 +85,7 @@ func (c *Clocks) Resume(id int64) bool { return c.move(id, Stopped, Live) }
 // Undecide makes a lease Live again once its expiry proposal has certainly failed.
 func (c *Clocks) Undecide(id int64) bool { return c.move(id, Deciding, Live) }
 
-// Settle records that a Deciding lease no longer exists.
+// Settle records that a lease whose expiry was proposed no longer exists.
 func (c *Clocks) Settle(id int64) bool { return c.move(id, Deciding, Gone) }
 
 // listMax limits the leases sorted at a time, to a few milliseconds of work.

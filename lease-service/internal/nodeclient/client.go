@@ -48,7 +48,8 @@ func New(config cluster.Config) *Client {
 	return t
 }
 
-// follow prefers a newly reported leader. A repeated report does not undo Blame.
+// follow makes a newly reported leader the preferred node, and cancels the calls to other nodes. A repeated
+// report of the same leader does not switch back to it after Blame.
 func (t *Client) follow(state *cluster.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,12 +9,13 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Table is the lease table as of one sequence.
+// Table is the lease table as of one lease sequence number.
 type Table struct {
 	Sequence uint64
 	View     *feedv1.View
 	Leases   []*consensusv1.LeaseEntry
-	// SettledInMs is the field of that name in LeaseTableResponse, for View; nil if unknown.
+	// SettledInMs is the longest time, in milliseconds, for which an owner under a membership older than View
+	// may still acknowledge keepalives; nil if unknown.
 	SettledInMs *uint32
 }
 
@@ -29,7 +30,8 @@ type Build struct {
 	more   bool
 }
 
-// page covers the IDs up to last, in unsigned order, as of a sequence.
+// page records that the lease IDs after the previous page and up to last, in unsigned order, were read at the
+// given lease sequence.
 type page struct {
 	last     uint64
 	sequence uint64
@@ -105,7 +107,8 @@ func (f *Follower) Finish(out []*feedv1.LeaseChange) (table *Table, changes []*f
 	return table, f.drain(out), ok
 }
 
-// compose brings all pages to the sequence of the newest.
+// compose merges the pages into one table as of the newest page's sequence, by replaying the buffered changes
+// that older pages lack. It returns false if one of those changes is missing.
 func (f *Follower) compose(b *Build) (*Table, bool) {
 	first, last := b.Span()
 	table := &Table{Sequence: last, View: b.view, Leases: b.leases, SettledInMs: b.settledInMs}

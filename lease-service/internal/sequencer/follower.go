@@ -6,12 +6,13 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// keptMax limits the changes that wait for a predecessor or for a table read. On overflow the older
-// ones are dropped: the next table covers them, but needs those that arrive during its read.
+// keptMax limits the buffered changes, which wait for a missing predecessor or for a table read. On overflow
+// the older ones are dropped: the next table read includes them, whereas merging its pages needs the changes
+// that arrive during the read.
 const keptMax = 1 << 16
 
-// Follower tracks a position in the lease sequence and the changes known beyond it. The zero value
-// is Behind until it has a table.
+// Follower tracks a position in the lease sequence, the gap-free numbering of all lease changes, and the
+// changes known beyond it. The zero value is Behind until it has read the lease table.
 type Follower struct {
 	position uint64
 	loaded   bool

@@ -12,8 +12,8 @@ import (
 // eventVersion is the format version of the events.
 const eventVersion = 1
 
-// announceLocked publishes events in the core's order; publishing never blocks. The caller holds
-// the lock.
+// announceLocked publishes lease events on the bus, in the order in which the core produced them. Publishing
+// never blocks. The caller holds the lock.
 func (s *Service) announceLocked(events []decider.Event) {
 	if len(events) == 0 {
 		return

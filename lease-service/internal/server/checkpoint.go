@@ -8,7 +8,8 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// checkpointEvery is the longest interval between two checkpoints of a lease that is not renewed. It is etcd's.
+// checkpointEvery is the longest interval between two checkpoints of a lease that is not renewed. It equals
+// etcd's default.
 const checkpointEvery = 5 * time.Minute
 
 // checkpointsMax limits the leases per call, which share one log entry.
@@ -37,8 +38,8 @@ func (s *Service) checkpointsLocked(ctx context.Context, now time.Duration) {
 	}
 }
 
-// checkpoint makes one call. Its result arrives through the lease sequence, which keepalives wait
-// for. A checkpoint that does not reach the table is proposed again when it is next due.
+// checkpoint makes one CheckpointLeases call. Its effect arrives as lease changes on the feed, and keepalives
+// wait for those. A checkpoint that does not reach the table is proposed again when it is next due.
 func (s *Service) checkpoint(ctx context.Context, request *consensusv1.CheckpointLeasesRequest, what string, inFlight *bool) {
 	response, err := s.consensus.checkpoint(ctx, request)
 	if err != nil {

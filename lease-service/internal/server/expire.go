@@ -78,7 +78,7 @@ func (s *Service) tick(ctx context.Context) {
 	s.mu.Unlock()
 }
 
-// decideLocked selects leases to expire, unless a call is in flight. The caller holds the lock.
+// decideLocked selects leases to expire, unless an ExpireLeases call is in flight. The caller holds the lock.
 func (s *Service) decideLocked(now time.Duration) decider.Decision {
 	if s.deciding {
 		return decider.Decision{}
@@ -102,7 +102,7 @@ func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting f
 		return 0
 	}
 	if p.rate == 0 || now-p.counted >= countEvery {
-		// Never lower the rate as the backlog shrinks, or it would never drain.
+		// Never lower the rate as the backlog shrinks, or the backlog would never drain.
 		if p.rate == 0 {
 			p.due = now - took
 		}
@@ -116,8 +116,8 @@ func (p *pace) next(now time.Duration, leases int, took time.Duration, waiting f
 	return max(p.due-now, 0)
 }
 
-// tidyLocked starts the reads that end renewal blocks, and any due checkpoints. The caller holds
-// the lock.
+// tidyLocked starts the linearizable read that lets renewals resume after a client's revoke failed or timed
+// out, and proposes any due checkpoints. The caller holds the lock.
 func (s *Service) tidyLocked(ctx context.Context, now time.Duration) {
 	if !s.settling {
 		if stopped := s.core.Stopped(now, readsMax); len(stopped) > 0 {
@@ -138,9 +138,10 @@ func (s *Service) begin(ctx context.Context, decision decider.Decision) (context
 	return ctx, span
 }
 
-// expire proposes a decision until its outcome is known. Retrying is safe: no keepalive was
-// acknowledged since the decision, and once one proposal is rejected for its epoch or for a later
-// grant, all are. A read could not replace the retry, because it may miss a proposal in flight.
+// expire proposes an expiry decision repeatedly until its outcome is known. Retrying is safe: no keepalive of
+// its leases was acknowledged since the decision, and if one attempt is rejected because the epoch changed or
+// the ID was granted again, all later ones are too. A read could not replace the retry, because it may miss a
+// proposal in flight.
 func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.Decision) {
 	defer span.End()
 	began := s.cfg.Clock.Now()
@@ -180,7 +181,9 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 	}
 }
 
-// settle resolves client revokes with a linearizable read that starts after began.
+// settle lets the renewals of the given leases resume if the client revokes that blocked them were over by
+// began. It first makes a linearizable read and waits for the feed to reach it, so that a revoke that did
+// succeed is applied first.
 func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64) {
 	response, err := s.consensus.read(ctx, ids)
 	if err == nil {

@@ -29,8 +29,8 @@ type source struct {
 	service *Service
 
 	mu sync.Mutex
-	// bus and direct are the times of each source's last message. A bus message below known, the
-	// head at the last check, is late and does not count.
+	// bus and direct are the times of each source's last message. known is the highest lease sequence known
+	// at the last check. A bus message with a lower sequence is late and does not update bus.
 	bus, direct time.Duration
 	known       uint64
 	// stop cancels the current direct stream; nil if there is none.
@@ -139,7 +139,8 @@ func (f *source) streamOnce(ctx context.Context) {
 	f.service.cfg.Logger.DebugContext(ctx, "feed stream ended", "node", node.Address, "error", err)
 }
 
-// position returns the sequence up to which all changes are known, or nil before the first table.
+// position returns the lease sequence up to which all changes are known, or nil until the lease table has
+// been read.
 func (s *Service) position() *uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -227,9 +228,9 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 	s.changedLocked()
 }
 
-// followedLocked tracks how long the same changes have been missing. Progress alone is not enough:
-// a delayed feed advances constantly but never reaches the sequence of the last heartbeat. The
-// caller holds the lock.
+// followedLocked tracks how long the same lease changes have been missing. The timer restarts only when all
+// of them have arrived, not on any progress: a delayed feed advances constantly but never reaches the
+// sequence of the last heartbeat. The caller holds the lock.
 func (s *Service) followedLocked(now time.Duration) {
 	behind := s.follower.Behind()
 	position, _ := s.follower.Position()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// joinHandoverTimeout limits a joiner's wait for its peers. It leaves time to change the view
-	// within decider.JoinDelay.
+	// joinHandoverTimeout limits how long a joining instance waits for the others to checkpoint the leases
+	// that it will own. It leaves time to commit the membership change within decider.JoinDelay.
 	joinHandoverTimeout = 650 * time.Millisecond
 	// leaveHandoverTimeout limits how long a shutdown waits for its checkpoints.
 	leaveHandoverTimeout = 900 * time.Millisecond
@@ -33,8 +33,8 @@ func (s *Service) Prepare(ctx context.Context, request *leasev1.PrepareRequest) 
 	return &leasev1.PrepareResponse{}, nil
 }
 
-// prepareJoin asks the instances of the view to checkpoint the leases that will move here. Leases of an instance that fails to do so
-// get their full TTL.
+// prepareJoin asks the current lease-service instances to checkpoint the leases that will move here. Leases
+// of an instance that fails to do so restart with their full TTL.
 func (s *Service) prepareJoin(ctx context.Context) {
 	name, instances := s.cfg.Instance.GetName(), s.View().GetInstances()
 	if slices.ContainsFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name }) {
@@ -63,7 +63,7 @@ func (s *Service) prepareAt(ctx context.Context, address string) error {
 	return err
 }
 
-// prepareLeave checkpoints the leases of this instance before it leaves the view.
+// prepareLeave checkpoints the leases of this instance before it leaves the lease-service membership.
 func (s *Service) prepareLeave(ctx context.Context) {
 	s.mu.Lock()
 	s.core.PrepareLeave(s.cfg.Clock.Now())

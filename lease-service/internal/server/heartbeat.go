@@ -13,13 +13,14 @@ const (
 	beatEvery   = 500 * time.Millisecond
 	beatRetry   = 100 * time.Millisecond
 	beatTimeout = time.Second
-	// leaveMax limits the attempts to leave the view. By then the removal timeout has passed
-	// anyway.
+	// leaveMax limits the time spent trying to leave the lease-service membership. By then the removal
+	// timeout has passed anyway.
 	leaveMax = 2 * time.Second
 )
 
-// runMembership joins the view and stays in it until the context ends. The first heartbeat gives this instance its share of the leases, so
-// it waits until they are known and their owners have checkpointed them.
+// runMembership joins the lease-service membership and stays in it until the context ends. The first
+// heartbeat gives this instance its share of the leases, so it is sent only after the lease table is loaded
+// and the current owners have been asked to checkpoint that share.
 func (s *Service) runMembership(ctx context.Context) error {
 	select {
 	case <-s.loaded:
@@ -30,8 +31,8 @@ func (s *Service) runMembership(ctx context.Context) error {
 	return s.runHeartbeats(ctx)
 }
 
-// runHeartbeats sends heartbeats until the context ends. It never waits for the service's lock, which loading a large table holds for
-// long: another goroutine applies the newest answer.
+// runHeartbeats sends heartbeats until the context ends. Another goroutine applies the newest response, so
+// that sending never waits for the service's lock, which is held for a long time while a large table loads.
 func (s *Service) runHeartbeats(ctx context.Context) error {
 	answers := make(chan assignment.Confirmation, 1)
 	var confirming sync.WaitGroup
@@ -89,7 +90,7 @@ func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
 func (s *Service) confirm(answer assignment.Confirmation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.cfg.Clock.Now() // under the lock; see follow
+	now := s.cfg.Clock.Now() // under the lock, so that it is not earlier than an acknowledged keepalive
 	s.follower.NoteHead(answer.Sequence)
 	s.core.Confirmed(now, answer)
 	s.followedLocked(now)

@@ -48,7 +48,8 @@ func (st *stream) put(answer *leasev1.KeepAliveAnswer) {
 	}
 }
 
-// question is a keepalive, or a request to start or end a renewal block.
+// question is one request from a proxy: a keepalive, or a request to block or resume the renewals of a lease
+// for a client's revoke.
 type question struct {
 	to     *stream
 	answer *leasev1.KeepAliveAnswer
@@ -57,8 +58,8 @@ type question struct {
 	ticket uint64
 	revoke time.Duration // with ASK_STOP, how long the revoke may still succeed
 	span   trace.Span    // nil if the keepalive is not traced
-	// until is when the proxy is asked to retry. after is the sequence that must be applied before
-	// the request is reconsidered.
+	// until is when the request stops waiting and the proxy is asked to retry. after is the lease sequence
+	// that must be applied before the request is reconsidered.
 	until time.Duration
 	after uint64
 }
@@ -198,11 +199,12 @@ func (q *question) copy() *question {
 	return &own
 }
 
-// doubt withdraws an acknowledgement if the ownership lease ended while it was being computed. The
-// process may be paused at any point.
+// doubt turns a successful response into OUTCOME_UNAVAILABLE. It is called if the permission to acknowledge
+// keepalives ended while the response was computed, which can happen because the process may be paused at any
+// point.
 func (q *question) doubt() {
 	switch outcome := q.answer.GetOutcome(); {
-	case outcome == leasev1.Outcome_OUTCOME_RENEWED, // likewise a block, which a new owner would not know:
+	case outcome == leasev1.Outcome_OUTCOME_RENEWED, // also a renewal block, which a new owner would not have:
 		outcome == leasev1.Outcome_OUTCOME_DONE && q.ask == leasev1.Ask_ASK_STOP:
 		q.answer.Outcome, q.answer.TtlS = leasev1.Outcome_OUTCOME_UNAVAILABLE, 0
 	}

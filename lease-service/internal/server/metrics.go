@@ -16,7 +16,7 @@ type Metrics struct {
 	expiries   *prometheus.CounterVec
 	events     *prometheus.CounterVec
 	tables     *prometheus.CounterVec
-	// checkpoints counts leases.
+	// checkpoints counts one per lease, not one per call.
 	checkpoints *prometheus.CounterVec
 	expired     prometheus.Counter
 	// renewed and lapsed duplicate two of the other counters under etcd's names.

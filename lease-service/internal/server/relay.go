@@ -80,7 +80,8 @@ func (s *Service) PassRemaining(ctx context.Context, request *leasev1.RemainingR
 	return client.Remaining(ctx, &leasev1.RemainingRequest{Leases: request.GetLeases()})
 }
 
-// client returns a client for another instance in the view. The caller must call done afterwards.
+// client returns a client for the named instance of the given membership. The caller must call done
+// afterwards.
 func (p *relayPool) client(view *feedv1.View, name string) (_ leasev1.KeeperClient, done func(), err error) {
 	instances := view.GetInstances()
 	at := slices.IndexFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name })

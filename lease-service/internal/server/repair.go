@@ -37,7 +37,7 @@ func (s *Service) runRepairs(ctx context.Context) error {
 }
 
 func (s *Service) repair(ctx context.Context) {
-	// Reopen the direct stream, which has skipped changes.
+	// Afterwards, reopen the direct feed stream from a node, if there is one, because it has skipped changes.
 	defer s.source.drop()
 	if position := s.position(); position != nil {
 		head := s.head()
@@ -98,7 +98,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.cfg.Clock.Now() // under the lock; see follow
+	now := s.cfg.Clock.Now() // under the lock, so that it is not earlier than an acknowledged keepalive
 	table, changes, ok := s.follower.Finish(nil)
 	if table != nil {
 		s.take(now, table)

@@ -23,7 +23,7 @@ import (
 
 // Config holds the dependencies of a Service.
 type Config struct {
-	// Instance identifies this run of the instance.
+	// Instance identifies this process in the lease-service membership.
 	Instance *feedv1.Instance
 	// Address returns the current address for proxies. An empty result is ignored.
 	Address func() string
@@ -50,14 +50,15 @@ type Service struct {
 	mu       sync.Mutex
 	core     *decider.Core
 	follower sequencer.Follower
-	// While behind is set, owed is the head that the follower has been trying to reach since
-	// behindSince.
+	// behind is set while known lease changes are missing. owed is then the lease sequence that the follower
+	// has been trying to reach since behindSince.
 	behind      bool
 	behindSince time.Duration
 	owed        uint64
 	// revision is the highest head revision seen on the feed.
 	revision int64
-	// parked holds requests that wait for a state change, and proofs those that wait for a read.
+	// parked holds requests that wait for a state change, and existenceChecks those that wait for a
+	// linearizable read.
 	parked, existenceChecks []*question
 	// revisited is the epoch in which the parked requests were last reconsidered.
 	revisited uint64
@@ -72,7 +73,7 @@ type Service struct {
 	source    source
 	consensus consensusClient
 	relays    relayPool
-	// loaded is closed once there is a table.
+	// loaded is closed once the lease table has been read.
 	loaded  chan struct{}
 	work    sync.WaitGroup
 	beatNow chan struct{}
@@ -106,7 +107,7 @@ func (s *Service) Parts() []lifecycle.Part {
 	}
 }
 
-// Serving reports whether the instance is in the view and may acknowledge keepalives.
+// Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives.
 func (s *Service) Serving() bool {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
@@ -122,16 +123,16 @@ func (s *Service) Lag() uint64 {
 	return max(s.follower.Head(), position) - position
 }
 
-// View returns the newest known view, or nil. The caller must not modify it.
+// View returns the newest known lease-service membership, or nil. The caller must not modify it.
 func (s *Service) View() *feedv1.View {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.View()
 }
 
-// changedLocked reconsiders the parked keepalives. Without the ownership lease only a new view can
-// answer them, and thousands may be waiting, so that case is left to the ticks. The caller holds
-// the lock.
+// changedLocked retries the waiting keepalives after a state change. While this instance may not acknowledge
+// keepalives, only a membership change can answer them, and thousands may be waiting, so it then retries them
+// only if the epoch has changed and otherwise leaves them to the next tick. The caller holds the lock.
 func (s *Service) changedLocked() {
 	now := s.cfg.Clock.Now()
 	if s.core.Current(now) || s.core.Epoch() != s.revisited {

@@ -1,5 +1,5 @@
-// Package tier holds the type behind the released alias app.Conn. Moving the type would change
-// the alias, which is part of the exported API.
+// Package tier holds the type that the exported alias app.Conn refers to. Moving the type would change the
+// alias, which is part of a released API.
 package tier
 
 import "github.com/holdfastdb/holdfast/services/cluster"

@@ -1,10 +1,10 @@
 // Package egress queues the responses that a hub sends to one proxy.
 //
 // A Queue holds an ordered sequence of deliveries, end notices, join notices and watermarks. A
-// watermark is a live position: everything up to it has already been queued. It becomes the
-// stream-wide interval of a response. Consecutive watermarks are merged, and a watermark on its own
-// is sent at most once per Tick unless the receiver asked for it with Want. An idle receiver
-// therefore costs almost nothing, whatever the write rate.
+// watermark is the hub's live position, the revision up to which it has matched all changes: everything up to
+// it has already been queued. It becomes the end of a response's stream-wide interval (LiveFrom, LiveTo].
+// Consecutive watermarks are merged, and a watermark on its own is sent at most once per Tick unless the
+// receiver asked for it with Want. An idle receiver therefore costs almost nothing, whatever the write rate.
 //
 // A registration's deliveries keep their order, and a watermark is never sent ahead of earlier
 // entries. Memory is bounded: Deliver fails when the queue is full, and the caller then ends the
@@ -50,8 +50,8 @@ type entry struct {
 	joined    []uint64
 	watermark int64
 
-	live  bool  // for delivery: its registrations have joined
-	from  int64 // for joined: lower bound of their earlier positions
+	live  bool  // for delivery: its registrations are live, not catching up
+	from  int64 // for joined: the receiver had at least this revision for each of them
 	bytes int
 }
 
@@ -62,7 +62,7 @@ type Queue struct {
 	mu      sync.Mutex
 	entries []entry
 	bytes   int
-	sent    int64 // live position of the last response
+	sent    int64 // LiveTo revision of the last response
 	marked  int64 // highest watermark queued
 	wanted  int64 // the receiver is waiting for a watermark at or above this
 	// throttled is true if a response was taken since the last Tick. It throttles lone watermarks.
@@ -71,15 +71,15 @@ type Queue struct {
 	leaving   bool
 	// lagging is set when the queue is over half full and cleared when it drains to a quarter.
 	lagging bool
-	// working is the number of further heartbeats (see Word) that report work in progress.
+	// working is the number of further calls to Heartbeat that report work in progress; see Working.
 	working int
 }
 
-// New returns an empty Queue whose receiver is at live position 0.
+// New returns an empty Queue whose first response starts at revision 0 unless Start is called.
 func New(limits Limits) *Queue { return &Queue{limits: limits} }
 
-// Start sets the live position at which the first response starts. It has no effect if entries are
-// queued or the position is already set.
+// Start sets the revision at which the first response starts. It has no effect if entries are queued or that
+// revision is already set.
 func (q *Queue) Start(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -88,8 +88,8 @@ func (q *Queue) Start(position int64) {
 	}
 }
 
-// Deliver queues a delivery of the given size in bytes; live indicates that its registrations have
-// joined. If the queue is full, Deliver queues nothing and returns false.
+// Deliver queues a delivery of the given size in bytes; live indicates that its registrations have caught up.
+// If the queue is full, Deliver queues nothing and returns false.
 func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -109,8 +109,8 @@ func (q *Queue) End(e *watchv1.Ended) {
 	q.entries = append(q.entries, entry{ended: e})
 }
 
-// Join queues a notice that registration id is now live. The receiver's position for the
-// registration must be at least from.
+// Join queues a notice that registration id has caught up and is now live. The receiver must need no events
+// at or below revision from for it.
 func (q *Queue) Join(id uint64, from int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -122,7 +122,8 @@ func (q *Queue) Join(id uint64, from int64) {
 	q.entries = append(q.entries, entry{joined: []uint64{id}, from: from})
 }
 
-// SetWatermark queues a watermark at the given live position.
+// SetWatermark queues a watermark: a notice that all deliveries to live registrations up to the given
+// revision have been queued.
 func (q *Queue) SetWatermark(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -221,7 +222,8 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	return response, relieved
 }
 
-// put adds e to response. low is the lowest position that the receiver of a live delivery can have.
+// put adds e to response. It extends a live delivery's interval down to low, the lowest revision that the
+// receiver can be at.
 func put(response *watchv1.HubResponse, e *entry, low int64) {
 	switch {
 	case e.delivery != nil:
@@ -275,7 +277,7 @@ func (q *Queue) Heartbeat() *watchv1.HubResponse {
 	return response
 }
 
-// Sent returns the live position of the last response.
+// Sent returns the revision at which the stream-wide interval of the last response ended (its LiveTo).
 func (q *Queue) Sent() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

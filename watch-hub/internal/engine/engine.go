@@ -68,8 +68,8 @@ type Engine struct {
 	repair  repair
 	lag     lag
 	leaving bool
-	// watched is the bus subject on which the hub announces that it has watches. said is the time
-	// of the last announcement, or zero if there are no watches.
+	// watched is the bus subject on which the hub announces that it has watches. announcedAt is the time of
+	// the last announcement, or zero if there are no watches.
 	watched     string
 	announcedAt time.Time
 
@@ -88,7 +88,7 @@ func New(config Config) *Engine {
 	}
 }
 
-// Following reports whether the hub has a position in the feed.
+// Following reports whether the hub has received its first message from the change feed.
 func (e *Engine) Following() bool { return e.following.Load() }
 
 // Run waits for a consensus node to report the cluster ID, and then runs the hub until ctx is done.

@@ -56,8 +56,8 @@ func (e *Engine) startScan(ctx context.Context, start hub.StartHistory) {
 	})
 }
 
-// lookUpsMax limits concurrent lookups: a large deletion can cause hundreds, and each response
-// takes megabytes on the node. One slot is reserved for lookups of at most fewKeys keys, so that
+// lookUpsMax limits concurrent lookups of previous values: a large deletion can cause hundreds, and each
+// response takes megabytes on the node. One of them is reserved for lookups of at most fewKeys keys, so that
 // they do not queue behind the large ones.
 const (
 	lookUpsMax = 4
@@ -114,7 +114,7 @@ func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]
 	}
 }
 
-// repair is the state of the backfill of a gap after the live position.
+// repair is the state of the backfill that fetches revisions missing from the change feed.
 type repair struct {
 	running bool
 	// awaitingMessage is true while the repair waits for a message that may be in flight. Closing hurry
@@ -123,9 +123,9 @@ type repair struct {
 	hurry           chan struct{}
 }
 
-// Delays before a gap is fetched. A higher head alone does not prove a loss, because the changes
-// may be in flight. Other gaps get a short jitter, so that reordered messages can arrive and hubs
-// that missed the same message do not all fetch at once.
+// Delays before missing revisions are fetched. A higher head revision alone does not prove a loss, because
+// the changes may be in flight, so it gets behindDelay. Other gaps get a short jitter, so that reordered
+// messages can arrive and hubs that missed the same message do not all fetch at once.
 const (
 	behindDelay  = 150 * time.Millisecond
 	holeDelayMax = 10 * time.Millisecond
@@ -143,7 +143,7 @@ func delay(cause window.Cause) time.Duration {
 	return rand.N(holeDelayMax)
 }
 
-// startRepair starts a repair if there is a gap after the live position and no repair is running.
+// startRepair starts a backfill if revisions are missing from the change feed and none is running.
 func (e *Engine) startRepair(ctx context.Context) {
 	need, ok := e.core.Need()
 	switch {

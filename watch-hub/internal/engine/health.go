@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// lagMax is how long a known revision may remain unmatched before the hub reports itself unhealthy.
-// A proxy that keeps receiving old changes cannot determine whether it or the hub is slow.
+// lagMax is how long a known revision may remain unmatched before the hub reports itself unhealthy. The hub
+// must detect this itself: a proxy that keeps receiving old changes cannot determine whether it or the hub is
+// slow.
 const lagMax = 5 * time.Second
 
 // judge updates the hub's metrics and its health, which proxies use to choose a hub.
@@ -28,7 +29,7 @@ func (e *Engine) judge(now time.Time) {
 // prefer other hubs.
 func (e *Engine) Lag() (revisions uint64, unhealthy bool) { return e.behind.Load(), e.unhealthy.Load() }
 
-// lag records when the revisions beyond the live position became known, oldest first.
+// lag records when each revision that the hub has not matched yet became known, oldest first.
 type lag struct{ heads []knownHead }
 
 type knownHead struct {
@@ -36,8 +37,8 @@ type knownHead struct {
 	since    time.Time
 }
 
-// headsMax limits the recorded heads. A lag of more than several minutes is underreported while it
-// shrinks.
+// headsMax limits the entries in lag.heads. As a result, a lag of more than several minutes is underreported
+// while it shrinks.
 const headsMax = 4096
 
 // at returns how long the oldest unmatched revision has been known, or 0 if there is none.

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 )
 
-// linksMax limits the links per span, following the messaging conventions.
+// linksMax limits the links per span, following OpenTelemetry's messaging conventions.
 const linksMax = 128
 
 // trace updates the metrics for the intervals dispatched since the last call, and records a span

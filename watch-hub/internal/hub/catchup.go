@@ -11,27 +11,27 @@ type catchUpScan struct {
 	id uint64 // 0 for the window scan
 	// position is the revision up to which the scan has delivered.
 	position int64
-	// from is the start of every delivery's interval, at or below the proxy's position for each
-	// registration. It may be below the start of the scan, because the proxy is not notified of
-	// revisions without a match.
+	// from is the revision at which every delivery's interval starts. It is at or below the revision that the
+	// proxy has reached for each registration. It may be below the start of the scan, because the proxy is
+	// not notified of revisions without a match.
 	from         int64
 	upTo         int64         // history scan only
 	catchUpQueue *catchUpQueue // history scan only
 	index        *match.Index
 	regs         map[*registration]struct{}
-	// reach is an upper bound of the registrations' covered positions. Up to reach, some
-	// registrations may already have the changes.
+	// reach is at least the highest revision that any of the scan's registrations already has. Changes up to
+	// reach may therefore be duplicates for some of them.
 	reach int64
 	// step is the step of a history scan that is waiting for previous values, if any.
 	step *step
 	// rest is the part of a history scan's last message that has not been matched yet.
 	rest window.Interval
-	// awaits holds registrations on the ranges of a history scan that start further ahead. They are
-	// added when the scan reaches them.
+	// awaits holds registrations that watch a range of this history scan but start at a later revision. They
+	// are added when the scan reaches that revision.
 	awaits waitQueue
 }
 
-// step is one interval of a scan.
+// step tracks the deliveries for one bounded batch of a scan's revisions, which ends at revision to.
 type step struct {
 	to int64
 	// held is the number of deliveries that wait for previous values.
@@ -168,7 +168,7 @@ func (s *step) deliver(d *delivery, maxBytes int) {
 	s.lagging = s.lagging || d.stream.queue.Lagging()
 }
 
-// below returns the ids whose covered position is below to.
+// below returns the ids of the registrations that still need revision to.
 func (st *stream) below(ids []uint64, to int64) []uint64 {
 	var left []uint64
 	for _, id := range ids {
@@ -179,8 +179,8 @@ func (st *stream) below(ids []uint64, to int64) []uint64 {
 	return left
 }
 
-// finishStep advances p past step s. It parks registrations whose delivery overflowed or whose
-// queue is lagging, and ends those whose delivery was too large for any message.
+// finishStep advances p past step s. It pauses (parks) registrations whose delivery overflowed a buffer or
+// whose send queue is lagging, and ends those whose delivery was too large for any message.
 func (c *Core) finishStep(p *catchUpScan, s *step) {
 	p.step = nil
 	for _, refused := range s.refused {

@@ -23,8 +23,8 @@ type Core struct {
 	limits   Limits
 	follower *window.Follower
 	window   *window.Window
-	// position is the live position. All changes up to it have been matched against the live
-	// registrations.
+	// position is the hub's live position: the revision up to which all changes have been matched against the
+	// live (caught-up) registrations.
 	position int64
 	live     *match.Index
 	streams  map[uint64]*stream
@@ -38,7 +38,8 @@ type Core struct {
 	windowScan *catchUpScan
 	scans      map[uint64]*catchUpScan
 	lastScan   uint64
-	// near serves registrations that start at most ScanSpan before the window, far the others.
+	// near serves registrations that start at most ScanSpan revisions before the in-memory window, and far
+	// those that start earlier.
 	near, far catchUpQueue
 
 	previous previousValues
@@ -61,8 +62,8 @@ type refusal struct {
 type stream struct {
 	id    uint64
 	queue *egress.Queue
-	// live holds the registrations that have joined, which need only their group. regs holds all
-	// others.
+	// live holds the registrations that have caught up, for which only the match group is stored. regs holds
+	// all others.
 	live   map[uint64]*match.Group
 	regs   map[uint64]*registration
 	parked map[*registration]struct{}
@@ -76,17 +77,18 @@ type stream struct {
 	heldBytes  int
 	// pastBytes is the size of the catch-up deliveries that wait for previous values.
 	pastBytes int
-	// excess is how far previous values have grown the held live and catch-up deliveries beyond
-	// their estimates. The delivery in whole is exempt; see grow.
+	// excess is the number of bytes by which previous values have grown the held live and catch-up deliveries
+	// beyond their estimated sizes. whole is the one single-revision delivery, if any, that is not counted,
+	// because a revision cannot be split.
 	excess int
 	whole  *delivery
-	// large is the range of the last dropped delivery and largeBytes the mean size of its previous
-	// values. A watch that registers again starts with this estimate.
+	// large is the key range of the last delivery that was dropped for growing too large, and largeBytes the
+	// mean size of its previous values. A new registration for that range starts with this estimate.
 	large      match.Range
 	largeBytes int
 }
 
-// New returns a Core that has no position yet.
+// New returns a Core. The first feed message sets the revision at which it starts.
 func New(config Config) *Core {
 	c := &Core{
 		limits:   config.Limits,
@@ -123,7 +125,8 @@ func (c *Core) Dispatched(yield func(Dispatched) bool) {
 	c.dispatched = c.dispatched[:0]
 }
 
-// Need returns the missing interval after the live position, or false if there is none.
+// Need returns the revisions that are missing from the feed and that the caller must fetch, or false if there
+// are none.
 func (c *Core) Need() (window.Need, bool) { return c.follower.Need() }
 
 // HasLeader reports whether the publisher of the last feed message had a leader.
@@ -226,7 +229,8 @@ func (c *Core) Receive(m *feedv1.Message) {
 	}
 }
 
-// begin sets the hub's initial position.
+// begin sets the revision at which the hub starts, and schedules the registrations that arrived before it was
+// known.
 func (c *Core) begin(position int64) {
 	c.position = position
 	c.window.Reset(position)
@@ -267,7 +271,8 @@ func (c *Core) LiveCompacted() bool {
 	return true
 }
 
-// Relieved resumes the parked registrations of a stream whose queue has capacity again.
+// Relieved resumes catch-up for a stream's registrations that were paused by backpressure. Call it when the
+// stream's queue has capacity again.
 func (c *Core) Relieved(streamID uint64) {
 	st := c.streams[streamID]
 	if st == nil {

@@ -1,9 +1,11 @@
-// Package hub is the state machine of a watch-hub. It tracks the change feed and the position of
-// every registration on every proxy stream, and performs no I/O.
+// Package hub is the state machine of a watch-hub. It tracks the change feed and the position (revision
+// reached) of every registration (client watch) on every proxy stream, and performs no I/O. The live position
+// is the revision up to which the feed has been matched, and the window is the in-memory buffer of the most
+// recent changes.
 //
 // A registration is in one of these states (see the place type):
 //
-//	unplaced   the hub has no position yet
+//	unplaced   the hub has received no feed message yet
 //	future     starts beyond the live position; joins when that is reached, without earlier changes
 //	ready      its missing changes are in the window; waits for the window scan
 //	late       like ready, but waits for the window scan after the current one

@@ -45,9 +45,9 @@ type Limits struct {
 	// StepRevisions and StepBytes limit one step of the window scan. StepRegistrations limits how many
 	// registrations a step adds or places, and separately how many it removes from closed streams.
 	StepRevisions, StepBytes, StepRegistrations int
-	// Scans limits concurrent history requests and ScanRanges the ranges in each. ScanSpan is the
-	// maximum distance between the start positions of registrations that share a request.
-	// Registrations that start within ScanSpan of the window have their own quota of Scans.
+	// Scans limits concurrent history requests and ScanRanges the key ranges in each. ScanSpan is the maximum
+	// difference between the start revisions of registrations that share a request. Registrations that start
+	// at most ScanSpan revisions before the in-memory window have their own quota of Scans.
 	Scans, ScanRanges int
 	ScanSpan          int64
 	// HeldBytes limits the deliveries per stream that wait for previous values, separately for live

@@ -21,8 +21,8 @@ type catchUpQueue struct {
 // due reports whether a registration is waiting and another scan may start.
 func (l *catchUpQueue) due(scansMax int) bool { return l.behind.len() > 0 && l.scans < scansMax }
 
-// forget unregisters a history scan and places the registrations that were waiting for it to reach
-// them.
+// forget unregisters a history scan and reschedules the registrations that were waiting for it to reach their
+// start revisions.
 func (c *Core) forget(p *catchUpScan) {
 	delete(c.scans, p.id)
 	p.catchUpQueue.scans--
@@ -34,7 +34,8 @@ func (c *Core) forget(p *catchUpScan) {
 	}
 }
 
-// comes reports whether a running scan over r's range will reach r's position.
+// comes reports whether a running scan over r's key range has yet to reach r's next revision, so that r can
+// join it.
 func (l *catchUpQueue) comes(r *registration) bool {
 	p := l.fetching[r.spec.Range]
 	return p != nil && r.covered >= p.matched() && r.covered <= p.upTo
@@ -163,8 +164,8 @@ func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
 	}
 }
 
-// processed follows each step of a history scan. It ends the scan if the window holds the remaining
-// changes, and otherwise requests the next message once the current one is consumed.
+// processed is called after each step of a history scan. It ends the scan if the in-memory window holds the
+// remaining changes, and otherwise requests the next message once the current one is consumed.
 func (c *Core) processed(p *catchUpScan) {
 	switch {
 	case c.scans[p.id] != p:
@@ -176,7 +177,7 @@ func (c *Core) processed(p *catchUpScan) {
 	}
 }
 
-// endScan ends a history scan and places its registrations.
+// endScan ends a history scan and reschedules its registrations according to how far they got.
 func (c *Core) endScan(p *catchUpScan) {
 	c.forget(p)
 	for r := range p.regs {

@@ -19,8 +19,8 @@ type share struct {
 	valueBytes int
 }
 
-// plan matches i for a scan and shortens the step until the previous values of every group fit. It
-// returns the matches and the end of the step.
+// plan matches the changes in i for scan p, and shortens the step until each group's previous values are
+// expected to fit into HeldBytes/2. It returns the matches and the last revision of the step.
 func (v *previousValues) plan(p *catchUpScan, i window.Interval) (shares []share, to int64) {
 	to = i.To
 	p.index.Match(i.Revisions, func(g *match.Group, wanted []*feedv1.Revision) {
@@ -46,8 +46,8 @@ func (v *previousValues) plan(p *catchUpScan, i window.Interval) (shares []share
 	return slices.DeleteFunc(shares, func(s share) bool { return len(s.revisions) == 0 }), to
 }
 
-// fit returns the end of the step, at most to, that keeps the previous values of s within the
-// limit. The first revision always fits.
+// fit returns the highest revision, at most to, up to which the previous values of s are expected to fit into
+// HeldBytes/2. The first revision is always included.
 func (v *previousValues) fit(s share, to int64) int64 {
 	bytes := 0
 	for n, r := range s.revisions {
@@ -127,7 +127,7 @@ func (c *Core) drop(d *delivery) {
 	}
 	d.uncount()
 	c.giveUp(refusal{d.stream, d.ids, 0})
-	d.ids, d.payload = nil, &payload{} // d stays in the held list but no longer blocks it
+	d.ids, d.payload = nil, &payload{} // d stays in stream.held but no longer delays later deliveries
 }
 
 // learn updates the value size estimates of the registrations in a catch-up delivery. After a drop

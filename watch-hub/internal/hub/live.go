@@ -43,9 +43,9 @@ type heldInterval struct {
 	watermark  int64
 }
 
-// accept matches an accepted interval against the live registrations. It splits the interval where
-// future registrations start, so that they join between two revisions and receive no earlier
-// changes.
+// accept adds the next interval of the feed to the window and matches it against the live registrations. It
+// splits the interval where a registration with a future start revision begins, so that the registration
+// becomes live between two revisions and receives no earlier changes.
 func (c *Core) accept(i window.Interval) {
 	c.window.Append(i)
 	revisions := i.Revisions
@@ -99,7 +99,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 func (c *Core) deliverLive(d *delivery) {
 	st := d.stream
 	switch {
-	case d.payload.fromWindow > c.limits.excessMax() && len(d.payload.revisions) > 1: // the window scan will split it
+	case d.payload.fromWindow > c.limits.excessMax() && len(d.payload.revisions) > 1: // catch-up will resend it in smaller steps
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
@@ -127,7 +127,7 @@ func (st *stream) endInterval(position int64) {
 	case len(st.current) > 0:
 		st.held = append(st.held, heldInterval{deliveries: st.current, watermark: position})
 		st.current = nil
-		if len(st.held) == 1 { // renewed when values arrive, not when changes do
+		if len(st.held) == 1 { // only for the first: after that, only arriving previous values count as progress
 			st.queue.Working()
 		}
 	case len(st.held) > 0:
@@ -137,7 +137,7 @@ func (st *stream) endInterval(position int64) {
 	}
 }
 
-// release queues the held intervals that are now complete, in order.
+// release queues, in order, the held-back deliveries of each interval whose previous values have all arrived.
 func (c *Core) release(st *stream) {
 	for len(st.held) > 0 {
 		for _, d := range st.held[0].deliveries {
@@ -172,9 +172,9 @@ func (st *stream) present(ids []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), gone)
 }
 
-// giveUp ends the registrations whose delivery was rejected. After an overflow, the proxy registers
-// them again from its own position. If the delivery was too large for any message, the watches end
-// as compacted, because sending it would repeatedly break the stream for all of its watchers.
+// giveUp ends the registrations whose delivery was rejected. After an overflow, the proxy registers them
+// again from the last revision that it received. If the delivery was too large for any message, the watches
+// end as compacted, because sending it would repeatedly break the stream for all of its watchers.
 func (c *Core) giveUp(refused refusal) {
 	for _, id := range refused.ids {
 		switch {

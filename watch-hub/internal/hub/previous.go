@@ -80,7 +80,7 @@ func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, h
 		}
 		if !copied {
 			if !v.hasCapacity(g, holds) && slices.ContainsFunc(revisions[i:], v.needsLookUp) {
-				p.missing = 1 // never resolved
+				p.missing = 1 // makes the caller reject the delivery; no lookup is scheduled
 				return p
 			}
 			p.revisions, copied = slices.Clone(revisions), true
@@ -97,7 +97,8 @@ func lacksPrevious(e *feedv1.Event) bool {
 	return e.GetPreviousModRevision() > 0 && len(e.GetPreviousKv()) == 0
 }
 
-// hasCapacity reports whether any of g's streams can hold more deliveries.
+// hasCapacity reports whether any of g's streams is below its limit for deliveries that wait for previous
+// values. holds returns a stream's current size of those, in bytes.
 func (v *previousValues) hasCapacity(g *match.Group, holds func(*stream) int) bool {
 	hasCapacity := false
 	g.Streams(func(id uint64, _ []uint64) {

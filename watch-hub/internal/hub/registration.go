@@ -37,7 +37,7 @@ type registration struct {
 	first       int64
 	place       place
 	catchUpScan *catchUpScan
-	// at is the index in the heap of its queue, and round is the queue's round when it was added.
+	// at is the index in the heap of its waitQueue, and round is waitQueue.round at the time it was added.
 	at    int
 	round uint64
 	// valueBytes is the estimated size of a previous value fetched from a node.
@@ -53,7 +53,8 @@ func newRegistration(st *stream, r *watchv1.Registration) *registration {
 	return made
 }
 
-// waitQueue is a priority queue of waiting registrations, ordered by round and then covered position.
+// waitQueue is a priority queue of waiting registrations, ordered by the round in which they were added and
+// then by the next revision that they need.
 type waitQueue struct {
 	heap registrations
 	// round is the current round. Registrations added after it is raised queue behind all earlier
@@ -110,7 +111,8 @@ func (h *registrations) Pop() any {
 	return r
 }
 
-// place assigns r a state according to its position. r must not be in any queue or scan.
+// place schedules r according to the next revision that it needs: it makes r live or adds it to the queue in
+// which it must wait. r must not be in any queue or scan.
 func (c *Core) place(r *registration) {
 	switch {
 	case !c.follower.Started():
@@ -139,7 +141,7 @@ func (c *Core) place(r *registration) {
 	}
 }
 
-// join makes a registration live at the live position.
+// join makes a registration that has caught up live, so that it is matched against every new change.
 func (c *Core) join(r *registration) {
 	delete(r.stream.regs, r.id)
 	c.joinAt(r.stream, r.id, r.spec, r.first)

@@ -1,7 +1,7 @@
 package hub
 
-// startWindowScan starts a window scan at the lowest covered position of the waiting registrations. It reports
-// whether a window scan was started.
+// startWindowScan starts a scan of the in-memory window at the oldest revision that a waiting registration
+// needs. It reports whether a scan was started.
 func (c *Core) startWindowScan() bool {
 	if c.ready.len() == 0 {
 		c.ready, c.late = c.late, c.ready
@@ -48,8 +48,8 @@ func (c *Core) windowScanStep() {
 	}
 }
 
-// endWindowScan places the window scan's registrations; those that have caught up become live, between two
-// intervals. If there are too many for one step, the window scan continues with the remainder.
+// endWindowScan reschedules the window scan's registrations; those that have caught up become live, between
+// two intervals. If there are too many for one step, the window scan continues with the remainder.
 func (c *Core) endWindowScan() {
 	placed := 0
 	for r := range c.windowScan.regs {

@@ -63,9 +63,9 @@ type Feeder struct {
 	// busHeard is the time of the last bus message, and busSteady the start of the current
 	// uninterrupted run of messages. Both are zero initially and after a disconnect.
 	busHeard, busSteady time.Time
-	// busHead and directHead are the highest heads seen on the bus and on the direct stream.
+	// busHead and directHead are the highest head revisions seen on the bus and on the direct stream.
 	busHead, directHead int64
-	// probed is the highest head returned by a probe.
+	// probed is the highest head revision that the periodic probe got from a node.
 	probed int64
 	// busLags is true if the bus was behind the probed head at the last check.
 	busLags bool
@@ -105,7 +105,8 @@ func (f *Feeder) Run(ctx context.Context) error {
 	return nil
 }
 
-// busIsCurrent reports whether the bus is active and current, so that no direct stream is needed.
+// busIsCurrent reports whether the bus delivered a message recently and is not behind the nodes, so that no
+// direct stream is needed.
 func (f *Feeder) busIsCurrent() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -180,7 +181,8 @@ func (f *Feeder) direct(ctx context.Context) {
 	}
 }
 
-// candidates returns the nodes to follow, with the leader first and the node that lagged last.
+// candidates returns the nodes in the order to try them: the leader first, and lagged at the end unless it is
+// the leader.
 func (f *Feeder) candidates(lagged string) []string {
 	state, _ := f.config.Topology.State()
 	order, leader := f.config.Nodes.order(), state.Member(state.Leader).Address

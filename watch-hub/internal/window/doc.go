@@ -7,8 +7,8 @@
 // caller decides how and when to fetch them, and passes the result to Receive like any other
 // message.
 //
-// A Window holds the accepted revisions in (Base, Last] and evicts the oldest when it exceeds its
-// limit. It never contains a gap.
+// A Window holds the accepted revisions above Base and evicts the oldest when it exceeds its limit. It never
+// contains a gap.
 //
 // Neither type uses a clock, goroutines or the network, and neither is safe for concurrent use.
 // Revisions are shared with the messages that carried them and must not be modified.

@@ -21,13 +21,14 @@ type Cause string
 
 // Causes of a gap.
 const (
-	// Hole means that a message starts beyond the position.
+	// Hole means that a message starts after the last accepted revision, so the revisions in between are
+	// missing.
 	Hole Cause = "hole"
 	// BodyLess means that an interval was announced without its changes.
 	BodyLess Cause = "body_less"
 	// Heartbeat means that a heartbeat shows published revisions that were not received.
 	Heartbeat Cause = "heartbeat"
-	// Reset means that a publisher's state jumped ahead.
+	// Reset means that a publishing node's state jumped ahead, for example because it installed a snapshot.
 	Reset Cause = "reset"
 	// Behind means that the head is beyond every published revision seen so far. The missing
 	// revisions may still be in flight.
@@ -52,7 +53,8 @@ type Limits struct {
 // DefaultLimits returns the limits that a hub uses.
 func DefaultLimits() Limits { return Limits{PendingBytes: 16 << 20, PartsBytes: 64 << 20} }
 
-// Follower tracks a position in the feed. Create one with NewFollower.
+// Follower puts the change feed in order and tracks its position, the revision up to which it has accepted
+// all changes. Create one with NewFollower.
 type Follower struct {
 	limits    Limits
 	clusterID uint64
@@ -79,7 +81,7 @@ func NewFollower(clusterID uint64, limits Limits) *Follower {
 	return &Follower{limits: limits, clusterID: clusterID, parts: parts{bytesMax: limits.PartsBytes}}
 }
 
-// Started reports whether the follower has a position.
+// Started reports whether the follower has a position: a revision from which it accepts changes.
 func (f *Follower) Started() bool { return f.started }
 
 // Head returns the highest revision known to exist.

@@ -12,8 +12,9 @@ const partsMax = 1 << 16
 // setsMax is the maximum number of messages being reassembled at once.
 const setsMax = 8
 
-// parts reassembles multi-part messages. Parts are combined only if they have the same publisher,
-// publisher run and interval. An incomplete message is later detected as a gap and fetched.
+// parts reassembles multi-part messages. Parts are combined only if they cover the same revisions and come
+// from the same publisher with no restart in between. An incomplete message is later detected as a gap and
+// fetched.
 type parts struct {
 	bytesMax int
 	sets     []*set // oldest first

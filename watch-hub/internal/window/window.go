@@ -37,7 +37,8 @@ func (w *Window) Reset(position int64) {
 	w.revisions, w.sizes, w.byKey = nil, nil, nil
 }
 
-// Append adds an accepted interval, which must start at Last.
+// Append adds an accepted interval, which must start where the previous one ended, or at the revision passed
+// to Reset.
 func (w *Window) Append(i Interval) {
 	for _, r := range i.Revisions {
 		size := r.SizeVT() + overhead + eventBytes*max(len(r.GetEvents())-1, 0)
@@ -64,9 +65,9 @@ func (w *Window) Base() int64 { return w.base }
 // Bytes returns the approximate size of the window.
 func (w *Window) Bytes() int { return w.bytes }
 
-// After returns the interval that starts at position and ends at or below upTo. The position must
-// be in [Base, Last]. The result is limited by revisionsMax and bytesMax, but contains at least one
-// revision if any is available.
+// After returns the changes after revision position and up to at most upTo. The position must lie between
+// Base and the last appended revision, inclusive. The result is limited by revisionsMax and bytesMax, but
+// contains at least one revision if any is available.
 func (w *Window) After(position, upTo int64, revisionsMax, bytesMax int) Interval {
 	first, end := w.search(position), w.search(upTo)
 	n, bytes := first, 0
