@@ -143,5 +143,5 @@ func (i *Instance) check() error {
 	if state.Leader == 0 {
 		return errors.New("RAFT NO LEADER")
 	}
-	return cmp.Or(state.LeaderErr(), errors.New("not in the view, or no heartbeat confirmed"))
+	return cmp.Or(state.LeaderErr(), errors.New("not serving keepalives: this instance is not in the lease-service membership, or the leader has not confirmed a recent heartbeat; if this persists, check the connection to the leader"))
 }

@@ -160,7 +160,7 @@ func (h *Hub) check() error {
 func (h *Hub) status() (lag uint64, problem error) {
 	lag, unhealthy := h.engine.Lag()
 	if problem = h.check(); problem == nil && unhealthy {
-		problem = errors.New("lagging, or no up-to-date consensus node is reachable")
+		problem = errors.New("the watch-hub lags behind the cluster's changes, or no up-to-date consensus node is reachable")
 	}
 	return lag, problem
 }

@@ -176,7 +176,7 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 			return
 		}
 		s.mu.Unlock()
-		s.cfg.Logger.DebugContext(ctx, "expiry not confirmed yet", "leases", len(decision.IDs), "error", err)
+		s.cfg.Logger.DebugContext(ctx, "request to expire leases failed; retrying", "leases", len(decision.IDs), "error", err)
 		s.pause(ctx, proposeRetry)
 	}
 }

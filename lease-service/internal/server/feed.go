@@ -221,7 +221,7 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 		}
 	}
 	if s.core.Epoch() != epoch {
-		s.cfg.Logger.Info("lease view changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
+		s.cfg.Logger.Info("lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
 		signal(s.beatNow)
 	}
 	s.announceLocked(events)

@@ -46,7 +46,7 @@ func (s *Service) prepareJoin(ctx context.Context) {
 	for _, peer := range instances {
 		calls.Go(func() {
 			if err := s.prepareAt(ctx, peer.GetAddress()); err != nil {
-				s.cfg.Logger.InfoContext(ctx, "joining without a lease handover", "from", peer.GetName(), "error", err)
+				s.cfg.Logger.InfoContext(ctx, "another instance did not confirm its lease checkpoints; leases taken over from it may restart with their full TTL", "from", peer.GetName(), "error", err)
 			}
 		})
 	}
@@ -69,7 +69,7 @@ func (s *Service) prepareLeave(ctx context.Context) {
 	s.core.PrepareLeave(s.cfg.Clock.Now())
 	s.mu.Unlock()
 	if err := s.awaitHandover(ctx, leaveHandoverTimeout); err != nil {
-		s.cfg.Logger.WarnContext(ctx, "lease handover is incomplete; some leases may outlive their TTL once", "error", err)
+		s.cfg.Logger.WarnContext(ctx, "could not checkpoint all leases before shutdown; their next owner may restart them with their full TTL", "error", err)
 	}
 }
 

@@ -47,7 +47,7 @@ func NewMetrics(registerer prometheus.Registerer) *Metrics {
 		renewed: counter("etcd_debugging_lease_renewed_total", "Keepalives that renewed a lease."),
 		lapsed:  counter("etcd_debugging_server_lease_expired_total", "Leases expired by this instance."),
 	}
-	answers := vector("holdfast_lease_keepalives_total", "Keepalive responses by outcome. The outcome done counts renewal block requests for client revokes.", "outcome")
+	answers := vector("holdfast_lease_keepalives_total", "Keepalive responses by outcome. The outcome done counts requests to block or resume renewals during a client's revoke.", "outcome")
 	for i, label := range outcomeLabels {
 		if i > 0 {
 			m.keepAlives[i] = answers.WithLabelValues(label)
@@ -69,8 +69,8 @@ func (m *Metrics) observe(s *Service) {
 	gauge("holdfast_lease_known", "Leases in the cluster, regardless of owner.", func() float64 { return float64(s.core.Known()) })
 	gauge("holdfast_lease_memory_bytes", "Estimated memory used for all known leases. It does not shrink below its peak.",
 		func() float64 { return float64(s.core.Bytes()) })
-	gauge("holdfast_lease_epoch", "Epoch of the newest view known.", func() float64 { return float64(s.core.Epoch()) })
-	gauge("holdfast_lease_sequence", "Lease sequence up to which the table is known.", func() float64 {
+	gauge("holdfast_lease_epoch", "Version of the newest lease-service membership that this instance knows.", func() float64 { return float64(s.core.Epoch()) })
+	gauge("holdfast_lease_sequence", "Sequence number of the last lease table change that this instance has applied.", func() float64 {
 		sequence, _ := s.core.Sequence()
 		return float64(sequence)
 	})

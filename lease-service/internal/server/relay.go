@@ -86,7 +86,7 @@ func (p *relayPool) client(view *feedv1.View, name string) (_ leasev1.KeeperClie
 	instances := view.GetInstances()
 	at := slices.IndexFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name })
 	if at < 0 {
-		return nil, nil, status.Errorf(codes.Unavailable, "lease-service: instance %q is not in the current view", name)
+		return nil, nil, status.Errorf(codes.Unavailable, "lease-service: instance %q is not in the current lease-service membership", name)
 	}
 	address := instances[at].GetAddress()
 	p.mu.Lock()

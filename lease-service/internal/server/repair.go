@@ -106,7 +106,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	s.applyLocked(now, changes)
 	s.followedLocked(now)
 	if !ok {
-		return fmt.Errorf("server: lease changes between table pages are missing")
+		return fmt.Errorf("server: cannot merge the pages of the lease table: changes made between the page reads are missing")
 	}
 	return nil
 }
