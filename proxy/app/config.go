@@ -45,7 +45,8 @@ type Config struct {
 	WatchNotifyInterval time.Duration
 	// SlowRequest is the duration above which a unary request is logged. 0 selects the default.
 	SlowRequest time.Duration
-	// PrefixDepth is the number of key segments by which load is attributed. 0 turns attribution off.
+	// PrefixDepth is the number of leading key segments by which load statistics are grouped. 0 turns them
+	// off.
 	PrefixDepth uint8
 	// TrustedForwarders lists, as addresses or CIDR networks, the load balancers whose x-forwarded-for header
 	// names the client.

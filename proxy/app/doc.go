@@ -2,6 +2,6 @@
 // calling consensus nodes, watch-hubs and lease-services.
 //
 // A separate proxy process calls Main. Standalone calls New with Dependencies that reach its own
-// services through direct bindings, and runs the Parts in its own group. A proxy stores nothing on
-// disk.
+// services through in-process gRPC connections, and runs the Parts in its own lifecycle.Group. A proxy stores
+// nothing on disk.
 package app

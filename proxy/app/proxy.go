@@ -51,7 +51,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// Conn is a connection to another service, over the network or direct.
+// Conn is a connection to another service, over the network or within the process.
 type Conn = upstream.Conn
 
 // Dependencies holds the resources that the enclosing process supplies to a proxy.
@@ -71,13 +71,13 @@ type Dependencies struct {
 	// Files binds Config.ListenClientURLs if Network and ClientListeners are nil.
 	Files *grpcserver.Files
 	// Dial connects to a consensus node, watch-hub or lease-service at a config.DialAddress without
-	// blocking. If nil, the proxy dials over the network. For its own addresses, standalone returns direct
-	// bindings, whose Close may be a no-op.
+	// blocking. If nil, the proxy dials over the network. For its own addresses, standalone returns
+	// in-process connections, whose Close may be a no-op.
 	Dial func(address string) (Conn, error)
 	// Buffers receives the buffers of large responses once they are sent. It must be the pool that
 	// Dial's connections allocate from. If nil, they are left to the garbage collector.
 	Buffers *buffers.Pool
-	// Audit, if not nil, receives the calls of clients.
+	// Audit, if not nil, is the audit log for client calls.
 	Audit *audit.Log
 	// Run identifies this start of the process. If 0, the current time is used.
 	Run uint64

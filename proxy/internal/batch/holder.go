@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// reopenAfter is the minimum interval between attempts to open a stream. It keeps every call from
-// retrying a peer that refuses streams.
+// reopenAfter is the minimum interval between attempts to open a stream. Without it, every call would try
+// again to open a stream to a peer that refuses them.
 const reopenAfter = 20 * time.Millisecond
 
 // errHolderClosed is returned by Stream after Close.

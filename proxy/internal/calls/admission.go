@@ -71,15 +71,16 @@ func (ad *admission) answered(node node, outcome routing.Outcome) {
 	}
 }
 
-// attempted records the outcome of an attempt. The call keeps its place only if it found no capacity.
+// attempted records the outcome of an attempt. The call stays at the head of its queue only if it found no
+// capacity.
 func (ad *admission) attempted(outcome routing.Outcome) {
 	if ad.full = outcome == routing.Full; !ad.full {
 		ad.release()
 	}
 }
 
-// admissionDeadline returns when a write stops waiting for capacity: after half of its time. A busy node needs the other half, and
-// would work in vain on writes that were admitted at the last moment.
+// admissionDeadline returns when a write stops waiting for capacity: after half of its timeout. A busy node
+// needs the other half, and would work in vain on writes that were admitted at the last moment.
 func (a *attempts) admissionDeadline() time.Time {
 	left := a.client.config.Timeout
 	if d, ok := a.ctx.Deadline(); ok {

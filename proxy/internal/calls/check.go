@@ -28,7 +28,7 @@ func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Out
 	return &fault, routing.Answered
 }
 
-// proposed reports whether etcd passes the call through its log. Such a call waits for a leader until
+// proposed reports whether etcd passes the call through its Raft log. Such a call waits for a leader until
 // its context ends; the others time out with one of etcd's errors.
 func proposed(call *Call) bool {
 	if methods.ByID(call.Method).MayWrite {

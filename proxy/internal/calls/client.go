@@ -2,10 +2,10 @@
 // routing selects, and retried elsewhere, when that is safe, until it times out.
 //
 // A write is executed at most once: it is retried only if the node guarantees that it was not
-// proposed, or the stream that it was never sent. Reads are always retried. Every call ends by its
-// own deadline or Config.Timeout, whichever is earlier, with a response or with the error that etcd
-// returns in the same situation. The exceptions are Ask, and NoServerTimeout calls that a node has
-// accepted; only their context limits them.
+// proposed, or the stream guarantees that it was never sent. Reads are always retried. Every call ends by its
+// own deadline or Config.Timeout, whichever is earlier, with a response or with the error that etcd returns
+// in the same situation. The exceptions are Ask, and NoServerTimeout calls that a node has accepted; only
+// their context limits them.
 //
 // A call with a streamed response is also a read. It is tried at one node after another, within the
 // same timeout, until the first part arrives. After that it has no timeout.

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// hungAfter is how long a read that others can answer waits for the first node. It may be a large read rather than a node that
-	// hangs, so the second node gets all the time that is left.
+	// hungAfter is how long a read that other members can answer waits for the first node. The cause may be a
+	// large read rather than a hung node, so the second node gets all the time that is left.
 	hungAfter = 2 * time.Second
 	// settledAfter is how long a write waits for a former leader to report its outcome.
 	settledAfter = time.Second
@@ -21,7 +21,7 @@ type failover struct {
 	endpoint string
 	// table is the last topology that was considered.
 	table *routing.Table
-	// until is when the node is given up; deadline is when the whole call is.
+	// until is when the attempt stops waiting for this node; deadline is when the whole call times out.
 	until, deadline time.Time
 	// optional is set while another member could answer instead. Such an attempt ignores the topology: a node that goes away breaks
 	// its stream, and one that hangs is given up after hungAfter, before it is reported lost.
@@ -61,7 +61,7 @@ func (f *failover) observe(table *routing.Table) (lost bool) {
 		return true
 	}
 	if f.class == routing.Write {
-		f.until = f.deadline // it may lead again
+		f.until = f.deadline // the node may be the leader again, so undo nodeLost's shorter wait
 	}
 	return false
 }
@@ -81,8 +81,9 @@ func (f *failover) nodeLost(transport transport, id uint64) (outcome routing.Out
 	return routing.Answered, false
 }
 
-// timedOut reports whether the node is given up at now, and marks it as lagging where that is the likely cause. A long read stays with a
-// member that has answered others since began: starting again would cost another member, perhaps the busy leader, all the work.
+// timedOut reports whether the attempt should stop waiting for its node, and marks the node as lagging where
+// that is the likely cause. A long read stays with a member that has answered other reads since began:
+// starting again would cost another member, perhaps the busy leader, all the work.
 func (f *failover) timedOut(now, began time.Time, lag *lagTracker) bool {
 	if now.Before(f.until) {
 		return false

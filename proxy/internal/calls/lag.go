@@ -7,13 +7,14 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
-// lagsFor is how long a lagging member gets no reads that others can answer.
+// lagsFor is how long a lagging member gets no reads that other members can answer.
 const lagsFor = 10 * time.Second
 
 // answeredResolution limits how often the time of a member's last answer is stored.
 const answeredResolution = 50 * time.Millisecond
 
-// lagTracker records how members serve the reads that any of them can answer. It is safe for concurrent use.
+// lagTracker records when each member last answered, or timed out on, a read that any member can serve. It is
+// safe for concurrent use.
 type lagTracker struct {
 	// timedOut maps endpoints to the time at which such a read last timed out there.
 	timedOut sync.Map

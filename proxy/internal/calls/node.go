@@ -25,7 +25,7 @@ type (
 	callHolder = batch.Holder[*consensusv1.Call, *consensusv1.Answer]
 )
 
-// node is one endpoint.
+// node is the client's state for one consensus node, remote or in this process.
 type node interface {
 	// transport returns the current transport to the node, for calls with large responses or for the
 	// others.
@@ -35,7 +35,7 @@ type node interface {
 	Close()
 }
 
-// transport is a transport to a node: the part of batch.Stream that calls need.
+// transport sends calls to a node. It is the part of batch.Stream that calls need.
 type transport interface {
 	Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*consensusv1.Answer]) (id uint64, err error)
 	Cancel(id uint64) bool

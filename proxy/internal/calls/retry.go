@@ -64,8 +64,8 @@ type attempts struct {
 	// count as work.
 	idle time.Time
 
-	// class starts as the call's class. Spread becomes Linearizable when the call is sent to the
-	// leader.
+	// class starts as the call's class. Spread (a linearizable read at any voter) becomes Linearizable when
+	// the call is sent to the leader.
 	class     routing.Class
 	count     int
 	admission admission

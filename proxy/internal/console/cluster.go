@@ -14,13 +14,14 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// overviewTimeout keeps the overview live while members hang.
+// overviewTimeout limits an overview request, so that the page keeps updating while members hang.
 const overviewTimeout = 3 * time.Second
 
 // object is a JSON object.
 type object = map[string]any
 
-// overview returns the processes, the space and the alarms. The last two are missing if no member reports them.
+// overview returns the cluster's processes, the database size and the alarms. The last two are missing if no
+// member reports them.
 func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	viewer, err := c.Viewer(ctx)
 	if err == nil && !viewer.Root {

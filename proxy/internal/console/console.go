@@ -27,7 +27,8 @@ import (
 var static embed.FS
 
 const (
-	// requestTimeout limits an API request other than a tail, and writeTimeout each write to the browser.
+	// requestTimeout limits an API request other than the streaming /api/tail, and writeTimeout each write to
+	// the browser.
 	requestTimeout = 30 * time.Second
 	writeTimeout   = 10 * time.Second
 	loginBytesMax  = 16 << 10
@@ -44,7 +45,8 @@ type Viewer struct {
 // Config configures the console.
 type Config struct {
 	Conn grpc.ClientConnInterface
-	// AsClient returns the context for calls on Conn, and for Viewer, that count as the request's.
+	// AsClient returns a context that carries the HTTP request's credentials and address, for calls on Conn
+	// and for Viewer.
 	AsClient func(context.Context, *http.Request) context.Context
 	Viewer   func(context.Context) (Viewer, error)
 	// Deny records that the console itself refuses the caller, and returns the error for that.
@@ -63,7 +65,7 @@ type endpoint func(context.Context, *http.Request) (any, error)
 // New returns the console's handler.
 func New(config Config) http.Handler {
 	c, mux := console{config}, http.NewServeMux()
-	files, _ := fs.Sub(static, "static") // the name is valid
+	files, _ := fs.Sub(static, "static") // fails only for an invalid directory name
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /api/tail", c.tail)
 	for pattern, serve := range map[string]endpoint{
@@ -74,14 +76,14 @@ func New(config Config) http.Handler {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(c.AsClient(r.Context(), r), requestTimeout)
 			defer cancel()
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout + writeTimeout)) // the server's writers support it
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout + writeTimeout)) // net/http's writers always support deadlines
 			r.Body = http.MaxBytesReader(w, r.Body, loginBytesMax)
 			response, err := serve(ctx, r)
 			if err != nil {
 				writeError(w, err)
 				return
 			}
-			_ = writeJSON(w, response) // the browser has gone
+			_ = writeJSON(w, response) // fails only if the browser has gone
 		})
 	}
 	return guard(config.Hosts, mux)
@@ -90,7 +92,7 @@ func New(config Config) http.Handler {
 // writeJSON writes and flushes one line.
 func writeJSON(w http.ResponseWriter, value any) error {
 	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // the server's writers support it
+	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // net/http's writers always support deadlines
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(value); err != nil {
@@ -120,7 +122,7 @@ func writeError(w http.ResponseWriter, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = writeJSON(w, failed{status.Convert(err).Message()}) // the browser has gone
+	_ = writeJSON(w, failed{status.Convert(err).Message()}) // fails only if the browser has gone
 }
 
 func (c console) login(ctx context.Context, r *http.Request) (any, error) {

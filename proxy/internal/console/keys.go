@@ -22,7 +22,8 @@ const (
 	revisionsPerPage = 10
 )
 
-// entry is one revision of a key. Numbers of 64 bits are strings, which JavaScript does not round.
+// entry is one revision of a key. Revisions and lease IDs are JSON strings, because JavaScript would round
+// 64-bit numbers.
 type entry struct {
 	Key      shown  `json:"key"`
 	Value    *shown `json:"value,omitempty"`
@@ -118,7 +119,7 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 		More      bool   `json:"more"`
 		Lease     *lease `json:"lease,omitempty"`
 	}{Key: showKey(key), Revisions: []entry{}}
-	revision, _ := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64) // anything else means the present
+	revision, _ := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64) // a missing or invalid value means the current revision
 	for page.More = true; page.More && len(page.Revisions) <= revisionsPerPage; {
 		response, err := pb.NewKVClient(c.Conn).Range(ctx, &pb.RangeRequest{Key: key, Revision: revision, Serializable: true})
 		if page.Compacted = errors.Is(err, rpctypes.ErrGRPCCompacted); err != nil && !page.Compacted {

@@ -16,7 +16,7 @@ import (
 
 const (
 	leasesPerPage = 50
-	// leaseTimeout keeps the pages usable while no lease-service answers.
+	// leaseTimeout limits the lookup of one lease, so that pages still load while no lease-service answers.
 	leaseTimeout = 2 * time.Second
 )
 
@@ -53,7 +53,7 @@ func (c console) leases(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	after, _ := strconv.ParseUint(r.URL.Query().Get("after"), 16, 64) // anything else means the first page
+	after, _ := strconv.ParseUint(r.URL.Query().Get("after"), 16, 64) // a missing or invalid value means the first page
 	rest := slices.DeleteFunc(all.GetLeases(), func(l *pb.LeaseStatus) bool { return uint64(l.GetID()) <= after })
 	slices.SortFunc(rest, func(a, b *pb.LeaseStatus) int { return cmp.Compare(uint64(a.GetID()), uint64(b.GetID())) })
 	page := make([]lease, min(len(rest), leasesPerPage))

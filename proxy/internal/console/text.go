@@ -79,7 +79,7 @@ func nesting(value []byte) (deepest int) {
 	return deepest
 }
 
-// keyParameter decodes a query parameter that holds a key's ID.
+// keyParameter decodes a query parameter that holds a key in hexadecimal.
 func keyParameter(r *http.Request, name string) ([]byte, error) {
 	key, err := hex.DecodeString(r.URL.Query().Get(name))
 	if err != nil {

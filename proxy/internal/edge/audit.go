@@ -21,7 +21,7 @@ func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, do ans
 	entry := audit.Call{Method: m, Request: x.Data, User: e.userBefore(ctx, m)}
 	if entry.Err = e.call(ctx, x, do); entry.Err == nil {
 		entry.Response, entry.Revision = x.Data, x.revision
-		if entry.User == "" { // the first lookup may have fallen into an election
+		if entry.User == "" { // the first lookup may have timed out during an election
 			entry.User = e.userBefore(ctx, m)
 		}
 	}
@@ -61,7 +61,7 @@ func (e *Edge) AuditWatch(ctx context.Context, denial watch.Denial) {
 	if e.config.Audit == nil {
 		return
 	}
-	request, _ := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{ // bytes always encode
+	request, _ := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{ // encoding byte fields cannot fail
 		CreateRequest: &pb.WatchCreateRequest{Key: []byte(denial.Key), RangeEnd: []byte(denial.End)},
 	}})
 	e.AuditRefusal(ctx, "Watch", request, denial.Err)

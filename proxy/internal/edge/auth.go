@@ -30,8 +30,8 @@ func credentialsOf(ctx context.Context, conn *connection) *consensusv1.Credentia
 
 type credentialsKey struct{}
 
-// OnBehalf returns the values for in-process calls that serve the client's call of ctx; see
-// direct.WithValues. Their credentials do not expire, because such a call may wait for hours.
+// OnBehalf returns a context whose values make in-process calls run as the client of ctx; see
+// direct.WithValues. The credentials in it do not expire, because such a call may wait for hours.
 func (e *Edge) OnBehalf(ctx context.Context) context.Context {
 	call := &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx))}
 	credentials, _ := e.config.Rights.Permit(ctx, call) // if they are invalid, the calls fail too
@@ -61,7 +61,8 @@ func (e *Edge) PermitStatus(ctx context.Context) error {
 	return err
 }
 
-// errAuthUnknown keeps a proxy that has just started from treating everybody as root.
+// errAuthUnknown is returned until the proxy has learned whether auth is enabled. Assuming that it is off
+// would treat every client as root.
 var errAuthUnknown = status.Error(codes.Unavailable, "holdfast: the proxy has not reached a consensus node, so it cannot check permissions")
 
 // PermitRoot returns an error unless the client of ctx has the root role. It needs no quorum.
@@ -79,7 +80,7 @@ func (e *Edge) PermitRoot(ctx context.Context) error {
 
 func (e *Edge) askForRoot(ctx context.Context) error {
 	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
-		Method: consensusv1.Method_METHOD_HASH_KV, Credentials: credentialsOf(ctx, connectionOf(ctx)), // any method for root only
+		Method: consensusv1.Method_METHOD_HASH_KV, Credentials: credentialsOf(ctx, connectionOf(ctx)), // stands for any method that only root may call
 	}))
 	if errors.Is(err, rpctypes.ErrGRPCUserNotFound) { // the certificate names no user, so a login is needed
 		return rpctypes.ErrGRPCUserEmpty
@@ -109,8 +110,9 @@ func authStatus(h *pb.ResponseHeader) proto.Message {
 	return &pb.AuthStatusResponse{Header: h, AuthRevision: 1}
 }
 
-// orAuthOff serves a call that the proxies of releases without auth answered themselves. If the node runs
-// such a release, auth is off, and response needs only the header of a linearizable read.
+// orAuthOff returns a handler that forwards an auth call to a node. A node of a release without auth returns
+// Unimplemented. Auth is then off, so the handler builds the response itself, with the header of a
+// linearizable read.
 func (e *Edge) orAuthOff(response func(*pb.ResponseHeader) proto.Message) answering {
 	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 		answer, err := e.config.Calls.Do(ctx, call)

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
-// AsHTTPClient returns a function that makes the context in which in-process calls, and RightsOf, count as
-// those of an HTTP request's sender. The Authorization header is the token. With certAuth, a verified
+// AsHTTPClient returns a function that derives a context from an HTTP request, so that in-process calls and
+// RightsOf run as the request's sender. The Authorization header is the token. With certAuth, a verified
 // certificate names the user otherwise.
 func AsHTTPClient(certAuth bool) func(context.Context, *http.Request) context.Context {
 	return func(ctx context.Context, r *http.Request) context.Context {

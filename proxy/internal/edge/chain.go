@@ -33,7 +33,8 @@ func (c *Chain) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	}
 }
 
-// wrapUnary resolves everything that it can ahead of the calls, so the chain allocates nothing.
+// wrapUnary wraps a unary handler in the chain. It looks up the counters and builds the interceptor once, so
+// that the chain allocates nothing per call.
 func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 	counts, name := e.config.Metrics.method(service, m.MethodName, "unary"), service+"/"+m.MethodName
 	chain := nest(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Clients choose the version, so only versionsMax of the usual form become labels. The others count as
-// unknownVersion, like calls without one.
+// Clients can send any API version, so at most versionsMax distinct ones that match versionForm become metric
+// labels. The others count as unknownVersion, like calls without one.
 const (
 	versionsMax    = 32
 	unknownVersion = "unknown"

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
-// connection is the proxy's state for one client connection. It stands in for the local address.
+// connection is the proxy's state for one client connection. It poses as the connection's local address,
+// which is how gRPC passes it to each call.
 type connection struct {
 	net.Addr
 	highest atomic.Int64
@@ -59,7 +60,7 @@ func connectionOf(ctx context.Context) *connection {
 }
 
 // SharedConnection returns the state of a connection, for use as the local address of in-process calls. Their
-// serializable reads then never go back.
+// serializable reads then never go back in revision.
 func SharedConnection() net.Addr {
 	return &connection{Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}}
 }

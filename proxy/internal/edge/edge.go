@@ -178,8 +178,8 @@ func (e *Edge) logSlow(ctx context.Context, took time.Duration, method string, x
 	e.config.Slow.Write(ctx, took, method, x.call.Method, x.call.Request, attrs...)
 }
 
-// whileLed returns the handler of a bidirectional stream. serve learns of a lost leader only if the
-// client requires one.
+// whileLed returns the handler of a bidirectional stream. If the client requires a leader, serve gets a
+// channel that is closed when the leader is lost; otherwise it gets nil.
 func (e *Edge) whileLed(serve func(grpc.ServerStream, <-chan struct{}) error) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error { return e.serve(stream, serve) }
 }

@@ -137,7 +137,7 @@ type counted struct {
 	ctx    context.Context // carries the span, if there is one
 	counts *methodCounts
 	edge   *Edge
-	key    []byte // to which sent messages are attributed; nil if they have no common one
+	key    []byte // key under which sent messages count in the load statistics; nil if there is no single one
 }
 
 func (s *counted) Context() context.Context { return s.ctx }

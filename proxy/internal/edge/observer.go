@@ -44,7 +44,7 @@ func (o *Observer) Lag(revisions int64, since time.Duration) {
 	o.metrics.lagTime.Set(since.Seconds())
 }
 
-// LastLag returns the revisions last passed to Lag.
+// LastLag returns the slowest watch-hub's lag in revisions, as last passed to Lag.
 func (o *Observer) LastLag() uint64 { return uint64(max(o.lag.Load(), 0)) }
 
 // Moved implements fanout.Seen.

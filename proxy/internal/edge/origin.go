@@ -43,10 +43,10 @@ func (e *Edge) originOf(ctx context.Context) (certificate, address string) {
 	return certificate, address
 }
 
-// forwardedFor follows the headers back from the peer for as long as a trusted hop wrote the entry. The
-// entries before that are the client's own claims.
+// forwardedFor returns the client's address. It reads the X-Forwarded-For entries from last to first for as
+// long as a trusted hop wrote them. Earlier entries may be forged by the client.
 func forwardedFor(address string, headers []string, trusted []netip.Prefix) string {
-	peer, _ := netip.ParseAddrPort(address) // any other address is in no network
+	peer, _ := netip.ParseAddrPort(address) // an unparsable address matches no trusted network
 	hop := peer.Addr()
 	for _, entry := range slices.Backward(strings.Split(strings.Join(headers, ","), ",")) {
 		previous, err := netip.ParseAddr(strings.TrimSpace(entry))

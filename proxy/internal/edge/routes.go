@@ -104,7 +104,7 @@ func classifyRange(request []byte, table *routing.Table) routing.Class {
 }
 
 // classifyTxn sends both writing and linearizable read-only transactions to the leader.
-// Distinguishing them would cost as much as it saves.
+// Telling them apart would cost as much as routing the reads separately would save.
 func classifyTxn(request []byte, _ *routing.Table) routing.Class {
 	if wire.TxnSerializable(request) {
 		return routing.Serializable

@@ -14,8 +14,9 @@ import (
 )
 
 // statusWithUnreachable adds an error for each unreachable member to Status. Clients of the split
-// system cannot ask each member, so they would not otherwise see one fail. The Join streams supply the
-// errors, so no call waits for a dead member. A standalone member reports only on itself, as in etcd.
+// system cannot ask each member, so they would not otherwise see one fail. The errors come from the proxy's
+// Join (topology) streams to the members, so no call waits for a dead member. A standalone member reports
+// only on itself, as in etcd.
 func (e *Edge) statusWithUnreachable(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	answer, err := e.orLocal(ctx, call)
 	if err != nil || e.config.Topology.Table().Own != "" {

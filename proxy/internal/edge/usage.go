@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// keyBytesMax is more than the Recorder keeps of a key.
+// keyBytesMax limits the bytes of a key that a load sample copies. usage.Recorder keeps fewer.
 const keyBytesMax = 512
 
 // keyOf returns a copy of the start of the call's key, so that a sample does not retain the request.
@@ -25,7 +25,7 @@ func keyOf(call *calls.Call) []byte {
 	return slices.Clone(key[:min(len(key), keyBytesMax)])
 }
 
-// sampleCall attributes a finished unary call, if it is sampled.
+// sampleCall adds a finished unary call to the load statistics, if it is sampled.
 func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, err error) {
 	bytes := len(x.call.Request)
 	if err == nil {
@@ -44,7 +44,8 @@ func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, e
 	e.record(ctx, sample)
 }
 
-// sampleMessage attributes a message that a stream is about to send, if it is sampled. key may be nil.
+// sampleMessage adds a message that a stream is about to send to the load statistics, if it is sampled. key
+// may be nil.
 func (e *Edge) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte) {
 	bytes := len(frame.Data)
 	for _, part := range frame.Shared {

@@ -2,10 +2,9 @@
 // stream to the hubs.
 //
 // Hubs keeps one stream to each watch-hub in use and distributes registrations over the hubs by
-// key. When a hub leaves, fails or skips revisions, Hubs registers its watches again from the
-// position that they have reached. A delivery is encoded once and shared by all of its streams.
-// Server is the client-facing gRPC side. Barriers lets watch creations on many streams share one
-// linearizable read barrier.
+// key. When a hub leaves, fails or skips revisions, Hubs registers its watches again from the revision that
+// they have reached. A delivery is encoded once and shared by all of its streams. Server is the client-facing
+// gRPC side. Barriers lets watch creations on many streams share one linearizable read barrier.
 //
 // Client streams stay open whatever happens to the hubs. A slow client does not delay other
 // clients, and the data buffered for one client is limited by its watch.Limits.
@@ -16,8 +15,9 @@
 // watches there, each from its own position. Cancelling only the creation would end that watch for
 // the application.
 //
-// While auth is enabled, a stream sends events only as long as its Guard vouches for the client's rights.
+// While auth is enabled, a stream sends events only as long as its Guard confirms that the client's
+// permissions are up to date.
 //
-// The lock order is client stream, Hubs, link. A link's receiving goroutine holds no lock when it
-// calls into a client stream.
+// The lock order is client stream, Hubs, link (the stream to one hub). A link's receiving goroutine holds no
+// lock when it calls into a client stream.
 package fanout

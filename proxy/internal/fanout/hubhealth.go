@@ -42,7 +42,8 @@ func (h *Hubs) know(revision int64) {
 	}
 }
 
-// sample records the highest known revision and advances h.due. The caller holds h.mu.
+// sample records the highest known revision and advances h.due, the revision below which an idle hub counts
+// as lagging. The caller holds h.mu.
 func (h *Hubs) sample(now time.Time) {
 	h.samples = append(h.samples, sampled{now, h.known.Load()})
 	for len(h.samples) > 0 && now.Sub(h.samples[0].at) >= remembered {
@@ -56,7 +57,8 @@ func (h *Hubs) sample(now time.Time) {
 	}
 }
 
-// reportLag reports the lag of the slowest link to Seen. The caller holds h.mu.
+// reportLag reports the lag of the slowest hub with watches to the metrics (HubsConfig.Seen). The caller
+// holds h.mu.
 func (h *Hubs) reportLag(now time.Time) {
 	if h.config.Seen == nil {
 		return
@@ -102,8 +104,8 @@ func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
 	return hubs
 }
 
-// some returns the hubs that are not being avoided and whose link, which may be nil, satisfies is.
-// If the local hub qualifies, it returns only that one.
+// some returns the hubs that have not just failed (h.avoid) and whose stream, which may be nil, satisfies the
+// predicate is. If the local hub qualifies, it returns only that one.
 func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
 	var hubs []routing.Hub
 	for _, hub := range table.Hubs {

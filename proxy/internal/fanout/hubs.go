@@ -116,7 +116,7 @@ type placement struct {
 	registration
 }
 
-// broken makes the watch register again, unless it already has.
+// broken makes the watch register with a hub again, unless it has already replaced this registration.
 func (r placement) broken() {
 	r.owner.with(false, func(c *watch.Core) { c.Broken(r.watch, r.id) })
 }
@@ -201,7 +201,7 @@ func (h *Hubs) placeWaiting(table *routing.Table) bool {
 		}
 		if tried++; tried%pieceMax == 0 {
 			h.mu.Unlock()
-			runtime.Gosched() // see drop
+			runtime.Gosched() // let a goroutine that waits for the lock take it
 			h.mu.Lock()       // the map may have changed, which range allows
 			hubs = h.candidates(table, time.Now())
 		}
@@ -315,8 +315,9 @@ func (h *Hubs) lost(l *link, err error) {
 	h.signal()
 }
 
-// apply executes a Core's effects. The caller holds the stream's lock, so that effects stay in
-// order. If later is set, new registrations wait for the next call of reconcile.
+// apply cancels and places the registrations that a client stream's watch.Core asks for. The caller holds the
+// stream's lock, so that effects stay in order. If later is set, new registrations wait for the next call of
+// reconcile.
 func (h *Hubs) apply(o *clientStream, effects watch.Effects, later bool) {
 	if len(effects.Drop) == 0 && len(effects.Register) == 0 {
 		return

@@ -21,7 +21,7 @@ import (
 )
 
 // linkLimits returns the limits of the send queue to one hub. When it is full, registrations wait
-// in Hubs. Cancellations always fit, because each follows a larger registration.
+// in Hubs. Cancellations are exempt from the limit, because each follows a larger registration.
 func linkLimits() credit.Limits {
 	return credit.Limits{
 		QueueItems: math.MaxInt, QueueBytes: 256 << 20, SmallBytes: cancelBytes, BatchItems: 4 << 10, BatchBytes: 1 << 20,
@@ -93,8 +93,8 @@ type link struct {
 	cancel    context.CancelFunc
 	sendQueue *credit.Lane[change]
 	began     time.Time
-	// leaving is set if the hub is draining, behind if it was idle but below Hubs.due, and unfit if
-	// it reports itself unhealthy.
+	// leaving is set if the hub is draining, behind if it was idle but had not reached the revision in
+	// Hubs.due, and unhealthy if it reports itself unhealthy.
 	leaving, behind, unhealthy atomic.Bool
 	// heard is the time of the hub's last message in nanoseconds since began, or 0 if there was
 	// none. It is set to handling while a message is dispatched, so that the proxy's own slowness
@@ -107,8 +107,8 @@ type link struct {
 	mu   sync.Mutex
 	regs map[uint64]registration
 
-	// feed is the live position. Only the receiving goroutine uses the field; the value that it
-	// points to is shared with the Cores.
+	// feed is the revision up to which the hub has sent all events of its caught-up registrations. Only the
+	// receiving goroutine uses the field; the value that it points to is shared with the Cores.
 	feed *watch.Position
 }
 
@@ -274,8 +274,9 @@ func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 	}
 }
 
-// take dispatches one response. Deliveries go first. Ended registrations are next, so that the live
-// interval covers none that the hub has dropped. Joined registrations are last.
+// take dispatches one response. Deliveries go first. Ended registrations are next, so that the stream-wide
+// revision interval does not advance a watch that the hub has dropped. Registrations that have just caught up
+// (joined) are last.
 func (l *link) take(r *watchv1.HubResponse) {
 	for _, d := range r.GetDeliveries() {
 		l.deliver(d)
@@ -305,7 +306,7 @@ func (l *link) judge(r *watchv1.HubResponse) {
 	l.raiseRevision.Store(max(l.raiseRevision.Load(), r.GetLiveTo()))
 	l.unhealthy.Store(r.GetUnfit())
 	switch {
-	case r.GetMarkAlone(): // more data may be waiting for credit
+	case r.GetMarkAlone(): // only an acknowledgement; flow control may be holding back more data
 	case r.GetLiveTo() >= l.hubs.due.Load():
 		l.behind.Store(false)
 	case len(r.GetDeliveries())+len(r.GetEnded())+len(r.GetJoined()) == 0 && r.GetLiveTo() == r.GetLiveFrom():
@@ -362,8 +363,8 @@ func (l *link) ended(e *watchv1.Ended) {
 	})
 }
 
-// live advances the live position. If the interval starts beyond it, every joined registration has
-// a gap.
+// live advances l.feed over the revisions (from, to]. If from is beyond l.feed, every caught-up watch on this
+// hub has missed revisions and registers again.
 func (l *link) live(from, to int64) {
 	switch {
 	case l.feed == nil:

@@ -10,8 +10,8 @@ import (
 
 const (
 	// progressTimeout is how long a progress request waits for a barrier and for the watches to
-	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the
-	// watches' current position.
+	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the revision
+	// that the watches have reached so far.
 	progressTimeout = 500 * time.Millisecond
 	// progressCheckInterval is the initial poll interval while waiting for the watches. It grows by half
 	// each time, because each poll scans all watches of the stream.

@@ -33,7 +33,7 @@ var (
 // right to them is in doubt. It starts fetching the rights if they are out of date. An error ends the
 // stream. The caller holds cs.mu.
 func (cs *clientStream) withhold() (bool, error) {
-	confirmed := cs.guard.Confirmed() // first, because the read that confirms may also bring a change
+	confirmed := cs.guard.Confirmed() // before Current, because the read that confirms the auth version may also raise it
 	current := cs.guard.Current(cs.core.Rights())
 	if !current && !cs.fetchingRights && (cs.core.Watches() > 0 || cs.core.HasEvents()) {
 		cs.fetchingRights = true
@@ -51,7 +51,8 @@ func (cs *clientStream) withhold() (bool, error) {
 	return true, nil
 }
 
-// refreshRights makes one attempt. The task starts another if the rights are still out of date.
+// refreshRights makes one attempt to fetch the client's rights. The stream's task starts another if the
+// rights are still out of date.
 func (cs *clientStream) refreshRights(ctx context.Context) {
 	if cs.updateRights(ctx) != nil {
 		_ = pauseBeforeRetry(ctx) // the task checks ctx

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// backlogMax is the backlog at which requests are no longer read until the client takes
-	// responses.
+	// backlogMax is the number of pending requests and unsent replies at which a stream is no longer read
+	// until the client takes responses.
 	backlogMax = 4096
 	// barrierRetry is the backoff after a failed barrier. Jitter adds up to the same amount again.
 	barrierRetry = 50 * time.Millisecond
@@ -84,7 +84,7 @@ func NewServer(config Config) *Server {
 }
 
 // clientStream is one client stream. Its handler only waits and a second goroutine only receives.
-// The task does everything else, including all work that needs a deep stack.
+// Its task, which the worker pool runs, does everything else, including all work that needs a deep stack.
 type clientStream struct {
 	server        *Server
 	grpc          grpc.ServerStream
@@ -110,10 +110,9 @@ type clientStream struct {
 }
 
 // Serve serves one stream until the client ends it, its context is done, or lost is closed, which
-// ends it with etcd's "no leader" error. lost may be nil. The callback receives the header revision
-// of each response before it is sent, and returns the highest revision that the client's connection
-// has seen. It must be cheap. guard returns the stream's Guard, given the function to call when the rights may
-// have changed.
+// ends it with etcd's "no leader" error. lost may be nil. raiseRevision receives the header revision of each
+// response before it is sent, and returns the highest revision that the client's connection has seen. It must
+// be cheap. guard returns the stream's Guard, given the function to call when the rights may have changed.
 func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevision func(revision int64) int64, guard func(changed func()) Guard) error {
 	cs := &clientStream{
 		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
@@ -248,9 +247,9 @@ func pauseBeforeRetry(ctx context.Context) error {
 	return clock.Pause(ctx, barrierRetry+rand.N(barrierRetry))
 }
 
-// with runs f on the Core and applies its effects to the hubs before releasing the lock, so that
-// they stay in order. If later is set, resulting registrations wait for the next call of reconcile, so that a
-// hub that keeps refusing them is not retried in a tight loop.
+// with runs f on the Core and passes the resulting registrations and cancellations to the hubs before
+// releasing the lock, so that they stay in order. If later is set, resulting registrations wait for the next
+// call of reconcile, so that a hub that keeps refusing them is not retried in a tight loop.
 func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 	cs.mu.Lock()
 	if !cs.closed {
@@ -261,7 +260,8 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 	cs.task.wake()
 }
 
-// settle applies the Core's effects. The caller holds cs.mu.
+// settle carries out what the Core has requested: hub registrations and cancellations, audit entries for
+// denied watches, and progress requests. The caller holds cs.mu.
 func (cs *clientStream) settle(later bool) {
 	effects := cs.core.Take()
 	cs.server.config.Hubs.apply(cs, effects, later)

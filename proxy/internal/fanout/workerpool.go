@@ -30,7 +30,7 @@ type workerPool struct {
 	spare       []*poolWorker // free list; mostly idle streams wake one at a time
 	first, last *task         // queue of tasks, linked by task.behind
 	check       *time.Timer
-	checking    bool // the look timer is pending or running
+	checking    bool // the check timer is pending or running
 }
 
 // poolWorker is one goroutine of the pool. The pool's lock guards it.
@@ -124,7 +124,8 @@ func (c *workerPool) scheduleCheck() {
 	c.checking = true
 }
 
-// replaceStuck removes from the pool the workers that are still in the same run as at its last run.
+// replaceStuck removes from the pool the workers that have been running the same task without returning since
+// the previous check.
 func (c *workerPool) replaceStuck() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -43,7 +43,7 @@ func (c *codec) NewDecoder(body io.Reader) runtime.Decoder {
 		limited.left = c.bytesMax
 		err := decoder.Decode(request)
 		if streamed && err != nil {
-			go func() { _, _ = io.Copy(io.Discard, body) }() // only a reader notices that the client has gone
+			go func() { _, _ = io.Copy(io.Discard, body) }() // net/http notices a disconnect only while the body is read
 			return io.EOF                                    // as in etcd, the stream goes on without further requests; grpc-gateway would log the error
 		}
 		return err
@@ -71,8 +71,8 @@ type streamedBody struct {
 	io.Closer
 }
 
-// checkFirst decodes the first request of a stream, and returns the whole stream again. etcd never answers a
-// watch whose first request is malformed.
+// checkFirst decodes the first request of a stream, and returns a body that replays the whole stream. A
+// malformed first request thus gets an error, whereas etcd never answers such a watch.
 func (c *codec) checkFirst(body io.ReadCloser, request proto.Message) (io.ReadCloser, error) {
 	var read bytes.Buffer
 	if err := c.NewDecoder(io.TeeReader(body, &read)).Decode(request); err != nil && !errors.Is(err, io.EOF) {

@@ -22,9 +22,9 @@ var upgrader = websocket.Upgrader{Subprotocols: []string{"Bearer"}, CheckOrigin:
 func (g *gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	conn, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
-		return // Upgrade has answered
+		return // Upgrade has sent the HTTP error
 	}
-	defer func() { _ = conn.Close() }() // nothing is left to report to
+	defer func() { _ = conn.Close() }() // the call is over, so an error cannot be reported
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	body, frames := io.Pipe()
@@ -46,7 +46,7 @@ func (g *gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 }
 
 // browserToken returns the token in the subprotocols or the cookie. A browser sends cookies for any page, so
-// a foreign one can use the cookie only if --cors names it.
+// a page of another origin can use the cookie only if --cors names it.
 func (g *gateway) browserToken(r *http.Request) string {
 	if token, ok := strings.CutPrefix(r.Header.Get("Sec-WebSocket-Protocol"), "Bearer,"); ok {
 		return strings.TrimSpace(token)

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 )
 
-// failoverTimeout is how long /health waits for a new leader while the known one is unreachable. It is
-// below the timeout of the health command, which should print the cause.
+// failoverTimeout is how long /health waits for a new leader while the known one is unreachable. It is below
+// the timeout of the health command, so that the command prints the cause instead of timing out.
 const failoverTimeout = 3 * time.Second
 
 // healthResponse is etcd's: Health is the string "true" or "false".
@@ -87,7 +87,7 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	return "RANGE ERROR:" + status.Convert(err).Message()
 }
 
-// memberFailure returns the first alarm that is not excluded, else the own member's storage fault, else "".
+// memberFailure returns the first alarm that is not excluded, else the local member's storage fault, else "".
 // A member that does not answer counts as having neither: the checks that follow give the better reason.
 func (a *API) memberFailure(ctx context.Context, exclude []string) string {
 	if _, ok := a.config.Topology.Table().Route(routing.Serializable, 0, ""); !ok {
@@ -97,7 +97,7 @@ func (a *API) memberFailure(ctx context.Context, exclude []string) string {
 	if err != nil {
 		return ""
 	}
-	alarms, _ := a.alarms(ctx, member) // as above
+	alarms, _ := a.alarms(ctx, member) // an error counts as no alarms
 	for _, alarm := range alarms {
 		switch {
 		case slices.Contains(exclude, pb.AlarmType_name[int32(alarm)]):

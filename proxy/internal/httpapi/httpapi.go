@@ -71,7 +71,7 @@ func serveVersion(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// get refuses every other method, as etcd does.
+// get reports whether the request is a GET. It answers any other method with 405, as etcd does.
 func get(w http.ResponseWriter, r *http.Request) bool {
 	if r.Method == http.MethodGet {
 		return true

@@ -88,7 +88,7 @@ func (a *API) memberClass() routing.Class {
 // alarms returns the alarms known to the member that returned the Status. It needs no leader, unlike
 // etcd's Alarm call.
 func (a *API) alarms(ctx context.Context, member *pb.StatusResponse) ([]pb.AlarmType, error) {
-	if len(member.GetErrors()) == 0 { // each alarm has an entry
+	if len(member.GetErrors()) == 0 { // Status lists each alarm among its errors
 		return nil, nil
 	}
 	endpoint, ok := a.config.Topology.Table().Route(a.memberClass(), member.GetHeader().GetMemberId(), "")

@@ -33,7 +33,7 @@ func New(codec encoding.CodecV2, requestBytesMax int) *Conn {
 // Close cancels all calls and waits for their handlers.
 func (c *Conn) Close() { c.direct.Close() }
 
-// encoded is the one message type that crosses the direct binding.
+// encoded is the one message type that is passed over the direct.Conn.
 type encoded struct{ data []byte }
 
 // side is the client's or the server's end.

@@ -4,7 +4,7 @@
 // The package guarantees that:
 //
 //   - Responses for one lease on one client stream stay in order.
-//   - A dead owner delays only its own leases, until the view reassigns them.
+//   - A dead owner delays only its own leases, until a membership change reassigns them.
 //   - An owner that the proxy cannot reach is contacted through another instance, and directly
 //     again as soon as that works.
 //   - A client's stream ends with Unavailable only when no instance is reachable or a keepalive
@@ -12,7 +12,7 @@
 //   - While auth is enabled, a node confirms the client's permission before each renewal. A refusal ends
 //     the stream.
 //   - A revoke reaches the consensus tier only after the owner has stopped acknowledging keepalives
-//     for the lease, or its ownership lease has expired.
+//     for the lease, or its right to acknowledge them has expired.
 //
 // Owners are chosen by rendezvous hashing over the instance names in the lease view (the
 // lease-service membership). An instance that is asked about a lease it does not own returns its

@@ -22,7 +22,7 @@ import (
 // openTimeout limits how long opening a stream may wait for a connection.
 const openTimeout = time.Second
 
-// errNoInstance means that the view contains no live instance.
+// errNoInstance means that the lease-service membership is empty.
 var errNoInstance = errors.New("lease: no lease-service instance is alive")
 
 type (
@@ -47,7 +47,7 @@ type Instances struct {
 	waiting map[*renewal]*time.Timer
 }
 
-// instance is one run of a lease-service.
+// instance is one lease-service process. A restart makes it a different instance.
 type instance struct {
 	name        string
 	incarnation uint64
@@ -60,7 +60,7 @@ func NewInstances(pool *cluster.Pool, follower *topology.Follower, own string, l
 	return &Instances{pool: pool, topology: follower, limits: limits, own: own, routes: map[instance]*route{}, waiting: map[*renewal]*time.Timer{}}
 }
 
-// after retries a renewal once wait has elapsed, or as soon as the view changes.
+// after retries a renewal once wait has elapsed, or as soon as the lease-service membership changes.
 func (i *Instances) after(wait time.Duration, r *renewal) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -75,8 +75,8 @@ func (i *Instances) after(wait time.Duration, r *renewal) {
 	})
 }
 
-// again retries renewals after a view change. A renewal that needs a new stream gets its own
-// goroutine, so that it does not delay the others.
+// again retries renewals after a change of the lease-service membership. A renewal that needs a new stream
+// gets its own goroutine, so that it does not delay the others.
 func (i *Instances) again(renewals map[*renewal]*time.Timer) {
 	for r, timer := range renewals {
 		timer.Stop()
@@ -88,8 +88,8 @@ func (i *Instances) again(renewals map[*renewal]*time.Timer) {
 	}
 }
 
-// Run tracks the view until ctx is done, so that requests pending at a removed instance move to the
-// new owner.
+// Run tracks the lease-service membership until ctx is done, so that requests pending at a removed instance
+// move to the new owner.
 func (i *Instances) Run(ctx context.Context) {
 	for {
 		table, changed := i.topology.Changed()
@@ -117,7 +117,7 @@ func (i *Instances) Close() {
 	}
 }
 
-// owner returns the instance that owns a lease in the newest view, or errNoInstance.
+// owner returns the instance that owns a lease in the newest lease-service membership, or errNoInstance.
 func (i *Instances) owner(lease int64) (instance, error) {
 	view := i.topology.Table().View
 	i.mu.Lock()
@@ -133,9 +133,9 @@ func (i *Instances) owner(lease int64) (instance, error) {
 	return instanceOf(view.GetInstances()[at]), nil
 }
 
-// adopt installs a view and closes the streams to instances that are not in it. Requests pending on
-// those streams move to the new owners, and renewals in backoff are retried immediately. The caller
-// must hold i.mu.
+// adopt installs a lease-service membership and closes the streams to instances that are not in it. Requests
+// pending on those streams move to the new owners, and renewals in backoff are retried immediately. The
+// caller must hold i.mu.
 func (i *Instances) adopt(view *feedv1.View) {
 	names := make([]string, 0, len(view.GetInstances()))
 	live := map[instance]bool{}
@@ -198,8 +198,8 @@ func (i *Instances) stream(to instance) (*keepStream, error) {
 	return route.Stream()
 }
 
-// reachable reports whether any instance in the view is reachable. It tries to connect to those
-// without a stream.
+// reachable reports whether any instance in the lease-service membership is reachable. It tries to connect to
+// those without a stream.
 func (i *Instances) reachable() bool {
 	for _, one := range i.topology.Table().View.GetInstances() {
 		if _, err := i.stream(instanceOf(one)); err == nil {

@@ -57,11 +57,11 @@ type Trace func() (spanContext []byte, end func(ttlS int64, err error))
 // KeepAlive serves one stream. If lost is not nil, closing it ends the stream with etcd's "no
 // leader" error. A nil trace disables tracing.
 //
-// The callback receives the revision that a response header is about to carry, and returns the
-// highest revision sent to the client so far. An instance learns revisions from its feed and may
-// lag behind what the client knew when it sent the request, so the header carries the higher of the
-// two. It must not carry anything newer: the lease may be gone by then, and a client that compares
-// revisions would see a renewal after the lease ended.
+// raiseRevision receives the revision that a response header is about to carry, and returns the highest
+// revision sent to the client so far. An instance learns revisions from its feed and may lag behind what the
+// client knew when it sent the request, so the header carries the higher of the two. It must not carry
+// anything newer: the lease may be gone by then, and a client that compares revisions would see a renewal
+// after the lease ended.
 func (s *Service) KeepAlive(
 	stream grpc.ServerStream, credentials *consensusv1.Credentials, lost <-chan struct{}, raiseRevision func(revision int64) int64, trace Trace,
 ) error {
@@ -173,7 +173,7 @@ func (ks *keepStreamState) renew(lease int64) {
 
 // permit makes the renewal if the client may write all keys of the lease, which is the right to revoke it.
 func (ks *keepStreamState) permit(r *renewal) {
-	request, _ := (&consensusv1.LeaseRevoke{Id: r.lease}).MarshalVT() // numbers always encode
+	request, _ := (&consensusv1.LeaseRevoke{Id: r.lease}).MarshalVT() // encoding an integer field cannot fail
 	credentials, err := ks.service.rights.Permit(ks.grpc.Context(), &calls.Call{
 		Method: consensusv1.Method_METHOD_LEASE_REVOKE, Request: request, Credentials: ks.credentials.Load(), SpanContext: r.span,
 	})

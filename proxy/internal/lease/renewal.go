@@ -96,8 +96,8 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 	}
 }
 
-// later schedules a retry after an exponential backoff or at the next view change. It fails the
-// renewal if the timeout has passed.
+// later schedules a retry after an exponential backoff or at the next change of the lease-service membership.
+// It fails the renewal if the timeout has passed.
 func (r *renewal) later() {
 	if time.Since(r.began) >= r.timeout {
 		r.done(outcome{err: timeoutError(r.instances.topology)})

@@ -23,9 +23,9 @@ import (
 // askAgain is the interval between attempts to reach an owner.
 const askAgain = 50 * time.Millisecond
 
-// stopMargin is the time that an owner gets, beyond the removal time, to answer a stop request (a
-// request to block renewals). A new owner waits for the removal time from when it learned the view,
-// and then for its next tick.
+// stopMargin is the time that an owner gets, beyond the removal time (see RemovalTimeDefault), to answer a
+// request to block renewals. A new owner waits for the removal time from when it learned of the membership
+// change, and then for its next timer tick.
 const stopMargin = 500 * time.Millisecond
 
 // revokeMargin is added to the maximum revoke duration sent to the owner, to allow for calls that
@@ -39,8 +39,8 @@ type revoking struct {
 	lease   int64
 	// ticket identifies this revoke to the owner, which receives it again if a response was lost.
 	ticket uint64
-	// stopped is the instance most recently asked to block renewals, or nil. epoch is the latest
-	// view epoch in which renewals are known to be blocked.
+	// stopped is the instance most recently asked to block renewals, or nil. epoch is the latest epoch of the
+	// lease-service membership in which renewals are known to be blocked.
 	stopped *instance
 	epoch   uint64
 	// granted distinguishes the blocked lease from a later lease with the same ID. It is 0 if
@@ -106,9 +106,10 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 		if err != nil {
 			r.resume()
 		}
-		// Other proxies may still reach the owner, which may not know of the revoke. A heartbeat
-		// confirmed after the revoke lets the owner acknowledge keepalives only once its table has
-		// caught up, and an earlier heartbeat is valid for at most the removal time.
+		// Other proxies may still reach the owner, which may not know of the revoke. Waiting for the removal
+		// time is enough: a heartbeat that the leader confirms after the revoke lets the owner acknowledge
+		// keepalives only once its lease table has caught up, and an earlier heartbeat is valid for at most
+		// that time.
 		if ended := clock.Pause(ctx, s.removal); ended != nil {
 			return nil, status.FromContextError(ended).Err()
 		}
@@ -120,11 +121,11 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 	return answer, err
 }
 
-// follow runs after a revoke that was applied in the given epoch or an earlier one. If renewals
-// were blocked in an older epoch, the lease may have moved, and its new owner may not know yet that
-// it is gone. follow blocks renewals there too before the client gets its response. The resume that
-// it then sends lifts the block as soon as that owner's table has caught up. follow gives up after
-// the removal time, by which the owner has caught up anyway.
+// follow runs after a revoke that was applied in the given epoch of the lease-service membership or an
+// earlier one. If renewals were blocked in an older epoch, the lease may have moved, and its new owner may
+// not know yet that it is gone. follow blocks renewals there too before the client gets its response. The
+// resume that it then sends lifts the block as soon as that owner's table has caught up. follow gives up
+// after the removal time, by which the owner has caught up anyway.
 func (r *revoking) follow(ctx context.Context, epoch uint64) {
 	ctx, cancel := context.WithTimeout(ctx, r.service.removal)
 	defer cancel()
@@ -140,8 +141,8 @@ func (r *revoking) follow(ctx context.Context, epoch uint64) {
 }
 
 // settled reports whether err guarantees that the revoke did not happen and is not in progress: it
-// was refused or found no lease. After an ambiguous error the block stays in place until the owner
-// resolves it itself.
+// was refused or found no lease. After an ambiguous error the block on renewals stays in place until the
+// owner resolves it itself.
 func settled(err error) bool {
 	switch status.Code(err) {
 	case codes.NotFound, codes.Aborted, codes.ResourceExhausted, codes.DataLoss, codes.FailedPrecondition, codes.InvalidArgument,

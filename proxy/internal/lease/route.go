@@ -20,8 +20,8 @@ const (
 	directlyEvery = time.Second
 )
 
-// route is the route to one instance, either direct or relayed through another instance. Each time
-// its stream ends, it tries the next route.
+// route reaches one lease-service instance, either directly or relayed through another instance. Each time
+// its stream ends, it tries the next of these paths.
 type route struct {
 	*keepHolder
 	instances *Instances

@@ -19,9 +19,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// RemovalTimeDefault is how long an instance keeps its ownership lease, and so may acknowledge
-// keepalives, without contact with the consensus tier. That tier sets the value. An owner that is
-// in contact learns of any change within the same time.
+// RemovalTimeDefault is how long a lease-service instance may keep acknowledging keepalives without contact
+// with the consensus tier. That tier sets the value. An owner that is in contact learns of any change within
+// the same time.
 const RemovalTimeDefault = 2 * time.Second
 
 // Caller sends calls to the consensus tier. calls.Client implements it.
@@ -46,8 +46,8 @@ type Service struct {
 	log       *slog.Logger
 }
 
-// NewService returns a Service. removal is the cluster's removal time, normally RemovalTimeDefault,
-// and timeout is the time limit of the Caller's calls.
+// NewService returns a Service. removal is how long a cut-off lease-service may acknowledge keepalives,
+// normally RemovalTimeDefault, and timeout is the time limit of the Caller's calls.
 func NewService(
 	instances *Instances, follower *topology.Follower, caller Caller, rights Rights, removal, timeout time.Duration, log *slog.Logger,
 ) *Service {

@@ -20,12 +20,12 @@ import (
 // API is the proxy's own API.
 type API struct {
 	Conn grpc.ClientConnInterface
-	// OnBehalf returns the context values that make an in-process call count as one of the client of ctx,
-	// for as long as that client's call lasts.
+	// OnBehalf returns a context whose values make in-process calls run as the client of ctx, for as long as
+	// that client's call lasts.
 	OnBehalf func(ctx context.Context) context.Context
 }
 
-// withClient runs one request with a client of its own.
+// withClient runs one request with a new in-process etcd client that has the caller's identity.
 func withClient[T any](ctx context.Context, api API, run func(*clientv3.Client) (T, error)) (T, error) {
 	conn := callerConn{conn: api.Conn, values: api.OnBehalf(ctx)}
 	client := clientv3.NewCtxClient(context.WithoutCancel(ctx)) // the recipes clean up with this context
@@ -36,7 +36,8 @@ func withClient[T any](ctx context.Context, api API, run func(*clientv3.Client) 
 	return run(client)
 }
 
-// withSession is withClient for a recipe. Lease 0 stands for a new lease of 60 s that is never renewed.
+// withSession is like withClient, but passes run a concurrency.Session on the lease. Lease 0 stands for a new
+// lease of 60 s that is never renewed.
 func withSession[T any](ctx context.Context, api API, lease int64, run func(*concurrency.Session) (T, error)) (T, error) {
 	return withClient(ctx, api, func(client *clientv3.Client) (none T, _ error) {
 		session, err := concurrency.NewSession(client, concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
@@ -47,14 +48,14 @@ func withSession[T any](ctx context.Context, api API, lease int64, run func(*con
 	})
 }
 
-// callerConn makes calls with the values of one client's call.
+// callerConn makes calls with the identity (the context values) of one client's call.
 type callerConn struct {
 	conn   grpc.ClientConnInterface
 	values context.Context //nolint:containedctx // only its values are used
 }
 
-// Invoke ignores cancellation: a recipe can remove its key only if it learns that the key was written.
-// The proxy's request timeout still applies.
+// Invoke ignores cancellation: a lock or campaign can remove its key only if it learns that the key was
+// written. The proxy's request timeout still applies.
 func (c callerConn) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
 	return c.conn.Invoke(direct.WithValues(context.WithoutCancel(ctx), c.values), method, request, response, opts...)
 }

@@ -27,7 +27,8 @@ func (e elections) Campaign(ctx context.Context, request *v3electionpb.CampaignR
 		if err := election.Campaign(ctx, string(request.GetValue())); err != nil {
 			return nil, err
 		}
-		// The recipe waits only for the earlier keys. If its own lease has ended, the next candidate leads too.
+		// Election.Campaign waits only for the earlier keys to go. If this candidate's lease has ended
+		// meanwhile, the next candidate has won too, so check that the key still exists.
 		own, err := session.Client().Get(ctx, election.Key(), clientv3.WithKeysOnly())
 		if err != nil {
 			return nil, err
@@ -83,8 +84,8 @@ func (e elections) Leader(ctx context.Context, request *v3electionpb.LeaderReque
 	})
 }
 
-// Observe streams the leader and each new value. As in etcd, the stream ends without an error if the recipe
-// fails, for example for lack of permission.
+// Observe streams the leader and each new value. As in etcd, the stream ends without an error if clientv3's
+// Observe fails, for example for lack of permission.
 func (e elections) Observe(request *v3electionpb.LeaderRequest, stream v3electionpb.Election_ObserveServer) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()

@@ -21,7 +21,7 @@ type locks struct {
 	api                       API
 }
 
-// Lock waits until the lease holds the lock. The recipe fails if the key has gone in the meantime.
+// Lock waits until the lease holds the lock. It fails if the waiter's key has gone in the meantime.
 func (l locks) Lock(ctx context.Context, request *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
 	return withSession(ctx, l.api, request.GetLease(), func(session *concurrency.Session) (*v3lockpb.LockResponse, error) {
 		mutex := concurrency.NewMutex(session, string(request.GetName()))

@@ -153,7 +153,7 @@ func (m member) role(term uint64) statusv1.Role {
 	return statusv1.Role_ROLE_FOLLOWER
 }
 
-// setHealth gives the row the health if there is a reason, and otherwise marks it healthy.
+// setHealth sets the row's health and reason. If reason is empty, it marks the row healthy instead.
 func setHealth(row *statusv1.Instance, health statusv1.Health, reason string) {
 	row.Health, row.Reason = health, strings.ToValidUTF8(reason, "?")
 	if reason == "" {

@@ -15,14 +15,14 @@ import (
 // announce themselves every second.
 const silenceTimeout = 3 * time.Second
 
-// slot is a place in the cluster that successive processes fill. Watch-hubs and lease-services have
+// slot identifies a service instance across restarts of its process. Watch-hubs and lease-services have
 // unique names. Proxies on one host may share their name, so their address counts too.
 type slot struct {
 	kind          consensusv1.ServiceKind
 	name, address string
 }
 
-// process is one run of a service, merged from the registrations at all nodes.
+// process is one start of a service, merged from the registrations at all nodes.
 type process struct {
 	slot slot
 	// latest is the most recent announcement, and age the time since.
@@ -74,7 +74,7 @@ func serviceRows(state *cluster.State, members []member) []*statusv1.Instance {
 	return rows
 }
 
-// processes merges the members' registrations. A node that cannot describe itself reports only which
+// processes merges the members' registrations. A node of a release without Describe reports only which
 // services are joined, not when they last responded, so its list adds only unknown processes.
 func processes(state *cluster.State, members []member) []*process {
 	var all []*process
@@ -111,7 +111,8 @@ func processes(state *cluster.State, members []member) []*process {
 	return all
 }
 
-// replaced reports whether another process has taken the slot of one that is not running.
+// replaced reports whether another process of the same service instance has succeeded one that is not
+// running.
 func replaced(p *process, all []*process) bool {
 	return slices.ContainsFunc(all, func(other *process) bool {
 		// A proxy of a release that announces no address may be any proxy of its name.

@@ -86,8 +86,8 @@ func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv
 	return response, access.Version(answer.GetAuthVersion()), nil
 }
 
-// read makes a linearizable read, which confirms the auth version: the Caller has recorded the answer's
-// version in the topology before it returns.
+// read makes a linearizable read, which proves that the proxy has missed no earlier auth change: the Caller
+// has recorded the answer's version in the topology before it returns.
 func (a *Authorizer) read(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	began := int64(time.Since(a.started))
 	answer, err := a.caller.Do(ctx, call)

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// confirmedFor is how long events may flow after the start of a read that confirmed the auth version.
+	// confirmedFor is how long watch events may be sent after the start of a linearizable read that showed
+	// the proxy's auth version to be current.
 	confirmedFor = time.Second
 	// confirmInterval is the pause between such reads.
 	confirmInterval = confirmedFor / 4
@@ -75,8 +76,8 @@ type fetched struct {
 }
 
 // Fetch returns rights that are at least as new as the auth version known at the call. Concurrent streams
-// with the same credentials share one request. Invalid credentials are no error: they yield rights with a
-// refusal. An error means that no node answered within the request timeout.
+// with the same credentials share one request. Invalid credentials are not an error here: they yield rights
+// that refuse every watch. An error means that no node answered within the request timeout.
 func (s *Stream) Fetch(ctx context.Context) (*watch.Rights, error) {
 	a, credentials := s.authorizer, s.credentials.Load()
 	version := a.version()
@@ -117,7 +118,8 @@ func (a *Authorizer) fetch(ctx context.Context, credentials *consensusv1.Credent
 	return fetched{rights, response.GetCredentials()}, nil
 }
 
-// Run notifies the streams of auth changes and keeps the auth version confirmed, until ctx ends.
+// Run notifies the streams of auth changes and regularly checks with a linearizable read that none was
+// missed, until ctx ends.
 func (a *Authorizer) Run(ctx context.Context) {
 	var confirming sync.WaitGroup
 	defer confirming.Wait()
@@ -160,7 +162,7 @@ func (a *Authorizer) confirm(ctx context.Context) {
 			continue
 		}
 		if !a.idle() {
-			bounded, cancel := context.WithTimeout(ctx, confirmedFor) // a later answer would confirm nothing
+			bounded, cancel := context.WithTimeout(ctx, confirmedFor) // a later answer would already be too old to count
 			_, _ = a.read(bounded, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Credentials: access.Internal()})
 			cancel()
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// NewTable returns the routing table for a state of the consensus tier. own and view become Table.Own and Table.View.
+// NewTable returns the routing table for a state of the consensus tier. own is the endpoint of the node in
+// this process, if any, and view is the lease-service membership.
 func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
 	t := &Table{Own: own, ClusterID: state.ClusterID, Leader: state.Leader, Term: state.Term, View: view, Hubs: hubs(state)}
 	busy := false // whether the leader is busy
@@ -26,7 +27,8 @@ func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
 	return t
 }
 
-// NewerView returns the lease view with the higher epoch, and known if they are equal. Both may be nil.
+// NewerView returns the lease-service membership with the higher epoch, or known if the epochs are equal.
+// Both may be nil.
 func NewerView(known, reported *feedv1.View) *feedv1.View {
 	if known == nil || reported.GetEpoch() > known.GetEpoch() {
 		return reported
@@ -34,8 +36,8 @@ func NewerView(known, reported *feedv1.View) *feedv1.View {
 	return known
 }
 
-// hubs returns the watch-hubs that any node announces, sorted by name. For each name only the
-// highest run counts, and it is omitted if any node reports that run as draining.
+// hubs returns the watch-hubs that any node announces, sorted by name. For each name only the most recently
+// started process counts, and it is omitted if any node reports it as draining.
 func hubs(state *cluster.State) []Hub {
 	newest := map[string]*consensusv1.Announcement{}
 	for _, topology := range state.Reports {

@@ -20,8 +20,8 @@ type Table struct {
 	Nodes []Node
 	// Hubs lists the watch-hubs that accept watches, sorted by name.
 	Hubs []Hub
-	// SpareLeader is set if linearizable reads should use class Spread: the leader is busy and
-	// other members are available. It is never set for a proxy with a local node, which already
+	// SpareLeader is set if linearizable reads should be spread over the voters (class Spread): the leader is
+	// busy and other members are available. It is never set for a proxy with a local node, which already
 	// reads from that node.
 	SpareLeader bool
 	// View is the lease-service membership with the highest epoch, or nil if none is known yet.
@@ -155,7 +155,8 @@ func (t *Table) Lists(address string) bool {
 		slices.ContainsFunc(t.View.GetInstances(), func(i *feedv1.Instance) bool { return i.GetAddress() == address })
 }
 
-// Followers returns the endpoints of the members with Follows set, including the leader.
+// Followers returns the endpoints of the reachable, healthy voters that know the current leader, including
+// the leader itself.
 func (t *Table) Followers() (endpoints []string) {
 	for _, node := range t.Nodes {
 		if node.Follows {
@@ -186,8 +187,8 @@ func (t *Table) member(id uint64) (string, bool) {
 	return "", false
 }
 
-// any returns a reachable voter. It prefers one that follows the leader, and returns avoid only as
-// a last resort.
+// any returns a reachable voter. It prefers a healthy one that knows the current leader, and returns the
+// endpoint avoid only as a last resort.
 func (t *Table) any(avoid string) (endpoint string, ok bool) {
 	best := 0
 	for _, node := range t.Nodes {

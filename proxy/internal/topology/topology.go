@@ -65,7 +65,7 @@ func (f *Follower) LeaderlessFor() time.Duration {
 	return max(time.Since(f.leaderless), 1)
 }
 
-// Viewed records a lease view that came from a lease-service.
+// Viewed records a lease-service membership that a lease-service reported, if it is newer.
 func (f *Follower) Viewed(view *feedv1.View) {
 	if view.GetEpoch() > f.Table().View.GetEpoch() {
 		f.update(view, 0)
@@ -89,8 +89,8 @@ func (f *Follower) SawAuth(version access.Version) {
 	}
 }
 
-// update publishes the table for the current state, the newest lease view and the highest auth version.
-// view may be nil.
+// update publishes the table for the current state, the newest lease-service membership and the highest auth
+// version. view may be nil.
 func (f *Follower) update(view *feedv1.View, auth access.Version) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// reportedMax is the number of clients and prefixes per measure in a report.
+// reportedMax is the number of clients and prefixes that a report lists for each measure (calls, bytes,
+// seconds).
 const reportedMax = 50
 
 // merger adds up load and cuts it to the size of a report. The zero value is empty.

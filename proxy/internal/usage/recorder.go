@@ -20,12 +20,13 @@ import (
 const (
 	// samplesPerSecond is the rate of calls above which the Recorder samples.
 	samplesPerSecond = 1000
-	// sampleBytes is the size that makes a call as likely to be sampled as one further call.
+	// sampleBytes weights sampling by size: a call gets one more chance to be sampled per sampleBytes.
 	sampleBytes = 4 << 10
 	// periodLength is the resolution of the latency history, and periodsMax its length.
 	periodLength = 5 * time.Second
 	periodsMax   = 60
-	// windowLength is the lifetime of the current sketches. Reports also cover the previous ones.
+	// windowLength is how long load is counted before the counts start afresh. A report covers the current
+	// window and the previous one.
 	windowLength = 30 * time.Second
 	slowestMax   = 20
 	textBytesMax = 256
@@ -63,7 +64,8 @@ type Recorder struct {
 	current, previous window
 	periods           []histogram // newest first; the first is incomplete
 	periodBegan       time.Time
-	// secondBegan starts the second in which samples were taken that stand for estimate calls.
+	// secondBegan is the start of the current second, samples is the number of samples taken in it, and
+	// estimate is the number of calls that they stand for.
 	secondBegan time.Time
 	samples     int
 	estimate    float64
@@ -157,7 +159,7 @@ func (r *Recorder) addSlow(now time.Time, s Sample) {
 	r.current.slowest = list
 }
 
-// advance starts new seconds, periods and windows.
+// advance starts a new sampling second, latency period and counting window, each if it is due.
 func (r *Recorder) advance(now time.Time) {
 	if passed := now.Sub(r.secondBegan); passed >= time.Second {
 		r.every.Store(max(1, int64(r.estimate/passed.Seconds()/samplesPerSecond)))

@@ -2,7 +2,7 @@ package usage
 
 import "slices"
 
-// amounts holds the three measures of load.
+// amounts holds the three measures of load: calls, bytes and seconds.
 type amounts [3]float64
 
 const (
@@ -47,8 +47,8 @@ func (s sketch[K]) add(key K, a amounts) {
 	e.credit.add(a, 1)
 }
 
-// prune lowers all credits until at most hitters are left per measure, and removes the keys that have
-// none. Keys that were heavy long ago thus make way for new ones.
+// prune lowers all credits until at most hitters keys have any left per measure, and removes the keys without
+// credit. Keys that were heavy long ago thus make way for new ones.
 func (s sketch[K]) prune() {
 	var cut amounts
 	credits := make([]float64, 0, len(s))

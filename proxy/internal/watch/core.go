@@ -33,8 +33,8 @@ type Barrier struct {
 	CompactRevision int64
 }
 
-// Position is the live position of one hub stream. The stream raises it after delivering everything
-// up to that revision. Any Core may read it concurrently.
+// Position is the revision up to which one hub stream has delivered all events of its caught-up watches. The
+// stream raises it after those deliveries. Any Core may read it concurrently.
 type Position struct{ revision atomic.Int64 }
 
 // Raise advances the position to revision if that is higher.
@@ -106,10 +106,10 @@ type Core struct {
 	lastBytes [2]int
 	// suspended holds the suspended watches, oldest first.
 	suspended roster
-	// owed, if not nil, is the longest-suspended watch of the last resume. Its next delivery is
-	// accepted even if the buffer is full.
+	// owed, if not nil, is the watch that had been suspended longest when watches were last resumed. Its next
+	// delivery is accepted even if the buffer is full.
 	owed  *Watch
-	spare *run // kept for reuse, since a watch's queue usually holds one run
+	spare *run // kept for reuse, since a watch's queue usually holds one element
 	// fragments holds the unsent fragments for the watch at the front of ready.
 	fragments [][]byte
 	parts     [][]byte // scratch space for one response
@@ -117,7 +117,8 @@ type Core struct {
 	// the last progress response, or 0 once a response has reached it.
 	asked int
 	due   int64
-	// wanted is true if a progress request was deferred because no watch could answer it.
+	// wanted is true if a progress request was deferred because no watch had caught up far enough for a
+	// notification.
 	wanted  bool
 	effects Effects
 }
@@ -152,8 +153,8 @@ type Watch struct {
 	covered int64
 	feed    *Position
 
-	// last is the newest run in a circular list of buffered events, so last.next is the oldest. It
-	// is nil if nothing is buffered.
+	// last is the newest element of a circular list of buffered events, so last.next is the oldest. It is nil
+	// if nothing is buffered.
 	last *run
 	// finish is the compact revision that ended the watch. It is cleared once sent to the client.
 	finish int64
@@ -168,7 +169,7 @@ type Watch struct {
 	// a response for but does not know.
 	announced bool
 	inReady   bool
-	// catchesUp is true if the watch may take long to become live, so progress requests do not wait
+	// catchesUp is true if the watch may take long to catch up with its hub, so progress requests do not wait
 	// for it.
 	catchesUp bool
 	// An ended watch keeps its ID until the client cancels it, as in etcd.
@@ -231,8 +232,8 @@ func (w *Watch) sent() int64 {
 	return w.position()
 }
 
-// current reports whether the watch is live, has started, and has caught up with the last header
-// revision sent for it.
+// current reports whether the watch has caught up with its hub, has reached its start revision, and has been
+// sent everything up to the last header revision sent for it.
 func (w *Watch) current() bool {
 	return !w.ended && w.feed != nil && w.sent() >= w.sentRevision && !w.future()
 }

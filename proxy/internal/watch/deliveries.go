@@ -41,8 +41,8 @@ func (c *Core) buffer() int {
 	return c.limits.BufferBytes
 }
 
-// Deliver processes the events of registration reg in (from, to], dropping those at or below the
-// watch's position. An interval that starts beyond that position is a gap, and the watch registers
+// Deliver processes the events of registration reg in (from, to], dropping those at or below the revision
+// that the watch has reached. An interval that starts beyond that revision is a gap, and the watch registers
 // again. Like the other methods that take reg, it ignores a stale registration.
 func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events) {
 	if w.reg != reg {
@@ -85,7 +85,8 @@ func (c *Core) take(w *Watch, events *wire.Events, first int) (size int) {
 	return size + events.Size(first, events.Len())
 }
 
-// Joined records that registration reg is live on its hub's stream from revision liveTo on.
+// Joined records that registration reg has caught up with its hub at revision liveTo. From then on the watch
+// advances with feed, the revision that the whole hub stream has reached.
 func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	if w.reg == reg {
 		w.covered, w.feed, w.catchesUp = max(w.position(), liveTo), feed, false
@@ -93,8 +94,8 @@ func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	}
 }
 
-// Missed handles a gap in the live intervals of reg's hub. If reg has joined, the watch registers
-// again.
+// Missed handles a gap in the revisions that reg's hub reported for its whole stream. If reg had caught up
+// with the hub, the watch registers again.
 func (c *Core) Missed(w *Watch, reg uint64) {
 	if w.reg == reg && w.feed != nil {
 		c.effects.Holes++
@@ -132,13 +133,13 @@ func (c *Core) compacted(w *Watch, compactRevision int64) {
 	c.served(w)
 }
 
-// register requests a new registration that starts after the covered position.
+// register requests a new registration that starts after the last revision that the watch has received.
 func (c *Core) register(w *Watch) {
 	w.reg = c.newID()
 	c.effects.Register = append(c.effects.Register, Registration{ID: w.reg, Watch: w, Next: w.covered + 1})
 }
 
-// unregister drops the watch's registration and saves its position.
+// unregister drops the watch's registration and saves the revision that it has reached.
 func (c *Core) unregister(w *Watch) {
 	if w.reg == 0 {
 		return
@@ -177,8 +178,8 @@ func (c *Core) resume() {
 	}
 }
 
-// served ends w's delivery guarantee, if it has one, and resumes more watches. It is called when w
-// receives events, catches up or ends.
+// served ends w's exemption from the buffer limit (see resume), if it has one, and resumes more watches. It
+// is called when w receives events, catches up or ends.
 func (c *Core) served(w *Watch) {
 	if c.owed == w {
 		c.owed = nil

@@ -24,8 +24,8 @@
 // waits briefly for the watches to get there (Reached). Progress then answers it.
 //
 // A notification at revision R with watch ID -1 advances every watch of a clientv3 stream to R+1,
-// so R is the lowest position of all watches. It is sent only if every watch is live on its hub and
-// has been sent everything up to R, none starts above R+1, and none has been sent a header above R.
-// Otherwise each live watch gets its own notification; if there is none, the request is deferred.
-// Notifications go through the same response queue as events.
+// so R is the lowest revision that any watch has reached. It is sent only if every watch is live (has caught
+// up with its hub) and has been sent everything up to R, none starts above R+1, and none has been sent a
+// header above R. Otherwise each live watch gets its own notification; if there is none, the request is
+// deferred. Notifications go through the same response queue as events.
 package watch

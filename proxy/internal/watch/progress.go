@@ -16,8 +16,8 @@ func (c *Core) Reached(revision int64) bool {
 	return !slices.ContainsFunc(c.watches.all, func(w *Watch) bool { return !w.catchesUp && w.short(revision) })
 }
 
-// Progress answers the first n progress requests with the current positions. If any watch is still
-// behind revision, one more response follows when all have reached it.
+// Progress answers the first n progress requests with the revisions that the watches have reached. If any
+// watch is still behind revision, one more response follows when all have reached it.
 func (c *Core) Progress(n int, revision int64) {
 	for range min(n, c.asked) {
 		c.asked--
@@ -28,7 +28,7 @@ func (c *Core) Progress(n int, revision int64) {
 		return
 	}
 	for _, w := range c.watches.all {
-		w.catchesUp = w.feed == nil // wait only once for a watch that is not live
+		w.catchesUp = w.feed == nil // later requests do not wait again for a watch that is still catching up
 	}
 }
 

@@ -9,7 +9,7 @@ type run struct {
 	next     *run
 }
 
-// first returns the oldest buffered run, or nil if there is none.
+// first returns the oldest element of w's queue of buffered events, or nil if there is none.
 func (w *Watch) first() *run {
 	if w.last == nil {
 		return nil
@@ -30,7 +30,7 @@ func (c *Core) push(w *Watch, events *wire.Events, from int) {
 	w.last = r
 }
 
-// shift removes the oldest run from w's queue, which must not be empty.
+// shift removes the oldest element from w's queue, which must not be empty.
 func (c *Core) shift(w *Watch) {
 	r := w.last.next
 	if w.last.next = r.next; r == w.last {

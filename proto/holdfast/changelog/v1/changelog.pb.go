@@ -24,14 +24,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ChangesRequest is the caller's position. Changes that match both fields are returned.
+// ChangesRequest says how far the caller has read. Only changes that it lacks according to both revision and
+// index are returned.
 type ChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The caller has the revisions up to this one, and the changes that preceded it.
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The caller has the changes up to this Raft index; 0 if unknown.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Return the state instead of changes.
+	// Return all leases, users and roles (ChangesResponse.state) instead of changes.
 	State         bool `protobuf:"varint,3,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -91,16 +92,16 @@ func (x *ChangesRequest) GetState() bool {
 type ChangesResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The position after this response.
+	// The revision and Raft index to send in the next request.
 	Revision int64  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Index    uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// The response was cut short, so the position is not the cluster's current one.
+	// The response was cut short, so revision and index are not the cluster's current ones.
 	More    bool      `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	Changes []*Change `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Set instead of changes if it was requested, or if the node no longer has all of them.
 	State *State `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
-	// Times of the revisions after the request's, in order. A revision that has none was applied no later
-	// than the next that has one.
+	// Times of the revisions after the request's, in order. A revision that is not listed was applied no later
+	// than the next one that is.
 	Times []*RevisionTime `protobuf:"bytes,7,rep,name=times,proto3" json:"times,omitempty"`
 	// Unless more is set, these let the caller check its copy: the number of leases, and twice the auth
 	// revision plus 1 while auth is enabled.
@@ -375,7 +376,7 @@ func (x *Lease) GetTtlS() int64 {
 type Revoked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The change's revision is the deletion of the lease's keys.
+	// The revoke deleted keys, and Change.revision is the revision of that deletion.
 	DeletedKeys   bool `protobuf:"varint,2,opt,name=deleted_keys,json=deletedKeys,proto3" json:"deleted_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

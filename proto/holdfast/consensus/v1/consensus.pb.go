@@ -34,7 +34,8 @@ const (
 	Method_METHOD_TXN          Method = 4
 	Method_METHOD_COMPACT      Method = 5
 	Method_METHOD_LEASE_GRANT  Method = 6
-	// Request is etcdserverpb.LeaseRevokeRequest or a LeaseRevoke. The proxy stops the owner's acknowledgements first.
+	// Request is etcdserverpb.LeaseRevokeRequest or a LeaseRevoke. The proxy first has the lease-service that
+	// owns the lease stop acknowledging its keepalives.
 	Method_METHOD_LEASE_REVOKE Method = 7
 	// Keys and granted TTL at a read index. The remaining TTL comes from the lease's owner.
 	Method_METHOD_LEASE_TIME_TO_LIVE Method = 8
@@ -53,8 +54,8 @@ const (
 	Method_METHOD_DOWNGRADE          Method = 21
 	// A linearizable read barrier. The request is FenceRequest and the response FenceResponse.
 	Method_METHOD_FENCE Method = 22
-	// Only on Stream. Request is etcdserverpb.SnapshotRequest; the snapshot includes
-	// min_revision.
+	// Only on Stream. Request is etcdserverpb.SnapshotRequest; the snapshot is taken at or after
+	// Call.min_revision.
 	Method_METHOD_SNAPSHOT Method = 23
 	// Only on Stream. Request is etcdserverpb.RangeRequest.
 	Method_METHOD_RANGE_STREAM Method = 24
@@ -79,7 +80,7 @@ const (
 	Method_METHOD_ROLE_GRANT_PERMISSION  Method = 41
 	Method_METHOD_ROLE_REVOKE_PERMISSION Method = 42
 	// Checks the caller's right to make a request, without executing it. The response is an
-	// Authorization. Without a checked method it returns what the caller may read.
+	// Authorization. If Call.checked is unset, it lists the keys that the caller may read.
 	Method_METHOD_AUTHORIZE Method = 43
 	// From a member to the leader. The request is holdfast.journal.v1.ExtendTokens.
 	Method_METHOD_EXTEND_TOKENS Method = 44
@@ -280,8 +281,8 @@ const (
 	ExpireOutcome_EXPIRE_OUTCOME_REVOKED     ExpireOutcome = 1
 	// The lease does not exist.
 	ExpireOutcome_EXPIRE_OUTCOME_NOT_FOUND ExpireOutcome = 2
-	// The caller does not own the lease in the applied view, or it was granted after the
-	// decision. The caller must decide again.
+	// The caller does not own the lease in the node's current lease-service membership, or the lease was
+	// granted after the decision. The caller must decide again.
 	ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER ExpireOutcome = 3
 )
 
@@ -493,7 +494,8 @@ type Call struct {
 	Local bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
 	// Who makes the call; unset for an anonymous client.
 	Credentials *Credentials `protobuf:"bytes,10,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	// Highest auth version that the caller has seen. A member below it catches up before it answers.
+	// Highest auth version (see Answer.auth_version) that the caller has seen. A member below it catches up
+	// before it answers.
 	MinAuthVersion uint64 `protobuf:"varint,11,opt,name=min_auth_version,json=minAuthVersion,proto3" json:"min_auth_version,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -679,7 +681,8 @@ func (x *Credentials) GetCommonName() []byte {
 	return nil
 }
 
-// Session stands for a token that was valid, for as long as the user and the password stay the same.
+// Session replaces a token that a node has verified. It stays valid until the user is deleted, the password
+// changes, or auth is disabled and enabled again.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	User  string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -738,7 +741,7 @@ type Authorization struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Replaces the call's credentials in later calls of the same stream; unset if auth is off.
 	Credentials *Credentials `protobuf:"bytes,1,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	// If no method was checked: the keys that the caller may read.
+	// If Call.checked was unset: the keys that the caller may read.
 	Readable []*KeyRange `protobuf:"bytes,2,rep,name=readable,proto3" json:"readable,omitempty"`
 	// The caller's user name; empty if auth is off.
 	User          string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
@@ -801,8 +804,8 @@ func (x *Authorization) GetUser() string {
 type LeaseRevoke struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Grant sequence of the lease to revoke; 0 matches any. If it does not match, nothing is
-	// revoked and the call fails with Aborted.
+	// LeaseEntry.granted_sequence of the lease to revoke, which distinguishes it from a later lease with the
+	// same ID; 0 matches any. If it does not match, nothing is revoked and the call fails with Aborted.
 	GrantedSequence uint64 `protobuf:"varint,100,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -928,7 +931,8 @@ type Answer struct {
 	Leader uint64 `protobuf:"varint,6,opt,name=leader,proto3" json:"leader,omitempty"`
 	// Revision in the response's header; 0 on error.
 	Revision int64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
-	// For a successful revoke: a lease view epoch at or after the one in which it was applied.
+	// For a successful revoke: an epoch of the lease-service membership, at or after the one in which the
+	// revoke was applied.
 	LeaseEpoch uint64 `protobuf:"varint,8,opt,name=lease_epoch,json=leaseEpoch,proto3" json:"lease_epoch,omitempty"`
 	// The member's auth version, in answers to reads and to changes of the auth state: twice the auth
 	// revision, plus 1 while auth is enabled. It never decreases.
@@ -1442,7 +1446,7 @@ type Topology struct {
 	Busy bool `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"`
 	// The node's database is damaged or its disk is low on space. It refuses reads while another member leads.
 	Unhealthy bool `protobuf:"varint,10,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
-	// As in Answer.
+	// The node's auth version; see Answer.auth_version.
 	AuthVersion   uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1669,7 +1673,7 @@ func (*SetMemberResponse) Descriptor() ([]byte, []int) {
 
 type FeedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the follower, for logs.
+	// Name of the calling service, for logs.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// First send the lease changes after this sequence, as far back as the node has them in
 	// memory. If some are missing, the first interval of lease changes starts later. If unset,
@@ -2068,7 +2072,8 @@ type LeaseTableResponse struct {
 	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
 	Leases   []*LeaseEntry          `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`
 	More     bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
-	// Upper bound on how much longer an owner under an earlier view may acknowledge keepalives, in milliseconds. Older nodes omit it.
+	// Upper bound on how much longer a lease's owner under an earlier membership may acknowledge keepalives, in
+	// milliseconds. Older nodes omit it.
 	SettledInMs   *uint32 `protobuf:"varint,5,opt,name=settled_in_ms,json=settledInMs,proto3,oneof" json:"settled_in_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2223,7 +2228,8 @@ func (x *LeaseEntry) GetCheckpointAgeMs() int64 {
 type LeaseHeartbeatRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Instance *v1.Instance           `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"`
-	// The instance gives up its leases and leaves the view. It acknowledges no more keepalives.
+	// The instance gives up its leases and leaves the lease-service membership. It acknowledges no more
+	// keepalives.
 	Leave         bool `protobuf:"varint,2,opt,name=leave,proto3" json:"leave,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2277,7 +2283,7 @@ type LeaseHeartbeatResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	// Minimum time between sending a heartbeat and the instance's removal, in milliseconds.
+	// The instance stays in the membership for at least this many milliseconds after it sent the heartbeat.
 	RemovalMs     uint32 `protobuf:"varint,3,opt,name=removal_ms,json=removalMs,proto3" json:"removal_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2337,7 +2343,7 @@ func (x *LeaseHeartbeatResponse) GetRemovalMs() uint32 {
 type ExpireLeasesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ids   []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
-	// Epoch of the decision, and the instance that made it.
+	// The membership epoch in which the expiry was decided, and the instance that decided it.
 	Epoch       uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Name        string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`

@@ -54,31 +54,31 @@ type ConsensusClient interface {
 	// After an error that precedes the first part, the caller may retry at another node.
 	Stream(ctx context.Context, in *StreamCall, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StreamPart], error)
 	// Join registers the caller for the life of the stream and streams the topology: members,
-	// leader, hubs and the lease view. A Topology is sent at once, on every change, and every
+	// leader, hubs and the lease-service membership. A Topology is sent at once, on every change, and every
 	// second, so that the caller can detect an unresponsive node and discard its information.
 	Join(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Announcement, Topology], error)
 	// Feed streams the changes that this node applies from now on, with heartbeats. It is the
 	// alternative to the bus. The first message is a heartbeat with the starting position.
 	Feed(ctx context.Context, in *FeedRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[v1.Message], error)
 	// History streams the changes in (after_revision, up_to_revision] in order, as whole
-	// revisions; a large one is split into consecutive parts. Requests for few keys use the
-	// index. Others are served from memory if possible, and otherwise from the MVCC history. It
-	// waits, up to the deadline, until the node has applied that far. It fails with OutOfRange
-	// and etcd's "compacted" text if after_revision is below the compact revision and the
-	// changes are no longer in memory.
+	// revisions; a large one is split into consecutive parts. Requests for few keys use the key index. Others
+	// are served from memory if possible, and otherwise from the MVCC history. It waits, up to the deadline,
+	// until the node has applied that far. It fails with OutOfRange and etcd's "compacted" text if
+	// after_revision is below the compact revision and the changes are no longer in memory.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[v1.Message], error)
 	// PreviousValues looks up key-values by exact (key, mod revision). Missing ones were
 	// compacted. If the values are large it returns only a prefix of the list, with at least
 	// one entry.
 	PreviousValues(ctx context.Context, in *PreviousValuesRequest, opts ...grpc.CallOption) (*PreviousValuesResponse, error)
-	// LeaseTable reads the lease table and the view in pages, at one lease sequence per page.
+	// LeaseTable reads the lease table and the lease-service membership in pages. Each page reflects one lease
+	// sequence (the number of the last lease change applied).
 	LeaseTable(ctx context.Context, in *LeaseTableRequest, opts ...grpc.CallOption) (*LeaseTableResponse, error)
-	// LeaseHeartbeat confirms an instance. The leader responds only after a read-index round
-	// that began after the heartbeat arrived, with the view applied at that index. Other
-	// members fail with FailedPrecondition.
+	// LeaseHeartbeat reports that a lease-service instance is alive. The leader responds only after a
+	// read-index round that began after the heartbeat arrived, with the lease-service membership as of that
+	// index. Other members fail with FailedPrecondition.
 	LeaseHeartbeat(ctx context.Context, in *LeaseHeartbeatRequest, opts ...grpc.CallOption) (*LeaseHeartbeatResponse, error)
-	// ExpireLeases proposes the expiries that an owner decided on. Apply rejects leases that
-	// the caller does not own in the decision's epoch, and leases granted after the decision.
+	// ExpireLeases proposes the expiries that a lease-service decided on. Apply rejects leases that the caller
+	// does not own in the membership epoch of the decision, and leases granted after the decision.
 	ExpireLeases(ctx context.Context, in *ExpireLeasesRequest, opts ...grpc.CallOption) (*ExpireLeasesResponse, error)
 	// CheckpointLeases records or clears the remaining TTL of leases.
 	CheckpointLeases(ctx context.Context, in *CheckpointLeasesRequest, opts ...grpc.CallOption) (*CheckpointLeasesResponse, error)
@@ -281,31 +281,31 @@ type ConsensusServer interface {
 	// After an error that precedes the first part, the caller may retry at another node.
 	Stream(*StreamCall, grpc.ServerStreamingServer[StreamPart]) error
 	// Join registers the caller for the life of the stream and streams the topology: members,
-	// leader, hubs and the lease view. A Topology is sent at once, on every change, and every
+	// leader, hubs and the lease-service membership. A Topology is sent at once, on every change, and every
 	// second, so that the caller can detect an unresponsive node and discard its information.
 	Join(grpc.BidiStreamingServer[Announcement, Topology]) error
 	// Feed streams the changes that this node applies from now on, with heartbeats. It is the
 	// alternative to the bus. The first message is a heartbeat with the starting position.
 	Feed(*FeedRequest, grpc.ServerStreamingServer[v1.Message]) error
 	// History streams the changes in (after_revision, up_to_revision] in order, as whole
-	// revisions; a large one is split into consecutive parts. Requests for few keys use the
-	// index. Others are served from memory if possible, and otherwise from the MVCC history. It
-	// waits, up to the deadline, until the node has applied that far. It fails with OutOfRange
-	// and etcd's "compacted" text if after_revision is below the compact revision and the
-	// changes are no longer in memory.
+	// revisions; a large one is split into consecutive parts. Requests for few keys use the key index. Others
+	// are served from memory if possible, and otherwise from the MVCC history. It waits, up to the deadline,
+	// until the node has applied that far. It fails with OutOfRange and etcd's "compacted" text if
+	// after_revision is below the compact revision and the changes are no longer in memory.
 	History(*HistoryRequest, grpc.ServerStreamingServer[v1.Message]) error
 	// PreviousValues looks up key-values by exact (key, mod revision). Missing ones were
 	// compacted. If the values are large it returns only a prefix of the list, with at least
 	// one entry.
 	PreviousValues(context.Context, *PreviousValuesRequest) (*PreviousValuesResponse, error)
-	// LeaseTable reads the lease table and the view in pages, at one lease sequence per page.
+	// LeaseTable reads the lease table and the lease-service membership in pages. Each page reflects one lease
+	// sequence (the number of the last lease change applied).
 	LeaseTable(context.Context, *LeaseTableRequest) (*LeaseTableResponse, error)
-	// LeaseHeartbeat confirms an instance. The leader responds only after a read-index round
-	// that began after the heartbeat arrived, with the view applied at that index. Other
-	// members fail with FailedPrecondition.
+	// LeaseHeartbeat reports that a lease-service instance is alive. The leader responds only after a
+	// read-index round that began after the heartbeat arrived, with the lease-service membership as of that
+	// index. Other members fail with FailedPrecondition.
 	LeaseHeartbeat(context.Context, *LeaseHeartbeatRequest) (*LeaseHeartbeatResponse, error)
-	// ExpireLeases proposes the expiries that an owner decided on. Apply rejects leases that
-	// the caller does not own in the decision's epoch, and leases granted after the decision.
+	// ExpireLeases proposes the expiries that a lease-service decided on. Apply rejects leases that the caller
+	// does not own in the membership epoch of the decision, and leases granted after the decision.
 	ExpireLeases(context.Context, *ExpireLeasesRequest) (*ExpireLeasesResponse, error)
 	// CheckpointLeases records or clears the remaining TTL of leases.
 	CheckpointLeases(context.Context, *CheckpointLeasesRequest) (*CheckpointLeasesResponse, error)

@@ -8,10 +8,10 @@
 // "holdfast.<cluster-id>.changes" and "holdfast.<cluster-id>.leases" (lease changes only), of a
 // direct Feed stream, and of History responses.
 //
-// A message covers the revisions in (previous_revision, last_revision]. A follower at position P
-// accepts it if and only if previous_revision <= P < last_revision, and drops the revisions up to
-// P, because two publishers may split the same revisions differently. A message that starts beyond
-// P reveals a gap, which the follower fills from a node's history.
+// A message covers the revisions in (previous_revision, last_revision]. A subscriber that has all revisions
+// up to P accepts it if and only if previous_revision <= P < last_revision, and drops the revisions up to P,
+// because two publishers may split the same revisions differently. A message that starts beyond P reveals a
+// gap, which the subscriber fills from a node's history.
 
 package feedv1
 
@@ -36,13 +36,13 @@ type Message struct {
 	// Format version of this message; 1.
 	Version   uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The publishing member and its process run, which changes at each start. They prevent
-	// joining parts from different publishers or runs.
+	// The publishing member, and a number that changes at each start of its process. They keep a subscriber
+	// from joining parts that come from different publishers, or from before and after a restart.
 	Publisher    uint64 `protobuf:"varint,3,opt,name=publisher,proto3" json:"publisher,omitempty"`
 	PublisherRun uint64 `protobuf:"varint,4,opt,name=publisher_run,json=publisherRun,proto3" json:"publisher_run,omitempty"`
 	// The publisher's Raft term. It is informational and must not be used to filter messages.
 	Term uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
-	// The publisher's state after this message. Followers keep the maximum over all publishers.
+	// The publisher's state after this message. Subscribers keep the maximum over all publishers.
 	HeadRevision    int64  `protobuf:"varint,6,opt,name=head_revision,json=headRevision,proto3" json:"head_revision,omitempty"`
 	CompactRevision int64  `protobuf:"varint,7,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
 	LeaseSequence   uint64 `protobuf:"varint,8,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
@@ -386,7 +386,8 @@ func (x *Event) GetPreviousKv() []byte {
 	return nil
 }
 
-// LeaseChange is one step of the gap-free lease sequence.
+// LeaseChange is one change of the lease table or the lease-service membership. The lease sequence numbers
+// these changes without gaps.
 type LeaseChange struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -692,13 +693,13 @@ type View struct {
 	Epoch     uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Instances []*Instance            `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
 	// Instances that left since the previous epoch. How they left determines whether a new
-	// owner must wait for their ownership lease to run out.
+	// owner must wait until their right to acknowledge keepalives has run out.
 	Departed []*Departed `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
 	// Cluster generation: 0 at first, and raised by each --force-new-cluster. State from an
 	// earlier generation may have been lost.
 	Lineage uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	// Set while the cluster imports another one's data: no lease may expire or be checkpointed. The
-	// view that clears it skips an epoch, so owners restart all timers, as they do after a missed view.
+	// Set while the cluster imports another one's data: no lease may expire or be checkpointed. The View that
+	// clears it skips an epoch, so lease-services restart all lease timers, as they do after missing a View.
 	ExpiryPaused  bool `protobuf:"varint,5,opt,name=expiry_paused,json=expiryPaused,proto3" json:"expiry_paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -772,7 +773,7 @@ func (x *View) GetExpiryPaused() bool {
 type Instance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Identifies one run of the instance's process; never reused.
+	// Identifies one start of the instance's process; never reused.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Where proxies and other instances reach it: host:port for http, and otherwise the URL.
 	Address       string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
@@ -835,7 +836,7 @@ type Departed struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// True if the instance left gracefully, or was removed after its ownership lease had run
+	// True if the instance left gracefully, or was removed after its right to acknowledge keepalives had run
 	// out.
 	Released      bool `protobuf:"varint,3,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -81,7 +81,7 @@ func (x *Entry) GetCommands() []*Command {
 
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Proposal id: unique over all nodes and runs. Only the node that proposed it waits for the outcome.
+	// Proposal id: unique across all nodes and restarts. Only the node that proposed it waits for the outcome.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The caller, and the auth revision at which its credentials were checked. Apply checks the user's
 	// rights, and refuses the command if the password has changed since. Both are unset while auth is
@@ -705,13 +705,14 @@ func (x *LeaseCheckpoints) GetDecidedSequence() uint64 {
 	return 0
 }
 
-// ViewChange moves from one epoch to the next; apply drops it if the epoch has moved on meanwhile.
+// ViewChange replaces the lease-service membership and raises its epoch. Apply drops it if the epoch is no
+// longer from_epoch.
 type ViewChange struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	FromEpoch uint64                 `protobuf:"varint,1,opt,name=from_epoch,json=fromEpoch,proto3" json:"from_epoch,omitempty"`
 	Instances []*v1.Instance         `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
 	Departed  []*v1.Departed         `protobuf:"bytes,3,rep,name=departed,proto3" json:"departed,omitempty"`
-	// Raises the view's cluster generation to this value if it is higher.
+	// Raises the cluster generation (View.lineage) to this value if it is higher.
 	Lineage       uint64 `protobuf:"varint,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -847,7 +848,7 @@ type MemberContext struct {
 	ClientUrls []string `protobuf:"bytes,6,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
 	Learner    bool     `protobuf:"varint,7,opt,name=learner,proto3" json:"learner,omitempty"`
 	Promote    bool     `protobuf:"varint,8,opt,name=promote,proto3" json:"promote,omitempty"`
-	// The proposer's limit on learners, if the change needs more than one. Requires version 2.
+	// The proposer's limit on learners, if the change results in more than one learner. Requires version 2.
 	LearnersMax   uint32 `protobuf:"varint,9,opt,name=learners_max,json=learnersMax,proto3" json:"learners_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -91,8 +91,8 @@ const (
 	Outcome_OUTCOME_NOT_FOUND Outcome = 2
 	// Another instance owns the lease. Retry there.
 	Outcome_OUTCOME_NOT_OWNER Outcome = 3
-	// The instance cannot acknowledge now (no confirmed heartbeat, or an expiry in flight).
-	// Retry.
+	// The instance cannot acknowledge now (the leader has not confirmed a recent heartbeat, or the lease's
+	// expiry is in flight). Retry.
 	Outcome_OUTCOME_UNAVAILABLE Outcome = 4
 	// The renewal block is in place, or ASK_RESUME was recorded.
 	Outcome_OUTCOME_DONE Outcome = 5
@@ -489,15 +489,15 @@ type KeepAliveAnswer struct {
 	Outcome Outcome                `protobuf:"varint,2,opt,name=outcome,proto3,enum=holdfast.lease.v1.Outcome" json:"outcome,omitempty"`
 	// Granted TTL in seconds, with OUTCOME_RENEWED.
 	TtlS int64 `protobuf:"varint,3,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
-	// With OUTCOME_NOT_OWNER: the instance's current view.
+	// With OUTCOME_NOT_OWNER: the lease-service membership that the instance knows.
 	View *v1.View `protobuf:"bytes,4,opt,name=view,proto3" json:"view,omitempty"`
 	// Head revision that the instance knows, for the response header.
 	Revision int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
-	// With OUTCOME_DONE for ASK_STOP: the epoch in which the block holds. If the revoke is
+	// With OUTCOME_DONE for ASK_STOP: the membership epoch in which renewals are blocked. If the revoke is
 	// applied in a later epoch, the lease may have another owner.
 	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// With OUTCOME_DONE for ASK_STOP: the grant sequence of the blocked lease, or 0 if unknown.
-	// The revoke must name it, because the block ends with that lease.
+	// With OUTCOME_DONE for ASK_STOP: the lease sequence at which the blocked lease was granted, or 0 if
+	// unknown. The revoke must name it, because the block does not cover a later lease with the same ID.
 	GrantedSequence uint64 `protobuf:"varint,7,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -33,7 +33,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type KeeperClient interface {
 	// KeepAlives renews leases in batches, on one stream per proxy and instance, with the same
-	// flow control as Consensus.Calls. It also carries the renewal blocks for client revokes.
+	// flow control as Consensus.Calls. It also carries the requests to block a lease's renewals while a client
+	// revokes it.
 	KeepAlives(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveBatch, KeepAliveAnswers], error)
 	// Remaining returns the remaining TTL of leases that the instance owns.
 	Remaining(ctx context.Context, in *RemainingRequest, opts ...grpc.CallOption) (*RemainingResponse, error)
@@ -103,7 +104,8 @@ func (c *keeperClient) PassRemaining(ctx context.Context, in *RemainingRequest, 
 // for forward compatibility.
 type KeeperServer interface {
 	// KeepAlives renews leases in batches, on one stream per proxy and instance, with the same
-	// flow control as Consensus.Calls. It also carries the renewal blocks for client revokes.
+	// flow control as Consensus.Calls. It also carries the requests to block a lease's renewals while a client
+	// revokes it.
 	KeepAlives(grpc.BidiStreamingServer[KeepAliveBatch, KeepAliveAnswers]) error
 	// Remaining returns the remaining TTL of leases that the instance owns.
 	Remaining(context.Context, *RemainingRequest) (*RemainingResponse, error)
@@ -246,7 +248,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Handover is called by an instance on its peers before it joins the view.
+// Handover is called by an instance on its peers before it joins the lease-service membership.
 type HandoverClient interface {
 	// Prepare checkpoints the leases that will move to the caller and briefly delays their keepalives. It returns when the checkpoints are
 	// committed. The caller joins even if it fails.
@@ -275,7 +277,7 @@ func (c *handoverClient) Prepare(ctx context.Context, in *PrepareRequest, opts .
 // All implementations must embed UnimplementedHandoverServer
 // for forward compatibility.
 //
-// Handover is called by an instance on its peers before it joins the view.
+// Handover is called by an instance on its peers before it joins the lease-service membership.
 type HandoverServer interface {
 	// Prepare checkpoints the leases that will move to the caller and briefly delays their keepalives. It returns when the checkpoints are
 	// committed. The caller joins even if it fails.

@@ -74,8 +74,9 @@ func (Purpose) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{0}
 }
 
-// ImportRequest is one step. A migrator first makes a claim, which invalidates all earlier ones, and
-// then sends steps one at a time. A step under an invalid claim fails with Aborted.
+// ImportRequest is one step. A migrator first makes a claim (takes the exclusive right to import), which
+// invalidates all earlier claims, and then sends steps one at a time. A step under an invalid claim fails
+// with Aborted.
 type ImportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The claim that the step makes or belongs to.
@@ -196,7 +197,7 @@ type Claim struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One more than that of the previous claim. The first is 1.
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Random and not 0. It distinguishes two attempts to make the same generation.
+	// Random and not 0. It distinguishes two claims that were attempted with the same generation.
 	Token         uint64  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Purpose       Purpose `protobuf:"varint,3,opt,name=purpose,proto3,enum=holdfast.migration.v1.Purpose" json:"purpose,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -254,7 +255,8 @@ func (x *Claim) GetPurpose() Purpose {
 	return Purpose_PURPOSE_UNSPECIFIED
 }
 
-// Take makes a claim. The first one needs an empty cluster, which then refuses client writes.
+// Take claims the exclusive right to import. The first claim needs an empty cluster, which then refuses
+// client writes.
 type Take struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Must be the same in all claims.
@@ -423,8 +425,8 @@ type Changes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, replaces all users and roles and the auth setting.
 	Auth *Auth `protobuf:"bytes,1,opt,name=auth,proto3" json:"auth,omitempty"`
-	// The source's compact revision, if it is above the target's revision. Revisions up to it are
-	// incomplete, and each compacts the target as it is added. A lower value than before is ignored.
+	// The source's compact revision, if it is above the target's revision. Revisions up to it are incomplete,
+	// so the target is compacted to each of them as it is added. A lower value than before is ignored.
 	BaseRevision int64 `protobuf:"varint,2,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
 	// In ascending order, and above the target's revision. Above base_revision none may be left out.
 	Revisions []*Revision `protobuf:"bytes,3,rep,name=revisions,proto3" json:"revisions,omitempty"`
@@ -729,7 +731,7 @@ func (x *Lease) GetTtlS() int64 {
 type Auth struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Enabled bool                   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
-	// The target uses a higher one if its own has already reached this.
+	// The source's auth revision. The target uses a higher one if its own has already reached this.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Encoded authpb.User and authpb.Role messages.
 	Users         [][]byte `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
@@ -929,7 +931,7 @@ func (x *ImportResponse) GetAuthEnabled() bool {
 // State is the replicated state of an import.
 type State struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The token of the first claim.
+	// Identifies the import: the random Claim.token of its first claim.
 	Id              uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	SourceClusterId uint64 `protobuf:"varint,2,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
 	// The valid claim, and the sequence of its last step.
@@ -1015,7 +1017,7 @@ func (x *State) GetFinished() *Finished {
 	return nil
 }
 
-// Finished is the cluster's position at the end of the import.
+// Finished holds the cluster's counters at the end of the import.
 type Finished struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`

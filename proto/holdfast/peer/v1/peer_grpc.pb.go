@@ -40,8 +40,8 @@ type PeerClient interface {
 	// learn the cluster ID.
 	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error)
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
-	// earlier leader. No confirmation that such a leader obtained with this member's help began
-	// later. It fails with FailedPrecondition if the member is in another term or is not the
+	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began
+	// before that answer. It fails with FailedPrecondition if the member is in another term or is not the
 	// intended receiver.
 	Silence(ctx context.Context, in *SilenceRequest, opts ...grpc.CallOption) (*SilenceResponse, error)
 }
@@ -113,8 +113,8 @@ type PeerServer interface {
 	// learn the cluster ID.
 	Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error)
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
-	// earlier leader. No confirmation that such a leader obtained with this member's help began
-	// later. It fails with FailedPrecondition if the member is in another term or is not the
+	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began
+	// before that answer. It fails with FailedPrecondition if the member is in another term or is not the
 	// intended receiver.
 	Silence(context.Context, *SilenceRequest) (*SilenceResponse, error)
 	mustEmbedUnimplementedPeerServer()

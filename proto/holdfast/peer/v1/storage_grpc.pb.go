@@ -29,8 +29,8 @@ const (
 // Storage lets members coordinate automatic defragmentation. A member serves it even if the
 // option is off.
 type StorageClient interface {
-	// State returns the member's current state. A member sets its own claim before it calls
-	// the others, so of two members that try at once, at least one sees the other's claim.
+	// State returns the member's current state. A member that is about to defragment sets its own claimed flag
+	// before it calls the others, so of two members that try at once, at least one sees the other's flag.
 	State(ctx context.Context, in *StorageStateRequest, opts ...grpc.CallOption) (*StorageState, error)
 }
 
@@ -59,8 +59,8 @@ func (c *storageClient) State(ctx context.Context, in *StorageStateRequest, opts
 // Storage lets members coordinate automatic defragmentation. A member serves it even if the
 // option is off.
 type StorageServer interface {
-	// State returns the member's current state. A member sets its own claim before it calls
-	// the others, so of two members that try at once, at least one sees the other's claim.
+	// State returns the member's current state. A member that is about to defragment sets its own claimed flag
+	// before it calls the others, so of two members that try at once, at least one sees the other's flag.
 	State(context.Context, *StorageStateRequest) (*StorageState, error)
 	mustEmbedUnimplementedStorageServer()
 }

@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: holdfast/status/v1/usage.proto
 
-// Who loads a cluster and what fills it, as shown by `holdfast top` and the console.
+// A cluster's load by client and key prefix, and its storage by key prefix, as shown by `holdfast top` and
+// the console.
 
 package statusv1
 
@@ -125,7 +126,7 @@ func (x *LoadResponse) GetIncomplete() string {
 // LoadReport holds estimates for the last 30 to 60 seconds.
 type LoadReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The heaviest by any of the three measures, in no order.
+	// The clients and prefixes with the most calls, bytes or seconds (see Rates), in no order.
 	Clients  []*ClientLoad `protobuf:"bytes,1,rep,name=clients,proto3" json:"clients,omitempty"`
 	Prefixes []*PrefixLoad `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
 	// Slowest first.

@@ -4,7 +4,8 @@
 // - protoc             (unknown)
 // source: holdfast/status/v1/usage.proto
 
-// Who loads a cluster and what fills it, as shown by `holdfast top` and the console.
+// A cluster's load by client and key prefix, and its storage by key prefix, as shown by `holdfast top` and
+// the console.
 
 package statusv1
 
@@ -181,7 +182,7 @@ const (
 type NodeUsageClient interface {
 	// Exchange keeps a proxy's report in memory for a few seconds, and returns those of all proxies on request.
 	Exchange(ctx context.Context, in *ExchangeRequest, opts ...grpc.CallOption) (*ExchangeResponse, error)
-	// Measure answers from this member's state.
+	// Measure returns the storage by key prefix, from this member's local state.
 	Measure(ctx context.Context, in *StorageRequest, opts ...grpc.CallOption) (*StorageResponse, error)
 }
 
@@ -221,7 +222,7 @@ func (c *nodeUsageClient) Measure(ctx context.Context, in *StorageRequest, opts 
 type NodeUsageServer interface {
 	// Exchange keeps a proxy's report in memory for a few seconds, and returns those of all proxies on request.
 	Exchange(context.Context, *ExchangeRequest) (*ExchangeResponse, error)
-	// Measure answers from this member's state.
+	// Measure returns the storage by key prefix, from this member's local state.
 	Measure(context.Context, *StorageRequest) (*StorageResponse, error)
 	mustEmbedUnimplementedNodeUsageServer()
 }

@@ -34,9 +34,9 @@ type HubRequest struct {
 	Register []*Registration `protobuf:"bytes,3,rep,name=register,proto3" json:"register,omitempty"`
 	// IDs of the registrations to cancel.
 	Cancel []uint64 `protobuf:"varint,4,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
-	// A client is waiting for the stream-wide interval to reach this revision. Otherwise an
-	// interval without deliveries is sent at most ten times a second. This field needs no
-	// credit and is not counted.
+	// A client is waiting for HubResponse.live_to to reach this revision, so the hub reports that at once.
+	// Otherwise an interval without deliveries is sent at most ten times a second. A request with no
+	// registrations or cancellations is exempt from flow control and is not acknowledged.
 	WantedRevision int64 `protobuf:"varint,5,opt,name=wanted_revision,json=wantedRevision,proto3" json:"wanted_revision,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -113,7 +113,7 @@ type Registration struct {
 	Key   []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// etcd's forms: empty: one key; "\0": from the key on; otherwise [key, range_end).
 	RangeEnd []byte `protobuf:"bytes,3,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
-	// The first revision of interest: the registration starts with covered position next_revision-1.
+	// The first revision that the watch needs.
 	NextRevision  int64 `protobuf:"varint,4,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
 	NoPut         bool  `protobuf:"varint,5,opt,name=no_put,json=noPut,proto3" json:"no_put,omitempty"`
 	NoDelete      bool  `protobuf:"varint,6,opt,name=no_delete,json=noDelete,proto3" json:"no_delete,omitempty"`
@@ -205,12 +205,14 @@ type HubResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of requests that the hub has received on this stream.
 	Taken uint64 `protobuf:"varint,1,opt,name=taken,proto3" json:"taken,omitempty"`
-	// Deliveries, in order. Those of one registration have increasing intervals.
+	// Deliveries, in order. The deliveries of one registration have increasing intervals.
 	Deliveries []*Delivery `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
-	// Registrations whose covered position is now live_to of this response: from here on stream-wide intervals cover them.
+	// Registrations that have now caught up to live_to. From here on, the (live_from, live_to] interval of each
+	// response applies to them.
 	Joined []uint64 `protobuf:"varint,3,rep,packed,name=joined,proto3" json:"joined,omitempty"`
-	// Stream-wide interval (live_from, live_to] that covers every joined registration, also those without an event in it.
-	// The deliveries of this response come first. Equal values: nothing new.
+	// Stream-wide interval (live_from, live_to] of revisions for which every caught-up (joined) registration
+	// has now been sent all its events, if it has any. The deliveries of this response come first. Equal
+	// values: nothing new.
 	LiveFrom int64    `protobuf:"varint,4,opt,name=live_from,json=liveFrom,proto3" json:"live_from,omitempty"`
 	LiveTo   int64    `protobuf:"varint,5,opt,name=live_to,json=liveTo,proto3" json:"live_to,omitempty"`
 	Ended    []*Ended `protobuf:"bytes,6,rep,name=ended,proto3" json:"ended,omitempty"`
@@ -218,7 +220,7 @@ type HubResponse struct {
 	HasLeader bool `protobuf:"varint,7,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
 	// The hub is draining. The proxy moves its registrations to another hub.
 	Leaving bool `protobuf:"varint,8,opt,name=leaving,proto3" json:"leaving,omitempty"`
-	// The response carries only the acknowledgement in taken. It needs no credit and is not
+	// The response carries only the acknowledgement in taken. It is exempt from flow control and is not
 	// acknowledged.
 	MarkAlone bool `protobuf:"varint,9,opt,name=mark_alone,json=markAlone,proto3" json:"mark_alone,omitempty"`
 	// The hub is unhealthy: it lags, or reaches no node that serves history. The proxy prefers
@@ -404,7 +406,7 @@ type Ended struct {
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Set if the next revision is compacted: the client's watch ends with it.
 	CompactRevision int64 `protobuf:"varint,2,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
-	// Otherwise the reason. The proxy registers again from its covered position.
+	// Otherwise the reason. The proxy registers again from the first revision that it lacks.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

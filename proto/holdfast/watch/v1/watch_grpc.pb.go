@@ -32,9 +32,9 @@ const (
 //
 // A registration is one client watch. The proxy chooses its ID, never reuses it, and drops messages
 // for IDs that it no longer holds. The hub reports the interval of revisions covered for each
-// registration. The proxy keeps each one's covered position c and accepts an interval (from, to] if
-// and only if from <= c < to, dropping events up to c. An interval with from > c is a gap: the
-// proxy cancels the registration and registers again from c+1.
+// registration. The proxy keeps each one's covered position c (the revision up to which it has all events)
+// and accepts an interval (from, to] if and only if from <= c < to, dropping events up to c. An interval with
+// from > c is a gap: the proxy cancels the registration and registers again from c+1.
 //
 // The hub sends a response at least every second, even if it is empty. A proxy moves its
 // registrations away from an unresponsive hub.
@@ -71,9 +71,9 @@ type Hub_WatchClient = grpc.BidiStreamingClient[HubRequest, HubResponse]
 //
 // A registration is one client watch. The proxy chooses its ID, never reuses it, and drops messages
 // for IDs that it no longer holds. The hub reports the interval of revisions covered for each
-// registration. The proxy keeps each one's covered position c and accepts an interval (from, to] if
-// and only if from <= c < to, dropping events up to c. An interval with from > c is a gap: the
-// proxy cancels the registration and registers again from c+1.
+// registration. The proxy keeps each one's covered position c (the revision up to which it has all events)
+// and accepts an interval (from, to] if and only if from <= c < to, dropping events up to c. An interval with
+// from > c is a gap: the proxy cancels the registration and registers again from c+1.
 //
 // The hub sends a response at least every second, even if it is empty. A proxy moves its
 // registrations away from an unresponsive hub.
