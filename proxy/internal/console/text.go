@@ -83,7 +83,7 @@ func nesting(value []byte) (deepest int) {
 func keyParameter(r *http.Request, name string) ([]byte, error) {
 	key, err := hex.DecodeString(r.URL.Query().Get(name))
 	if err != nil {
-		return nil, status.Errorf(codes.InvalidArgument, "%s must be hexadecimal", name)
+		return nil, status.Errorf(codes.InvalidArgument, "query parameter %s must be hexadecimal", name)
 	}
 	return key, nil
 }

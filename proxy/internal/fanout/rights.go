@@ -25,8 +25,8 @@ type Guard interface {
 
 // Both errors have code Unavailable, so that clients open a new stream.
 var (
-	errUnconfirmed   = status.Error(codes.Unavailable, "holdfast: the permissions of this watch stream cannot be confirmed")
-	errRightsChanged = status.Error(codes.Unavailable, "holdfast: the permissions of this watch stream have changed")
+	errUnconfirmed   = status.Error(codes.Unavailable, "holdfast: no consensus node confirmed the permissions of this watch stream in time; open a new stream")
+	errRightsChanged = status.Error(codes.Unavailable, "holdfast: the permissions of this watch stream have changed; open a new stream")
 )
 
 // withhold reports whether the stream must send nothing for now, because it has events and the client's

@@ -189,7 +189,7 @@ func (r *revoking) stop(ctx context.Context) error {
 			return status.FromContextError(err).Err()
 		}
 		r.missed = true
-		r.service.log.Warn("lease owner is unreachable; revoking without its confirmation", "lease", r.lease, "owner", to.name)
+		r.service.log.Warn("lease-service that owns the lease did not confirm blocking its renewals; revoking anyway", "lease", r.lease, "owner", to.name)
 		return nil
 	}
 }

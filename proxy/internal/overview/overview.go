@@ -84,7 +84,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	}, nil
 }
 
-var errStarting = errors.New("the node is still joining the cluster")
+var errStarting = errors.New("the consensus node that this proxy contacts is still joining the cluster")
 
 // ask fills in the member's answers, or none if it fails. For a member that was unreachable it waits
 // for the next connection attempt, so that one that has just started is not listed as down.
