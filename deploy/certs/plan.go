@@ -49,7 +49,7 @@ func plan(extraHosts, users []string, k release) []certificate {
 	return all
 }
 
-// release is an installation in Kubernetes. Without a name, it is that of deploy/kubernetes.
+// release is a Helm release. An empty name selects the resource names of the manifests in deploy/kubernetes.
 type release struct{ name, namespace string }
 
 // prefixed returns the name of one of the release's resources.
@@ -71,7 +71,8 @@ func (r release) pods(service string) []string { return r.qualified("*." + r.pre
 
 func (r release) clientService() []string { return r.qualified(cmp.Or(r.name, "holdfast")) }
 
-// server is not valid for clients, so that its common name cannot become a user.
+// server describes a certificate for server authentication only, so that a client cannot present it to log in
+// as the user that its common name names.
 func server(service string, hosts []string) certificate {
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	return certificate{service, "server", clientCA, issue.Request{CommonName: service, Hosts: hosts, Usages: usages}}
@@ -85,7 +86,7 @@ func client(dir, user string) certificate {
 	return certificate{dir, "client", clientCA, clientRequest(user)}
 }
 
-// natsClient has one of the user names of deploy/nats/secure.conf as its subject.
+// natsClient describes a NATS client certificate. Its subject is a user name in deploy/nats/secure.conf.
 func natsClient(user string) certificate {
 	return certificate{user, "nats", natsCA, clientRequest(user)}
 }

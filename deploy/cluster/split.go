@@ -53,13 +53,13 @@ func (f *splitFlags) ports(ctx context.Context) (runner.PortPlan, error) {
 	return runner.DefaultPorts().Shifted(f.shift)
 }
 
-// consolePort follows the default ports of the processes.
+// consolePort is the web console's default port, the first one after those of runner.DefaultPorts.
 const consolePort = 2400
 
 func (f *splitFlags) consoleURL(ctx context.Context) (string, error) {
 	port := consolePort + f.shift
 	if f.free {
-		spare, err := runner.FreePorts(ctx, f.host) // the first block has no port left
+		spare, err := runner.FreePorts(ctx, f.host) // a second block of ports, because the cluster uses all of the first
 		if err != nil {
 			return "", err
 		}

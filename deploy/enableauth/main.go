@@ -65,7 +65,8 @@ func run(ctx context.Context) error {
 	return nil
 }
 
-// enable can be repeated after a failure at any step.
+// enable creates the root user and role and enables authentication. It can be repeated after a
+// failure at any step.
 func enable(ctx context.Context, auth pb.AuthClient) error {
 	status, err := auth.AuthStatus(ctx, &pb.AuthStatusRequest{})
 	if err != nil {

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Add adds a process to a tier, starts it and waits until it is ready. It is then managed like the
-// processes of the layout. If it fails to start or is not ready before ctx is done, Add returns an
-// error but the process remains added.
+// Add adds a process to a tier (a group that starts together), starts it and waits until it is ready. It is
+// then managed like the processes of the layout. If it fails to start or is not ready before ctx is done, Add
+// returns an error but the process remains added.
 func (r *Runner) Add(ctx context.Context, tier int, p Process) error {
 	r.mu.Lock()
 	if r.procs[p.Name] != nil || tier < 0 || tier >= len(r.tiers) {
@@ -22,8 +22,8 @@ func (r *Runner) Add(ctx context.Context, tier int, p Process) error {
 	return err
 }
 
-// ExitCode returns the exit code of the process's latest run. It returns false if the process is
-// unknown, is running, has never run or was ended by a signal.
+// ExitCode returns the exit code from the process's latest start. It returns false if the process is unknown,
+// is running, has never run or was ended by a signal.
 func (r *Runner) ExitCode(name string) (int, bool) {
 	p := r.find(name)
 	if p == nil {

@@ -11,11 +11,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 )
 
-// Credentials are the certificates of a cluster with mutual TLS on every port but those for metrics.
-// Clients and peers have separate CAs, so a client's certificate opens no inner hop.
+// Credentials are the certificates of a cluster with mutual TLS on every port but those for metrics. Clients
+// and peers have separate CAs, so a client's certificate is not accepted on connections between services.
 type Credentials struct {
-	// ClientCA signs the certificates of client ports and of clients, and PeerCA those of inner hops
-	// and NATS.
+	// ClientCA signs the certificates of client ports and of clients, and PeerCA those of connections between
+	// services and to NATS.
 	ClientCA, PeerCA *issue.Authority
 	// The remaining fields are paths. All processes share the two certificates.
 	ClientCAFile, ServerCertFile, ServerKeyFile string

@@ -14,7 +14,7 @@ import (
 // the previous tier is ready. Tiers stop in reverse order.
 type Layout struct {
 	Tiers [][]Process
-	// Clients are the URLs for etcd clients, for the ready line.
+	// Clients are the URLs for etcd clients, which are printed once the cluster is ready.
 	Clients []string
 }
 

@@ -126,7 +126,8 @@ func explain(err error) error {
 	return err
 }
 
-// healthy allows for the time that a takeover needs.
+// healthy returns an error if the backup lags by more than twice the takeover timeout, which leaves a standby
+// instance time to take over.
 func (r *runFlags) healthy(lag time.Duration) error {
 	if lag > 2*r.TakeoverTimeout {
 		return fmt.Errorf("the backup is %v behind", lag.Round(time.Second))

@@ -84,7 +84,8 @@ func (c *Flags) Dialer(logger *slog.Logger) (*Dialer, error) {
 	return d, err
 }
 
-// Client ports close a connection that sends pings while it has no call in progress.
+// pings does not set PermitWithoutStream, because servers close a client connection that sends keepalive
+// pings while it has no call in progress.
 var pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}
 
 // Dial returns a connection to one endpoint. It connects in the background and does not log in.

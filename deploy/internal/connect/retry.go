@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// Transient reports whether err is a gRPC error that a later attempt may not get.
+// Transient reports whether err is a gRPC error that may go away on a retry.
 func Transient(err error) bool {
 	s, ok := status.FromError(err)
 	if !ok || err == nil {
@@ -53,7 +53,7 @@ func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func
 			logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", cluster.Cause(err))
 			warned = time.Now()
 		}
-		if time.Since(began) > warnEvery { // a stream that worked for a while
+		if time.Since(began) > warnEvery { // reset the backoff after a stream that worked for a while
 			pause = pauseFirst
 		}
 		if err := clock.Pause(ctx, pause); err != nil {

@@ -61,8 +61,9 @@ func (a *Auth) Equal(b *Auth) bool {
 	return slices.EqualFunc(a.Settings, b.Settings, same) && slices.EqualFunc(a.Users, b.Users, same) && slices.EqualFunc(a.Roles, b.Roles, same)
 }
 
-// pollAuth delivers the source's auth state if it has changed. With thorough set, it downloads a
-// snapshot from a source that has no auth revision even if it sees no change.
+// pollAuth delivers the source's auth state if it has changed. A source without an auth revision (etcd 3.4)
+// does not reveal a changed password, so with thorough set pollAuth downloads a snapshot from it even if it
+// sees no change.
 func (f *Follower) pollAuth(ctx context.Context, thorough bool) error {
 	f.authPoll.Lock()
 	defer f.authPoll.Unlock()
@@ -91,7 +92,7 @@ func (f *Follower) pollAuth(ctx context.Context, thorough bool) error {
 	return f.submit(ctx, snapshot.Revision, func() error { return f.emit(Record{Kind: KindAuth, Auth: snapshot.Auth}) })
 }
 
-// authIsCurrent reports whether the source appears to have the auth state known.
+// authIsCurrent reports whether the source still appears to have the users, roles and auth setting in known.
 func (s *Source) authIsCurrent(ctx context.Context, known *Auth, thorough bool) (bool, error) {
 	if known == nil {
 		return false, nil

@@ -18,17 +18,19 @@ import (
 // changelogInterval is the time between reads of the changelog. Revisions wait for the next read.
 const changelogInterval = 100 * time.Millisecond
 
-// merger merges Holdfast's changelog with the watch. It runs in place of dispatch and the polls.
+// merger merges Holdfast's changelog (its recent lease and auth changes) with the revisions from the watch.
+// It replaces Follower.dispatch and the polls, which only a source without a changelog needs.
 type merger struct {
 	*Follower
-	// ahead holds revisions that have arrived and are not due yet.
+	// ahead holds revisions from the watch that the changelog has not covered yet.
 	ahead []Record
-	// waiting is released after the next complete read.
+	// waiting holds the request of a Sync call, which is answered once the changelog has been read to its end.
 	waiting []finding
-	// times and ttls come from the current response.
+	// times (when revisions were applied) and ttls (by lease ID) come from the current changelog response.
 	times []*changelogv1.RevisionTime
 	ttls  map[int64]int64
-	// mismatch is set if the state differs from the source's, as it may after the source was restored.
+	// mismatch is set if the follower's lease count or auth version differs from the source's, as it may
+	// after the source was restored.
 	mismatch bool
 }
 
@@ -69,7 +71,7 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
-	if response.GetMore() { // its revision is not the current one
+	if response.GetMore() { // a partial response lacks the current revision, so skip the rollback check
 		seen = 0
 	}
 	if err := m.checkHead(response.GetClusterId(), response.GetRevision(), seen); err != nil {
@@ -106,7 +108,8 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 	return false, m.emit(Record{Kind: KindProgress, Time: began, Index: response.GetIndex()})
 }
 
-// deliverChange skips a change that the state already has, which happens after a start without an index.
+// deliverChange delivers a lease or auth change after the revisions that precede it. It skips a change that
+// the state already has, which happens if the follower started with State.Index 0.
 func (m *merger) deliverChange(ctx context.Context, change *changelogv1.Change) error {
 	granted, revoked := change.GetGranted(), change.GetRevoked()
 	if err := m.advance(ctx, change.GetRevision(), revoked.GetDeletedKeys()); err != nil {
@@ -126,7 +129,7 @@ func (m *merger) deliverChange(ctx context.Context, change *changelogv1.Change) 
 	return m.emit(r)
 }
 
-// advance delivers the revisions up to last. revokes says that a revocation caused that one.
+// advance delivers the revisions up to last. revokes is set if a lease revocation caused revision last.
 func (m *merger) advance(ctx context.Context, last int64, revokes bool) error {
 	for m.state.Revision < last {
 		for len(m.ahead) == 0 {
@@ -178,7 +181,7 @@ func (m *merger) adopt(state *changelogv1.State) error {
 	return nil
 }
 
-// authOf returns nil for nil.
+// authOf converts the changelog's auth state to the rows that etcd stores. It returns nil for nil.
 func authOf(message *changelogv1.Auth) *Auth {
 	if message == nil {
 		return nil

@@ -17,9 +17,9 @@
 //
 // # Leases and users
 //
-// A watch shows neither. Holdfast has a changelog that places each such change between two revisions,
-// and the follower delivers it there. If a node no longer has the changes since the follower's
-// position, it returns the current state, and that stretch has the first three limits below.
+// A watch shows neither. Holdfast has a changelog that places each such change between two revisions, and the
+// follower delivers it there. If a node no longer has the changes since the follower's position, it returns
+// the current state, and the first three limits of polling, listed below, apply to the changes missed.
 //
 // etcd has no changelog, so the follower polls it:
 //

@@ -58,7 +58,8 @@ type Follower struct {
 	state State
 }
 
-// finding is the result of a poll. It is delivered after the revision at which it was made.
+// finding is the result of a lease or auth poll. It is delivered after the source revision at
+// which the poll saw it.
 type finding struct {
 	revision int64
 	deliver  func() error
@@ -100,7 +101,8 @@ func (f *Follower) Run(ctx context.Context, deliver func(Record) error) error {
 	return group.Wait()
 }
 
-// poll follows a source without a changelog, starting with what a merger has left.
+// poll follows a source without a changelog, starting with the revisions and poll results that the merger had
+// received but not delivered.
 func (f *Follower) poll(ctx context.Context, ahead []Record, waiting []finding) error {
 	f.polling = true
 	group, ctx := errgroup.WithContext(ctx)
@@ -193,7 +195,7 @@ func (f *Follower) checkCluster(id uint64) error {
 	return nil
 }
 
-// submit has dispatch call deliver once revision has been delivered, and waits for that.
+// submit has the delivering goroutine call deliver once revision has been delivered, and waits for that.
 func (f *Follower) submit(ctx context.Context, revision int64, deliver func() error) error {
 	found := finding{revision: revision, deliver: deliver, done: make(chan struct{})}
 	for findings := f.findings; ; {
@@ -248,7 +250,7 @@ func (f *Follower) dispatchBatch(ctx context.Context, batch []Record, waiting []
 	return waiting, nil
 }
 
-// release delivers the findings that are due and returns the others.
+// release delivers the poll results whose revision has been delivered, and returns the others.
 func (f *Follower) release(waiting []finding) (_ []finding, err error) {
 	waiting = slices.DeleteFunc(waiting, func(found finding) bool {
 		if err != nil || found.revision > f.state.Revision {

@@ -36,7 +36,8 @@ type Record struct {
 	Time time.Time
 	// Events are in the order of their sub-revisions. They have no previous values.
 	Events []*mvccpb.Event
-	// Revokes is set if the revision is known to be the end of a lease. The next record revokes it.
+	// Revokes is set if the revision is known to delete the keys of a revoked lease. The next record is then
+	// the KindRevoke of that lease.
 	Revokes bool
 	Lease   Lease
 	Auth    *Auth
@@ -54,7 +55,7 @@ type Lease struct {
 // EstimatedTTL is the TTL in seconds of a lease whose real TTL is unknown.
 const EstimatedTTL = 60
 
-// State is the position of a follower, with the leases and users at that position.
+// State is the revision that a follower has reached, with the leases and users at that point.
 type State struct {
 	ClusterID uint64
 	Revision  int64

@@ -59,7 +59,7 @@ func (s *Source) Download(ctx context.Context, path string, reporter *progress.R
 	}
 	defer func() {
 		if err = errors.Join(err, file.Close()); err != nil {
-			_ = os.Remove(file.Name()) // the first error matters
+			_ = os.Remove(file.Name()) // best effort; the error that caused the removal is returned
 		}
 	}()
 	task := reporter.Start("downloading a snapshot", progress.Bytes, 0)

@@ -22,9 +22,9 @@ import (
 
 // watcher turns a watch on all keys into whole revisions.
 //
-// Each watch starts at the last revision that was assembled, not at the next. Its digest then shows
-// whether the source still has the same history. It also keeps a watch from starting at the compact
-// revision with events that matter, of which older releases of etcd omit the deletions.
+// Each watch starts at the last revision that was assembled, not at the next. Its digest then shows whether
+// the source still has the same history. It also means that no undelivered event is ever read at the compact
+// revision, where older releases of etcd omit deletions.
 type watcher struct {
 	follower *Follower
 	// revision is the last one assembled, and digest its Digest.

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 )
 
-// The key spaces are compared by reading them, because HashKV also covers compacted history, which
-// releases of etcd keep differently. Reading all keys takes too long for the pause. It happens before
-// the fence, and afterwards only the keys that have changed since are read again.
+// The key spaces are compared by reading them, because HashKV also covers compacted history, which releases
+// of etcd keep differently. Reading all keys takes too long for the cutover's write pause. It happens before
+// the source is fenced (made read-only), and afterwards only the keys that have changed since are read again.
 
 // A page of keys grows or shrinks to about pageBytes.
 const (
@@ -113,7 +113,7 @@ func difference(source, target *pb.RangeResponse, request *pb.RangeRequest) erro
 	return nil
 }
 
-// describe omits the value, which may be a secret.
+// describe formats a key for an error message. It omits the value, which may be a secret.
 func describe(kv *mvccpb.KeyValue) string {
 	if kv == nil {
 		return "no key"

@@ -16,7 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// copier keeps the target up to date with the source under one claim.
+// copier keeps the target up to date with the source for as long as it holds one claim (the exclusive right
+// to change the target).
 type copier struct {
 	*migrator
 	writer *writer
@@ -110,7 +111,8 @@ func (c *copier) sync(ctx context.Context) (int64, error) {
 
 // copyCompaction compacts the target as far as the source, whose watches do not report compactions.
 func (c *copier) copyCompaction(ctx context.Context) error {
-	// The read is cheap. A watch that is not refused would make etcd scan its history.
+	// Test for a new compaction with a cheap read first. Only a refused watch reports the compact revision,
+	// but a watch that is accepted would make etcd scan its history.
 	known := max(c.writer.state().GetCompactRevision(), 1)
 	read := &pb.RangeRequest{Key: []byte{0}, Revision: known, CountOnly: true}
 	if _, err := connect.Call(ctx, c.log, "read the source", pb.NewKVClient(c.source.Client).Range, read); !errors.Is(err, rpctypes.ErrGRPCCompacted) {

@@ -14,14 +14,14 @@ import (
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
-// The fence is raised after a round of comparisons with at most settledKeys changed keys, or after
-// roundsMax rounds. Each round leaves the next only the changes made during it.
+// The source is fenced (made read-only) after a round of comparisons with at most settledKeys changed keys,
+// or after roundsMax rounds. Each round compares only the keys that changed during the previous one.
 const (
 	settledKeys = 100
 	roundsMax   = 5
 )
 
-// What a failed command says about the two sides.
+// These endings of error messages say which side accepts writes, or how to make one writable.
 const (
 	sourceWritable  = "the source accepts writes and the target does not"
 	neitherWritable = `run "holdfast migrate cutover" to open the target, or "holdfast migrate abort" to lift the fence`
@@ -92,12 +92,12 @@ func (m *migrator) confirm(ctx context.Context, clusterID uint64) error {
 	return errors.New("the cutover was not confirmed; nothing was changed")
 }
 
-// attempt is one cutover under its own claim.
+// attempt is one try at a cutover. It holds its own claim (the exclusive right to change the target).
 type attempt struct {
 	*copier
 	fence   fence
 	claimed *migrationv1.State
-	// revision is the source's last one.
+	// revision is the source's final revision, read after its writes were stopped.
 	revision int64
 	// fenced is when the fence was requested. opened is when the target was known to be open.
 	fenced, opened time.Time
@@ -107,7 +107,7 @@ type attempt struct {
 	finishSent bool
 }
 
-// run copies in the background while it goes through the steps.
+// run prepares and performs the cutover while the copier runs in the background.
 func (a *attempt) run(ctx context.Context) error {
 	copying, stop := context.WithCancelCause(ctx)
 	stopped := make(chan struct{})
@@ -118,7 +118,7 @@ func (a *attempt) run(ctx context.Context) error {
 	defer func() { stop(nil); <-stopped }()
 	err := a.prepare(copying)
 	if err == nil {
-		// The timeout also ends the copier, whose send may hold up the steps.
+		// The timeout also ends the copier, because switchOver may be waiting behind its blocked send.
 		timeout := time.AfterFunc(a.fenceTimeout, func() { stop(fmt.Errorf("it did not finish within --fence-timeout=%v", a.fenceTimeout)) })
 		defer timeout.Stop()
 		err = a.switchOver(copying)
@@ -195,7 +195,8 @@ func (a *attempt) recover(ctx context.Context, cause error) error {
 	failed := fmt.Errorf("the cutover failed: %w", plain(cause))
 	upTo := a.fence
 	if a.finishSent {
-		// Only a new claim can tell that the step will never be applied.
+		// The request that opens the target may still be in flight. Only a new claim, which invalidates it,
+		// proves that it will never be applied.
 		claim, err := within(ctx, a.migrator, "target", func(ctx context.Context) (*claim, error) {
 			return a.target.seize(ctx, migrationv1.Purpose_PURPOSE_UNSPECIFIED, false)
 		})
@@ -221,7 +222,8 @@ func (a *attempt) recover(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; %s", failed, sourceWritable)
 }
 
-// release lets a waiting "migrate run" continue at once. If it fails, that waits for the heartbeats to stop.
+// release gives up the cutover's claim, so that a waiting "migrate run" continues at once. Errors are
+// ignored, because "migrate run" also continues once the cutover's heartbeats have stopped.
 func (a *attempt) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, 2*heartbeatInterval))
 	defer cancel()

@@ -1,9 +1,10 @@
 // Package migrate implements the live migration of a running etcd into an empty Holdfast cluster:
 // "holdfast migrate run", "status", "cutover" and "abort".
 //
-// The commands keep no state of their own. The target stores the position and the latest claim (see
-// holdfast.migration.v1), and the source stores the fence, which is a CORRUPT alarm whose member ID
-// names the import and the claim that raised it.
+// The commands keep no state of their own. The target stores the progress of the copy and the latest claim,
+// which is one command's exclusive right to send it numbered requests, or steps (see holdfast.migration.v1),
+// and the source stores the fence, which is a CORRUPT alarm whose member ID names the import and the claim
+// that raised it.
 //
 // # Why both sides are never writable
 //

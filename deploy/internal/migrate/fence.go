@@ -18,7 +18,7 @@ import (
 // It still serves reads, watches, keepalives, snapshots and changes of users and members.
 //
 // The ID of an alarm that a cutover raised is fenceMark, followed by fenceBits of the import's ID and
-// fenceBits of the claim's generation.
+// fenceBits of the claim's generation (a counter that grows each time a command takes over the target).
 type fence uint64
 
 const (
@@ -31,7 +31,7 @@ func fenceOf(state *migrationv1.State, generation uint64) fence {
 	return fence(fenceMark<<(2*fenceBits) | state.GetId()&fenceMask<<fenceBits | generation&fenceMask)
 }
 
-// fence returns the fence of this claim.
+// fence returns the member ID of the alarm with which this claim's holder stops writes to the source.
 func (c *claim) fence() fence { return fenceOf(c.last.GetState(), c.own.GetGeneration()) }
 
 // ofMigration reports whether a cutover raised the alarm, and not etcd or an operator.
@@ -48,8 +48,8 @@ func (m *migrator) alarm(ctx context.Context, action pb.AlarmRequest_AlarmAction
 	return connect.Call(ctx, m.log, "access the source's alarms", pb.NewMaintenanceClient(m.source.Client).Alarm, request)
 }
 
-// raise waits for the outcome even if ctx ends, because an abandoned request could be applied after the
-// fence was lifted.
+// raise activates the alarm f, which stops writes to the source. It waits for the outcome even if ctx ends,
+// because an abandoned request could be applied after the fence was lifted.
 func (m *migrator) raise(ctx context.Context, f fence) error {
 	_, err := within(context.WithoutCancel(ctx), m, "source", func(ctx context.Context) (*pb.AlarmResponse, error) {
 		return m.alarm(ctx, pb.AlarmRequest_ACTIVATE, f)

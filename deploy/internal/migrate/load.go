@@ -68,12 +68,14 @@ func compactRevision(tx *bbolt.Tx) (revision int64) {
 type loader struct {
 	*copier
 	rows *bbolt.Bucket
-	// head is the target's revision at the start. The snapshot's history has gaps up to base.
+	// head is the target's revision at the start. base is the revision up to which compaction has left gaps
+	// in the history.
 	head, base int64
 	task       *progress.Task
 }
 
-// scan calls fn for each row in the revisions (after, upTo], except the keyless row of a revision bump.
+// scan calls fn for each row in the revisions (after, upTo], except the keyless row that a restore with
+// --bump-revision writes.
 func (l loader) scan(after, upTo int64, fn func(event *mvccpb.Event, sub int64) error) error {
 	const subOffset = 9 // after the main revision and '_'
 	cursor := l.rows.Cursor()
@@ -123,9 +125,10 @@ func (l loader) copy(ctx context.Context, after, upTo int64, deleted []string) e
 	return send()
 }
 
-// copyBase sends the revisions up to the base revision. The reconstructed deletions get the first
-// revision after the target's. If that is below the base revision, they are compacted at once. If it
-// is the base revision, no other was missed, and that is when they happened.
+// copyBase sends the compacted part of the history, up to revision l.base. Keys that the target has and the
+// snapshot lacks were deleted in that part, and are sent as deletions at the target's next revision. If that
+// is below l.base, the invented revision is compacted at once. If it equals l.base, no other revision was
+// missed, so it is the true revision of the deletions.
 func (l loader) copyBase(ctx context.Context) error {
 	deleted, err := l.targetKeys(ctx)
 	if err == nil && len(deleted) > 0 {

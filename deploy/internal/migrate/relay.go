@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// sourceTimeout limits a call to the source after the cutover, when it may be gone. It is shorter than
-// any TTL.
+// sourceTimeout limits a call to the source after the cutover, when it may be gone. It is shorter
+// than any lease TTL.
 const sourceTimeout = time.Second
 
 // concurrentLeases limits the leases that are being checked at one time.
@@ -77,7 +77,8 @@ func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sour
 
 // relay renews one lease on the target unless it is known to outlast the source's.
 func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp bool) error {
-	// The source is read first, so that the time between the reads counts against the target.
+	// The source is read first, so that a delay between the reads can only understate the target's TTL, which
+	// errs toward renewing.
 	promised := int64(math.MaxInt64)
 	if sourceUp {
 		if source, err := m.sourceTTL(ctx, id); err == nil {

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// pollInterval is the time between reads of the target's state while a cutover holds the claim. After
-	// silentPollsMax of them without a step, the cutover counts as dead.
+	// pollInterval is the time between reads of the target's state while a cutover is in control of it. After
+	// silentPollsMax reads that show no new request from the cutover, the cutover counts as dead.
 	pollInterval   = 200 * time.Millisecond
 	silentPollsMax = int(10 * heartbeatInterval / pollInterval)
 	// maintenanceInterval is the time between checks for compactions and stale fences.
@@ -62,7 +62,8 @@ func (m *migrator) runFrom(ctx context.Context, source *pb.ResponseHeader, targe
 	return err
 }
 
-// claimAndCopy always returns an error, which is errDisplaced if the target's state must be read again.
+// claimAndCopy takes control of the target and copies the source into it. It always returns an error, which
+// is errDisplaced if the target's state must be read again.
 func (m *migrator) claimAndCopy(ctx context.Context, source *pb.ResponseHeader, target *migrationv1.ImportResponse) (err error) {
 	var snapshot *follow.Snapshot
 	switch state := target.GetState(); {
@@ -148,7 +149,8 @@ func (m *migrator) awaitCutover(ctx context.Context, state *migrationv1.State) e
 	return nil
 }
 
-// maintain lifts the fences of earlier claims, copies compactions and logs the position until ctx ends.
+// maintain disarms the alarms that earlier cutovers left on the source, copies compactions and logs the
+// progress until ctx ends.
 func (c *copier) maintain(ctx context.Context, own fence) error {
 	for reported := time.Now(); ; {
 		if _, err := c.lift(ctx, func(f fence) bool { return f.before(own) }); err != nil {

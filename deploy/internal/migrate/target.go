@@ -21,7 +21,7 @@ import (
 // partBytes is the target's limit for one part of a message.
 const partBytes = 256 << 10
 
-// errDisplaced means that a step was refused because its claim is no longer the latest.
+// errDisplaced means that the target refused a request because another command has claimed it since.
 var errDisplaced = errors.New("another migrate command has taken over the target")
 
 // target is a connection to the Holdfast cluster. The import replaces its users with the source's, so
@@ -59,7 +59,7 @@ func (t *target) status(ctx context.Context) (*migrationv1.ImportResponse, error
 	return response, err
 }
 
-// step sends a step until its outcome is known or ctx ends.
+// step sends one import request, and retries until its outcome is known or ctx ends.
 func (t *target) step(ctx context.Context, request *migrationv1.ImportRequest) (*migrationv1.ImportResponse, error) {
 	send := func(ctx context.Context, request *migrationv1.ImportRequest, _ ...grpc.CallOption) (*migrationv1.ImportResponse, error) {
 		response, err := migrationv1.NewMigrationClient(t).Import(ctx, request)
@@ -76,7 +76,8 @@ func (t *target) step(ctx context.Context, request *migrationv1.ImportRequest) (
 	return connect.Call(ctx, t.log, "write to the target", send, request)
 }
 
-// claim is the right to change the target. It is not safe for concurrent use.
+// claim is one command's exclusive right to change the target. A later claim invalidates it. It is not safe
+// for concurrent use.
 type claim struct {
 	target *target
 	// last is the target's state after the claim's latest step.
@@ -84,7 +85,8 @@ type claim struct {
 	own  *migrationv1.Claim
 }
 
-// take makes the claim that follows the one in seen. It returns errDisplaced if there has been another.
+// take claims the target as the successor of the claim in seen. It returns errDisplaced if another command
+// has claimed the target since seen was read.
 func (t *target) take(ctx context.Context, seen *migrationv1.State, purpose migrationv1.Purpose, take *migrationv1.Take) (*claim, error) {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // it never fails
@@ -99,7 +101,7 @@ func (t *target) take(ctx context.Context, seen *migrationv1.State, purpose migr
 // errFinished is returned by seize if the target is open.
 var errFinished = errors.New("the cutover has finished")
 
-// seize makes a claim on an import that has begun, whichever command holds it.
+// seize takes over an import that has begun, whichever command is running it.
 func (t *target) seize(ctx context.Context, purpose migrationv1.Purpose, reopen bool) (*claim, error) {
 	for {
 		now, err := t.status(ctx)
@@ -119,7 +121,7 @@ func (t *target) seize(ctx context.Context, purpose migrationv1.Purpose, reopen 
 	}
 }
 
-// next sends the claim's next step. After an error the claim must not be used for another.
+// next sends a request with the claim's next sequence number. After an error the claim must not be used again.
 func (c *claim) next(ctx context.Context, request *migrationv1.ImportRequest) error {
 	request.Claim, request.Sequence = c.own, c.last.GetState().GetSequence()+1
 	response, err := c.target.step(ctx, request)

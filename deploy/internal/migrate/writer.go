@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// batchBytes is the size at which addRevision waits for the target. Most batches then fit in one part.
+	// batchBytes is the size at which addRevision waits for the target. Most batches then fit in one request.
 	batchBytes = partBytes * 3 / 4
-	// heartbeatInterval is the longest time between two steps. A step shows that the claim's holder is
-	// alive, and fails once the claim is lost.
+	// heartbeatInterval is the longest time between two requests to the target. Each request shows that this
+	// command is alive, and fails once another command has taken over the target.
 	heartbeatInterval = time.Second
 )
 
@@ -127,14 +127,15 @@ func (w *writer) addRevision(ctx context.Context, r *migrationv1.Revision) error
 	return nil
 }
 
-// beginBase announces that the revisions up to base have gaps, and completeBase that all were added.
+// beginBase tells the target that compaction has left gaps in the revisions up to base. completeBase tells it
+// that all of those revisions have been added.
 func (w *writer) beginBase(base int64) { w.edit(func() { w.batch.BaseRevision = base }) }
 
 func (w *writer) completeBase(base int64) {
 	w.edit(func() { w.batch.BaseComplete, w.revision = true, max(w.revision, base) })
 }
 
-// compact compacts the target at revision, or at its own if that is lower.
+// compact compacts the target at revision, or at the last revision added if that is lower.
 func (w *writer) compact(revision int64) {
 	w.edit(func() { w.batch.CompactRevision = max(w.batch.CompactRevision, min(revision, w.revision)) })
 }
@@ -178,7 +179,8 @@ func (w *writer) takeChanged(revision int64) (keys []string) {
 	return keys
 }
 
-// finish opens the target. sending is called just before that step leaves. Nothing is sent afterwards.
+// finish opens the target to client writes. It calls sending just before it sends that request. Nothing is
+// sent afterwards.
 func (w *writer) finish(ctx context.Context, revision int64, sending func()) error {
 	w.sending.Lock()
 	defer w.sending.Unlock()

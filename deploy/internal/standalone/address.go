@@ -36,9 +36,9 @@ func (a *address) set(to string) { a.current.Store(&to) }
 // follow keeps the address current until ctx is done. candidates returns the possible addresses,
 // most likely first, and reached reports whether this process answers at one.
 //
-// Among the addresses listed at startup, follow only ever switches to the first candidate. A failed
-// or slow probe does not mean that others cannot reach an address, and they may be unable to reach
-// the next one.
+// follow switches from one address listed at startup to another only if that is the first candidate. A failed
+// or slow probe does not prove that other processes cannot reach the current address, and they may be unable
+// to reach a later candidate.
 func (a *address) follow(ctx context.Context, candidates func() []string, reached func(context.Context, string) bool) error {
 	ticker := clock.Boottime{}.NewTicker(addressEvery)
 	defer ticker.Stop()

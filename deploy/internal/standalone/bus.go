@@ -18,8 +18,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/network"
 )
 
-// processBus is the bus of a standalone process. It is in memory, or an embedded NATS server if
-// external subscribers are enabled.
+// processBus carries the node's applied changes to the other services of a standalone process. It is in
+// memory, or an embedded NATS server if external subscribers are enabled.
 type processBus struct {
 	memory *bus.Memory
 	nats   *server.Server

@@ -20,9 +20,10 @@ type settings struct {
 	bus busSettings
 }
 
-// feedBuffer is a quarter of the default for a node in the split system. An in-process watch-hub
-// misses no changes during a network outage, and retained changes lengthen garbage collections,
-// which delays puts. Watches that are further behind read from the database.
+// feedBuffer is how many bytes of recent changes the node retains for watches: a quarter of the
+// default for a node in the split system. An in-process watch-hub misses no changes during a
+// network outage, and retained changes lengthen garbage collections, which delays puts. Watches
+// that are further behind read from the database.
 const feedBuffer = 8 << 20
 
 func newSettings() *settings {

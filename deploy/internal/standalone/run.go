@@ -60,8 +60,8 @@ type assembly struct {
 	address   address
 }
 
-// assemble builds the services, starting with the node, and returns their parts. The services call
-// each other through the direct binding; other processes reach them on the peer URLs.
+// assemble builds the services, starting with the node, and returns their parts. The services call each other
+// through in-process gRPC (package direct); other processes reach them on the peer URLs.
 func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error) {
 	s := a.settings
 	// Bind before touching the data directory, so that nothing is written if a port is in use.
@@ -195,8 +195,8 @@ func (a *assembly) connect(name string) (bus.Bus, error) {
 // component returns the logger for the named service.
 func component(logger *slog.Logger, name string) *slog.Logger { return logger.With("component", name) }
 
-// shared wraps the direct binding so that one user can close it without affecting the others. It
-// passes the proxy's calls to the node individually.
+// shared wraps the in-process connection so that one service can close it without affecting the others. Take
+// and Cancel pass the proxy's calls to the node one at a time instead of in batches.
 type shared struct {
 	*direct.Conn
 	node *consensus.Node
@@ -208,7 +208,7 @@ func (s shared) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *con
 
 func (s shared) Cancel(id uint64) { s.node.Cancel(id) }
 
-// Close does nothing. The process closes the binding at shutdown.
+// Close does nothing. The process closes the in-process connection at shutdown.
 func (shared) Close() error { return nil }
 
 // connection is the result of dial. Each service declares its own equivalent type.
@@ -217,8 +217,7 @@ type connection interface {
 	Close() error
 }
 
-// dial connects to this process's services through the direct binding, and to all others over the
-// network.
+// dial connects to this process's services through the in-process connection, and to all others over the network.
 func (a *assembly) dial(address string) (connection, error) {
 	if slices.Contains(a.own(), address) {
 		return shared{a.inProcess, a.node}, nil

@@ -14,7 +14,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// report is the command's output. Its texts are printable.
+// report is the command's output. Control characters in its strings are already escaped.
 type report struct {
 	Proxies    []string     `json:"proxies"`
 	Incomplete string       `json:"incomplete"`

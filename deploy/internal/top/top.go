@@ -1,4 +1,5 @@
-// Package top implements `holdfast top`, which shows who loads a cluster and what fills it.
+// Package top implements `holdfast top`, which shows the clients and key prefixes that cause the most load
+// and use the most storage.
 package top
 
 import (

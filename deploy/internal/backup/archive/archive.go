@@ -75,7 +75,8 @@ func (a *Archive) next(ctx context.Context, first uint64) (uint64, error) {
 
 // Snapshot describes a stored snapshot.
 type Snapshot struct {
-	// Sequence is a segment with a state from no later than Revision. A replay starts there.
+	// Sequence is the number of the segment at which a replay from this snapshot starts. That segment holds a
+	// full copy of the leases and users from no later than Revision.
 	Sequence uint64
 	Timeline uint32
 	Revision int64
@@ -108,12 +109,12 @@ func (a *Archive) Snapshots(ctx context.Context) (all []Snapshot, _ error) {
 	return all, nil
 }
 
-// Timeline is the part of an archive that belongs to one timeline.
+// Timeline is a part of an archive whose segments have no gap in the cluster's history.
 type Timeline struct {
 	ID uint32
 	// Snapshots is not empty, and is sorted oldest first.
 	Snapshots []Snapshot
-	// Limit is a segment that belongs to a later timeline, or 0 if none is known.
+	// Limit is the number of a segment of a later timeline, before which reading stops, or 0 if none is known.
 	Limit uint64
 }
 

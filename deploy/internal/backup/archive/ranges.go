@@ -18,7 +18,8 @@ type Range struct {
 	FirstRevision, LastRevision int64
 	FirstTime, LastTime         time.Time
 	Snapshots                   int
-	// Fault is the segment that ends the range, or nil if the timeline ends there.
+	// Fault names the missing or damaged segment that ends the range, or is nil if the range reaches the end
+	// of the timeline.
 	Fault *Fault
 }
 

@@ -34,7 +34,8 @@ func Damaged(name, format string, args ...any) *Fault {
 	return &Fault{name, fmt.Errorf("%w: %s", segment.ErrDamaged, fmt.Sprintf(format, args...))}
 }
 
-// IsFault reports whether err is about one object, rather than the bucket, the keys or the release.
+// IsFault reports whether err means that one object is missing or damaged, as opposed to a bucket failure, a
+// wrong encryption key or a format of a newer release.
 func IsFault(err error) bool {
 	_, ok := errors.AsType[*Fault](err)
 	return ok
@@ -94,8 +95,8 @@ func (a *Archive) ReadSnapshot(ctx context.Context, s Snapshot, w, counter io.Wr
 	return classify(s.Name(), segment.DecodeSnapshot(w, io.TeeReader(object, counter), a.Keys))
 }
 
-// Segments yields the timeline's segments from first, which must have a state, to the timeline's end.
-// It checks that each continues the previous one. An error, such as a *Fault, is the last item.
+// Segments yields the timeline's segments from first, which must hold a full copy of the leases and users, to the
+// timeline's end. It checks that each continues the previous one. An error, such as a *Fault, is the last item.
 func (a *Archive) Segments(ctx context.Context, t Timeline, first uint64) iter.Seq2[*segment.Segment, error] {
 	return func(yield func(*segment.Segment, error) bool) {
 		ahead := newPrefetcher(ctx, a, first)
@@ -131,12 +132,13 @@ func (a *Archive) readIfDue(ctx context.Context, t Timeline, sequence uint64) ([
 type chain struct {
 	archive  *Archive
 	timeline Timeline
-	// previous has the sequence 0 before the first segment.
+	// previous is the header of the last decoded segment. Its Sequence is 0 until one has been decoded.
 	previous segment.Header
 	sum      segment.Sum
 }
 
-// next returns nil if the segment begins another timeline.
+// next decodes a segment and checks that it continues the previous one. It returns nil, without an error, if
+// the segment begins a later timeline.
 func (c *chain) next(sequence uint64, data []byte) (*segment.Segment, error) {
 	name := SegmentName(sequence)
 	header, sum, err := parseHeader(sequence, data)

@@ -19,7 +19,8 @@ func (a *Archive) Prune(ctx context.Context, cutoff time.Time) (deleted int, _ e
 	if err != nil || len(snapshots) == 0 {
 		return 0, err
 	}
-	// Stopping at the first young snapshot stays safe if the clock has jumped.
+	// Everything from the first snapshot newer than cutoff on is kept, even if a clock jump has given a later
+	// snapshot an older time.
 	young := slices.IndexFunc(snapshots, func(s Snapshot) bool { return s.Time.After(cutoff) })
 	if young < 0 {
 		young = len(snapshots)
@@ -31,7 +32,7 @@ func (a *Archive) Prune(ctx context.Context, cutoff time.Time) (deleted int, _ e
 		}
 		deleted++
 	}
-	if young == 0 { // the first snapshot of an earlier timeline may still be on its way
+	if young == 0 { // keep all segments: an earlier timeline's first snapshot may still be uploading
 		return 0, nil
 	}
 	for {

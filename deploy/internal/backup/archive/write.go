@@ -34,7 +34,7 @@ func (a *Archive) CheckExclusive(ctx context.Context) error {
 	if err := a.Bucket.Create(ctx, name, []byte("first")); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	defer func() { _ = a.Bucket.Delete(ctx, name) }() // without retention, the credentials need no right to delete
+	defer func() { _ = a.Bucket.Delete(ctx, name) }() // may fail: only retention requires permission to delete
 	switch err := a.Bucket.Create(ctx, name, []byte("second")); {
 	case err == nil:
 		return fmt.Errorf("%w: the service ignores If-None-Match, so two instances could overwrite each other's segments", bucket.ErrRefused)

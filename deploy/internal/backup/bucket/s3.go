@@ -68,8 +68,8 @@ func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
 	return &s3{client: client, bucket: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/")}, nil
 }
 
-// s3Credentials returns the chosen source of credentials. There is no fallback from one to the next,
-// so a metadata service is contacted only on request.
+// s3Credentials returns the chosen source of credentials. There is no fallback from one to the next, so the
+// cloud's metadata service is contacted only with credentials=iam.
 func s3Credentials(source string, getenv func(string) string) (*credentials.Credentials, error) {
 	switch source {
 	case "", "env":

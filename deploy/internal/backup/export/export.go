@@ -57,7 +57,8 @@ func (e *Exporter) Run(ctx context.Context) error {
 	return err
 }
 
-// lead extends the log, over as many timelines as it takes, until an error occurs.
+// lead appends segments as the active instance until an error occurs. It starts a new timeline whenever the
+// source's history no longer continues the stored one.
 func (e *Exporter) lead(ctx context.Context, writer uint64) error {
 	head, err := e.Source.Head(ctx)
 	if err != nil {
@@ -121,8 +122,8 @@ func (e *Exporter) standBy(ctx context.Context) error {
 	return nil
 }
 
-// observe returns the last segment, which is known or later. If another instance is backing up this
-// source, its progress counts in the metrics.
+// observe returns the number of the last segment, searching from segment number known on. If another instance
+// is backing up this source, its progress counts in the metrics.
 func (e *Exporter) observe(ctx context.Context, known uint64) (uint64, error) {
 	snapshots, err := e.Archive.Snapshots(ctx)
 	if err != nil {
@@ -151,8 +152,8 @@ func newestOf(snapshots []archive.Snapshot) archive.Snapshot {
 	return snapshots[len(snapshots)-1]
 }
 
-// retry repeats an operation on the bucket until it succeeds or ctx ends. While starting, it also
-// gives up if the bucket refuses it; later that may be a passing problem, such as rotated credentials.
+// retry repeats an operation on the bucket until it succeeds or ctx ends. If starting is set, it also gives
+// up on bucket.ErrRefused; after startup a refusal may be temporary, as when credentials are rotated.
 func (e *Exporter) retry(ctx context.Context, action string, starting bool, attempt func(context.Context) error) error {
 	const pauseFirst, pauseMax, warnEvery = 50 * time.Millisecond, time.Second, 10 * time.Second
 	var warned time.Time

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 )
 
-// A segment repeats the leases and users after so many segments or bytes. That limits what a restart
-// has to read.
+// A full copy of the leases and users is stored again after this many segments or bytes of changes. That
+// limits how many segments a restart has to read.
 const (
 	stateEverySegments = 256
 	stateEveryBytes    = 64 << 20
@@ -20,15 +20,15 @@ const (
 // segmentLog appends segments. One goroutine appends; others may call end and snapshotStored.
 type segmentLog struct {
 	*Exporter
-	// appended is when the last segment was stored, without a monotonic reading, so that a suspended
-	// machine counts the time.
+	// appended is when the last segment was stored, without a monotonic clock reading, so that the time since
+	// then includes any suspension of the machine.
 	appended   time.Time
 	sinceState int
 
 	// mu guards at.snapshot, sinceSnapshot, and changes of at.header.
 	mu sync.Mutex
 	at position
-	// sinceSnapshot counts the bytes of changes.
+	// sinceSnapshot counts the bytes of changes stored since the newest snapshot.
 	sinceSnapshot int64
 }
 
@@ -46,7 +46,7 @@ func (l *segmentLog) snapshotStored(s archive.Snapshot) {
 	l.Metrics.snapshotStored(s.Time)
 }
 
-// begin stores the first segment of a timeline, which holds the snapshot's state.
+// begin stores the first segment of a timeline, which holds the snapshot's leases and users.
 func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot) error {
 	last := l.at.header
 	l.at.state = from.State
@@ -106,8 +106,8 @@ func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes
 	return nil
 }
 
-// checkNotOvertaken returns ErrTaken if the log has grown past sequence during a long pause. Retention
-// may have freed that name again, so creating it would not fail.
+// checkNotOvertaken returns ErrTaken if another instance has written past segment sequence while this one was
+// paused. Retention may have deleted that segment since, so creating it would not reveal the conflict.
 func (l *segmentLog) checkNotOvertaken(ctx context.Context, sequence uint64) error {
 	if time.Since(l.appended) < l.TakeoverTimeout {
 		return nil

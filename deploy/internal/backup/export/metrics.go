@@ -59,7 +59,8 @@ func (m *Metrics) Lag() time.Duration {
 	return time.Since(m.started)
 }
 
-// covered records that the history up to revision is restorable, and was complete at a time, if known.
+// covered records that every write up to revision is restorable and, unless complete is zero, so is every
+// write before that time.
 func (m *Metrics) covered(revision int64, complete time.Time) {
 	m.revision.Store(revision)
 	if !complete.IsZero() {

@@ -21,13 +21,15 @@ const (
 type changes struct {
 	records []follow.Record
 	bytes   int
-	// progress is the last progress record. The records complete the history up to it.
+	// progress is the last progress record. With records stored, the backup has every revision committed
+	// before progress.Time.
 	progress follow.Record
 }
 
 // pending passes records from the follower to the log.
 type pending struct {
-	// full and taken each hold one signal.
+	// full signals that there are enough records for a segment, and taken that take has removed them. Each
+	// buffers one signal.
 	full, taken chan struct{}
 
 	mu sync.Mutex
@@ -68,8 +70,8 @@ func (p *pending) add(ctx context.Context, r follow.Record) error {
 	return ctx.Err()
 }
 
-// take removes the pending records. It leaves a revision whose revocation has not arrived yet, so that
-// both go into one segment.
+// take removes the pending records. If the last one is a revision that deleted a revoked lease's keys, it
+// stays until the record of that revocation arrives, so that both go into one segment.
 func (p *pending) take() changes {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 )
 
-// position is the end of the log.
+// position describes the end of the segment log in the bucket, where the next segment is appended.
 type position struct {
 	// header and sum belong to the last segment, and state is the state after it.
 	header segment.Header
@@ -44,7 +44,8 @@ func (e *Exporter) locate(ctx context.Context) (at position, err error) {
 	return at, err
 }
 
-// readTail replays the segments from the last state up to segment last.
+// readTail fills at by replaying the segments from the latest full copy of the leases and users
+// up to segment last.
 func (e *Exporter) readTail(ctx context.Context, last uint64, at *position) (err error) {
 	if at.header, at.sum, err = e.Archive.Header(ctx, last); err != nil {
 		return err

@@ -18,7 +18,7 @@ const (
 	stopTimeout = 8 * time.Second
 )
 
-// session extends one timeline.
+// session appends the source's changes to one timeline (a stretch of history without gaps).
 type session struct {
 	*Exporter
 	log      *segmentLog
@@ -47,7 +47,7 @@ func (s *session) run(ctx context.Context) error {
 		time.AfterFunc(stopTimeout, stopStoring)
 		syncing, cancel := context.WithTimeout(following, syncTimeout)
 		defer cancel()
-		_, _ = s.follower.Sync(syncing) // the next start continues where this one stops
+		_, _ = s.follower.Sync(syncing) // on failure, the next start copies the remaining changes
 		stopFollowing()
 	})()
 
@@ -59,7 +59,7 @@ func (s *session) run(ctx context.Context) error {
 		followErr = s.follower.Run(following, func(r follow.Record) error { return s.pending.add(following, r) })
 	})
 	tasks.Go(func() {
-		if first != nil { // the timeline needs it even if the session ends
+		if first != nil { // a timeline cannot be restored without a snapshot, so shutdown waits for it
 			s.report(storing, "store a snapshot", s.storeSnapshot(storing, first, begun))
 		}
 		s.maintain(following)
@@ -73,7 +73,8 @@ func (s *session) run(ctx context.Context) error {
 	return cmp.Or(err, followErr)
 }
 
-// open begins a timeline if necessary, and then returns its first snapshot.
+// open begins a new timeline if the last one cannot be continued, and returns the downloaded snapshot from
+// which it starts. Otherwise it returns nil.
 func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
 	at := &s.log.at
 	reason := at.broken

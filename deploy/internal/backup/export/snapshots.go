@@ -53,7 +53,7 @@ func (s *session) report(ctx context.Context, action string, err error) bool {
 }
 
 func (s *session) prune(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, pruneEvery) // the next one continues
+	ctx, cancel := context.WithTimeout(ctx, pruneEvery) // the next prune deletes what is left
 	defer cancel()
 	deleted, err := s.Archive.Prune(ctx, time.Now().Add(-s.Retention))
 	if deleted > 0 {
@@ -62,7 +62,8 @@ func (s *session) prune(ctx context.Context) error {
 	return err
 }
 
-// takeSnapshot stores a snapshot that is no older than the segment before.
+// takeSnapshot downloads and stores a snapshot. before is the header of the last segment stored before the
+// download; the snapshot must not be older.
 func (s *session) takeSnapshot(ctx context.Context, before segment.Header) error {
 	snapshot, err := s.Source.Download(ctx, "", s.Reporter)
 	if err != nil {
@@ -74,7 +75,8 @@ func (s *session) takeSnapshot(ctx context.Context, before segment.Header) error
 	return s.storeSnapshot(ctx, snapshot, before)
 }
 
-// awaitLogged waits until the log has reached the snapshot, which shows that both have one history.
+// awaitLogged waits until the stored segments reach the snapshot's revision, which shows that the segments
+// and the snapshot belong to the same history.
 func (s *session) awaitLogged(ctx context.Context, snapshot *follow.Snapshot, before segment.Header) error {
 	revision, err := s.follower.Sync(ctx)
 	if err != nil {
@@ -95,7 +97,8 @@ func (s *session) awaitLogged(ctx context.Context, snapshot *follow.Snapshot, be
 	}
 }
 
-// storeSnapshot uploads a snapshot that is no older than the segment before, and removes its file.
+// storeSnapshot uploads a snapshot and removes its file. before is the header of a segment that is no newer
+// than the snapshot; it determines where a replay starts.
 func (s *session) storeSnapshot(ctx context.Context, snapshot *follow.Snapshot, before segment.Header) error {
 	encoded, err := s.encodeSnapshot(snapshot)
 	if err != nil {
@@ -120,8 +123,8 @@ func (s *session) storeSnapshot(ctx context.Context, snapshot *follow.Snapshot, 
 	return nil
 }
 
-// encodeSnapshot returns a temporary file with the stored form. It unlinks both files at once, so that a
-// crash leaves neither behind.
+// encodeSnapshot returns a temporary file with the compressed, and possibly encrypted, snapshot. It unlinks
+// that file and the downloaded one immediately, so that a crash leaves neither behind.
 func (s *session) encodeSnapshot(snapshot *follow.Snapshot) (*os.File, error) {
 	file, err := os.Open(snapshot.Path)
 	if err != nil {

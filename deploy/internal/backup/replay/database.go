@@ -42,7 +42,7 @@ func openDatabase(path string) (*database, error) {
 }
 
 func (d *database) open(path string) error {
-	// The file is synced once, with its hash.
+	// Commits need no fsync, because appendHash syncs the finished file.
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true, FreelistType: bbolt.FreelistMapType})
 	if err == nil {
 		d.db = db
@@ -156,8 +156,8 @@ func replaceAuth(tx *bbolt.Tx, auth *follow.Auth) error {
 	)
 }
 
-// raiseLevel gives a Holdfast database feature level 2 if users or roles have changed since its
-// snapshot had level 1. That keeps a release without auth from serving it.
+// raiseLevel raises a Holdfast database from feature level 1 to 2 (auth) if the restored state has ever had
+// users or roles. That keeps a release without auth from serving it.
 func raiseLevel(tx *bbolt.Tx, auth *follow.Auth) error {
 	meta, key := tx.Bucket([]byte("holdfast_meta")), []byte("format")
 	used := auth.Revision() > 1 || len(auth.Users)+len(auth.Roles) > 0

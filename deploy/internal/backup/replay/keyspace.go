@@ -32,7 +32,7 @@ func readKeyspace(path string) (*keyspace, error) {
 	return k, follow.ViewDatabase(path, func(tx *bbolt.Tx) error {
 		return tx.Bucket([]byte(follow.BucketKey)).ForEach(func(key, value []byte) error {
 			event, err := follow.ParseEvent(key, value)
-			if len(event.GetKv().GetKey()) > 0 { // a revision bump stores an empty key
+			if len(event.GetKv().GetKey()) > 0 { // skip the keyless row that a restore with --bump-revision writes
 				k.set(event)
 			}
 			return err

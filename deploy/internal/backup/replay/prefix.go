@@ -25,9 +25,9 @@ type PutBack struct {
 	Client *connect.Client
 	// Prefix must not be empty.
 	Prefix []byte
-	// DeleteExtra deletes the keys under the prefix that did not exist at the target.
+	// DeleteExtra deletes the keys under the prefix that did not exist at the restored revision.
 	DeleteExtra bool
-	// DryRun only counts.
+	// DryRun counts the keys without changing the cluster.
 	DryRun bool
 	// TempDir holds the restored database; empty means the system's directory.
 	TempDir string
@@ -35,7 +35,8 @@ type PutBack struct {
 
 // Counts are numbers of keys under the prefix.
 type Counts struct {
-	// Written were missing or different. Extra did not exist at the target.
+	// Written counts the keys that were missing or different in the cluster, and Extra those in the cluster
+	// that did not exist at the restored revision.
 	Written, Unchanged, Extra int
 }
 
@@ -76,7 +77,7 @@ type prefixWriter struct {
 	rows   *bbolt.Bucket
 	// wanted maps the keys that are left to write to their rows.
 	wanted map[string][]byte
-	// leases holds the TTL of each lease at the target.
+	// leases holds the TTL of each lease at the restored revision.
 	leases map[int64]int64
 	counts Counts
 

@@ -54,7 +54,8 @@ func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, 
 	}
 	var problems []error
 	for _, base := range t.bases(timeline) {
-		// An earlier snapshot needs the same segments. Only one at the target revision needs none.
+		// A missing or damaged segment ended the last attempt, and an earlier snapshot would need it too.
+		// Only a snapshot at the target revision needs no segments.
 		if _, cut := errors.AsType[*cutShort](err); cut && base.Revision != t.Revision {
 			continue
 		}
@@ -123,15 +124,15 @@ func (r *Replayer) buildFrom(ctx context.Context, t Target, timeline archive.Tim
 	return result, db.finish(result.State)
 }
 
-// pass replays segments onto a snapshot. The keys come from the snapshot and the later revisions. The
-// leases and users come from the segments alone, which begin with a state from before the snapshot.
+// pass replays segments onto a snapshot. The keys come from the snapshot and the later revisions. The leases and
+// users come from the segments alone, the first of which has a full copy of them from before the snapshot.
 type pass struct {
 	target Target
 	base   archive.Snapshot
 	db     *database
 	task   *progress.Task
 	result *Result
-	// revoking is set between a revision and the revocation that caused it.
+	// revoking is set after a revision that deleted a revoked lease's keys, until the record of that revocation.
 	revoking bool
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 )
 
-// Replayer reads an archive. It is safe beside a running backup.
+// Replayer reads an archive. It may be used while a backup is writing to that archive.
 type Replayer struct {
 	Archive  *archive.Archive
 	Logger   *slog.Logger
@@ -54,15 +54,16 @@ func (t Target) follows(s archive.Snapshot) bool {
 	return (t.Revision == 0 || s.Revision <= t.Revision) && (t.Time.IsZero() || !s.Time.After(t.Time))
 }
 
-// excludes reports whether a record lies beyond the target. revision is the last one replayed, and
-// revoking is set if the record completes it.
+// excludes reports whether a record lies beyond the target. revision is the last one replayed, and revoking
+// is set if r is the lease revocation that caused that revision, which is never excluded.
 func (t Target) excludes(r follow.Record, revision int64, revoking bool) bool {
 	return !revoking && (t.Revision != 0 && revision >= t.Revision || !t.Time.IsZero() && r.Time.After(t.Time))
 }
 
 // bases returns the snapshots from which to replay, best first.
 func (t Target) bases(timeline archive.Timeline) []archive.Snapshot {
-	// A snapshot at the target revision may have lease and auth changes from after its commit.
+	// A snapshot at the target revision comes last, because it may include lease and auth changes made after
+	// that revision was committed.
 	var earlier, same []archive.Snapshot
 	for _, s := range timeline.Snapshots {
 		if s.Revision == t.Revision {

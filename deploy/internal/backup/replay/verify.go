@@ -73,7 +73,8 @@ type verifier struct {
 	timeline archive.Timeline
 	// ahead holds the timeline's snapshots that have not been read yet.
 	ahead []archive.Snapshot
-	// current, keys and state describe the replay. The state may be behind current.LastRevision at first.
+	// current, keys and state describe the replay. state may be behind current.LastRevision at first, because
+	// the first segment can predate the snapshot.
 	current Verified
 	keys    *keyspace
 	state   *follow.State
@@ -126,7 +127,7 @@ func (v *verifier) replay(ctx context.Context, base archive.Snapshot) error {
 		v.current.Segments++
 		next++
 	}
-	if len(v.ahead) > 0 || v.state == nil || v.state.Revision < base.Revision { // a snapshot is stored after its segments
+	if len(v.ahead) > 0 || v.state == nil || v.state.Revision < base.Revision { // segments are stored before their snapshot, so one is lost
 		return &archive.Fault{Name: archive.SegmentName(next), Cause: archive.ErrMissing}
 	}
 	return nil

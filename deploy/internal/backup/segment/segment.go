@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	// ErrDamaged is returned, wrapped, for bytes that no release has written.
+	// ErrDamaged is returned, wrapped, for an object that is corrupt or malformed.
 	ErrDamaged = errors.New("damaged")
 	// ErrVersion is returned, wrapped, for an intact object of a later release.
 	ErrVersion = errors.New("written by a newer release of Holdfast")
@@ -65,18 +65,19 @@ func (r Reason) String() string {
 type Header struct {
 	// Sequence numbers the segments of a bucket from 1, without gaps.
 	Sequence uint64
-	// StateSequence is the latest segment that has a State, which may be this one.
+	// StateSequence is the number of the latest segment with a State (a full copy of the leases and users),
+	// which may be this one.
 	StateSequence uint64
 	// Timeline numbers the unbroken runs of history in a bucket from 1.
 	Timeline uint32
 	Reason   Reason
-	// ClusterID identifies the source, and Writer one run of the backup process.
+	// ClusterID identifies the source, and Writer one start of the backup process.
 	ClusterID, Writer uint64
 	// The segment holds the revisions in (AfterRevision, LastRevision].
 	AfterRevision, LastRevision int64
 	// Index is the follow.State.Index at the end of the segment.
 	Index uint64
-	// Time, in Unix nanoseconds, is how far this segment and the earlier ones cover the history.
+	// Time, in Unix nanoseconds, is the moment up to which this segment and the earlier ones hold all changes.
 	Time int64
 	// Previous is the Sum of the previous segment in the timeline, or zero.
 	Previous Sum
