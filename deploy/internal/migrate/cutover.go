@@ -148,7 +148,7 @@ func (a *attempt) prepare(ctx context.Context) error {
 			return err
 		}
 		if round == roundsMax {
-			a.log.Warn("keys change about as fast as they are copied and compared, which lengthens the pause", "changed_keys", compared)
+			a.log.Warn("keys change about as fast as they are copied and compared, which lengthens the write pause of the cutover", "changed_keys", compared)
 			return nil
 		}
 	}

@@ -39,7 +39,7 @@ func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
 	for _, lease := range list.GetLeases() {
 		leases[lease.GetID()] = &relayed{}
 	}
-	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, until it is stopped", "leases", len(leases))
+	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, until the source is stopped", "leases", len(leases))
 	for answered, wasUp := time.Now(), true; len(leases) > 0 && time.Since(answered) < m.timeout; {
 		if target, err := m.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
 			return err == nil, err

@@ -43,7 +43,7 @@ func (t *target) Invoke(ctx context.Context, method string, request, response an
 			return err
 		}
 	}
-	return fmt.Errorf("%w; it needs a login with the root role, and has the source's users once the copy has begun", plain(err))
+	return fmt.Errorf("%w; the target needs a login with the root role, and its users are replaced by the source's once the copy has begun", plain(err))
 }
 
 // NewStream implements grpc.ClientConnInterface.

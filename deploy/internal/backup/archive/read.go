@@ -146,7 +146,7 @@ func (c *chain) next(sequence uint64, data []byte) (*segment.Segment, error) {
 	case err != nil:
 		return nil, err
 	case first && (header.Timeline != c.timeline.ID || header.StateSequence != sequence):
-		return nil, Damaged(name, "it does not have the state of timeline %d", c.timeline.ID)
+		return nil, Damaged(name, "it lacks the full copy of leases and users from which a replay of timeline %d starts", c.timeline.ID)
 	case header.Timeline > c.timeline.ID && header.Previous == segment.Sum{}:
 		return nil, nil
 	case !first && (header.Previous != c.sum || header.AfterRevision != c.previous.LastRevision):

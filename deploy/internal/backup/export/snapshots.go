@@ -84,7 +84,7 @@ func (s *session) awaitLogged(ctx context.Context, snapshot *follow.Snapshot, be
 	}
 	if snapshot.ClusterID != before.ClusterID || snapshot.Revision < before.LastRevision || snapshot.Revision > revision {
 		s.Source.Client.Reset()
-		return fmt.Errorf("the member sent revision %d of cluster %x, but the backup was between revisions %d and %d of cluster %x",
+		return fmt.Errorf("the member sent a snapshot at revision %d of cluster %x, but the backup was between revisions %d and %d of cluster %x",
 			snapshot.Revision, snapshot.ClusterID, before.LastRevision, revision, before.ClusterID)
 	}
 	for {
