@@ -8,7 +8,8 @@ import (
 )
 
 // identify sets the caller of a command. Each kind of command then checks the caller's permission.
-// Compactions and alarms do not: members propose them too, and as in etcd the API layer checks clients.
+// Compactions and alarms have no check here, because members also propose them on their own; as in etcd, the
+// API layer checks those that clients request.
 func (s *step) identify(c *journalv1.Command) (err error) {
 	s.caller, err = s.m.auth.Recheck(c.GetUser(), c.GetAuthRevision())
 	return err
@@ -18,7 +19,7 @@ func (s *step) changeAuth(req *pb.InternalRaftRequest) (answer, error) {
 	if err := s.caller.Root(); err != nil {
 		return refused(err), nil
 	}
-	if req.GetAuthEnable() != nil { // the store requires the level in the same batch
+	if req.GetAuthEnable() != nil { // the store refuses to enable auth unless the batch sets the feature level
 		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), s.m.level.Row())
 	}
 	header := s.header()

@@ -51,7 +51,7 @@ func (s *step) answered(response proto.Message, header *pb.ResponseHeader) answe
 	return answer{response: response, revision: header.Revision}
 }
 
-// done returns the answer to a cluster-internal command.
+// done returns a successful answer at the current revision, for a command whose response has no etcd header.
 func (s *step) done(response proto.Message) answer {
 	return answer{response: response, revision: s.m.kv.Revision()}
 }

@@ -40,7 +40,8 @@ func (m *Machine) Compacted() int64 { return m.finished }
 // index and term of the last applied entry, and done reports whether no work remains. The Batch
 // that drops the last obsolete revision of a compaction also records that compaction as finished.
 //
-// Views taken before the call still need the revisions that the Batch drops.
+// Views taken before the call can still read the revisions that the Batch drops, so they must be used with a
+// database snapshot from before the Batch.
 func (m *Machine) CompactStep(limit int) (b dbformat.Batch, done bool) {
 	m.view = nil
 	b.Index, b.Term = m.index, m.term

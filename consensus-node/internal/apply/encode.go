@@ -22,9 +22,9 @@ func shape(w *mvcc.Write, ev *mvcc.Event) packed.Event {
 	return e
 }
 
-// publish converts one request's changes into a feed revision and rows for the store. The two share
-// their bytes with each other and with the key-values of the writes. eff.Writes and eff.Events are
-// parallel slices with one element per change.
+// publish encodes one request's changes once, as a revision of the change feed. The values for the database
+// and the key-values in eff.Writes point into those same bytes. eff.Writes and eff.Events are parallel slices
+// with one element per change.
 func (s *step) publish(eff mvcc.Effects) {
 	size := 0
 	for i := range eff.Writes {

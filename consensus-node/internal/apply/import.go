@@ -63,7 +63,9 @@ func (s *step) importStep(r *migrationv1.ImportRequest) (answer, error) {
 	return s.done(response), nil
 }
 
-// takeImport begins or reopens the import, unless it is active. Either would lose what clients wrote.
+// takeImport begins the import or reopens a finished one, and does nothing if it is already active. It fails
+// if clients have written to the cluster (when reopening: since the cutover), because the import would lose
+// those writes.
 func (s *step) takeImport() error {
 	m := s.m
 	if m.imports.Active() {
@@ -106,7 +108,8 @@ func (s *step) finishImport(finish *migrationv1.Finish, next *migrationv1.State)
 	return s.putView(s.m.leases.PauseExpiry(false))
 }
 
-// importAlarm returns the error of an active alarm. Claims ignore alarms, so that an abort always works.
+// importAlarm returns the error for an active CORRUPT or NOSPACE alarm. The step in which a migrator claims
+// the import skips this check, so that a migration can always be aborted.
 func (s *step) importAlarm() error {
 	switch {
 	case s.m.alarms.Has(pb.AlarmType_CORRUPT):
@@ -127,7 +130,7 @@ func (s *step) importPart(part *migrationv1.Part, next *migrationv1.State) error
 	}
 	next.BaseRevision = c.Base
 	if c.Auth != nil {
-		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), s.m.level.Row()) // the store requires it in the same batch
+		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), s.m.level.Row()) // the store requires it before a row that enables auth
 		s.m.auth.Replace(c.Auth, &s.res.Batch)
 		s.res.AuthImported = true
 	}
@@ -182,7 +185,7 @@ func (s *step) importLeases(c *migration.Changes) {
 	}
 }
 
-// importLease grants a valid lease, in place of any with the same ID.
+// importLease grants a lease, replacing any with the same ID. The ID and TTL must already be validated.
 func (s *step) importLease(id, ttlS int64) {
 	s.dropLease(id)
 	if change, err := s.m.leases.Grant(id, ttlS); err == nil {

@@ -41,8 +41,8 @@ func (s *step) grant(req *pb.LeaseGrantRequest) (answer, error) {
 	return s.answered(resp, resp.Header), nil
 }
 
-// revoke applies a client's revoke. If the request identifies a specific grant, a later grant of
-// the same ID is not revoked, because the owner has not blocked its keepalives.
+// revoke applies a client's revoke. If the request identifies a specific grant, a later grant of the same ID
+// is not revoked, because the owning lease-service blocked keepalives only for the earlier grant.
 func (s *step) revoke(req *consensusv1.LeaseRevoke) (answer, error) {
 	if err := s.caller.WriteLease(req.GetId(), s.m.leases); err != nil {
 		return refused(err), nil
@@ -81,10 +81,10 @@ func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 	return nil
 }
 
-// expire revokes the listed leases that the requesting instance owns. Each lease with keys gets its
-// own revision; leases without keys create no revision and share one change. Leases that the
-// instance does not own are left for their owner to evaluate again. So are leases granted after the
-// expiry decision, which concerned an earlier lease with the same ID.
+// expire revokes the listed leases that the requesting lease-service instance owns. Each lease with keys gets
+// its own revision; leases without keys create no revision and share one change. Leases that the instance
+// does not own are left for their owner to evaluate again. So are leases granted after the expiry decision,
+// which concerned an earlier lease with the same ID.
 func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	decided := cmd.GetDecidedSequence()
@@ -119,9 +119,8 @@ func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 	return s.done(resp), nil
 }
 
-// checkpoint records all of the remaining TTLs or none, so that the requesting instance cannot
-// believe it cleared a checkpoint that still exists. Missing leases and stale checkpoints are
-// skipped.
+// checkpoint records the remaining TTLs in cmd, either all or none, so that the requesting lease-service
+// cannot believe it cleared a checkpoint that still exists. Missing leases and stale checkpoints are skipped.
 func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (answer, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	for _, c := range cmd.GetCheckpoints() {

@@ -48,7 +48,8 @@ type Machine struct {
 	auth    *auth.Table
 	imports migration.Import
 
-	// level is the highest feature level applied; supported is the highest allowed.
+	// level is the highest feature level of any applied entry; supported is the highest that this release can
+	// apply.
 	level, supported feature.Level
 
 	index, term uint64
@@ -102,12 +103,12 @@ func (m *Machine) Index() uint64 { return m.index }
 type Result struct {
 	// Outcomes holds one element per command, in order.
 	Outcomes []Outcome
-	// Revisions and LeaseChanges are for the feed, both in order, each with the
-	// span context of its command.
+	// Revisions and LeaseChanges are the key and lease changes to publish on the change feed, in order. Each
+	// carries the tracing span context of its command.
 	Revisions    []packed.Run
 	LeaseChanges []*feedv1.LeaseChange
 	Batch        dbformat.Batch
-	// LeaseRevisions holds the current revision at each of LeaseChanges.
+	// LeaseRevisions[i] is the key space's revision at the time of LeaseChanges[i].
 	LeaseRevisions []int64
 	// Ops counts the key operations of all commands.
 	Ops mvcc.Ops
@@ -209,7 +210,7 @@ type step struct {
 	sequence uint64 // lease sequence before the entry
 	feed     packed.Writer
 	caller   auth.Caller // of the current command
-	// span is the current command's span context. ahead estimates what the remaining commands will
+	// span is the current command's tracing span context. ahead estimates what the remaining commands will
 	// add to the feed.
 	span  []byte
 	ahead packed.Ahead

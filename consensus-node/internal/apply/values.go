@@ -33,7 +33,8 @@ func (s *step) store(eff mvcc.Effects) {
 	s.keep(eff)
 }
 
-// keep is the part of store that does not concern the feed.
+// keep adds a request's writes to the database batch and updates the keys attached to leases. Unlike store,
+// it publishes nothing to the change feed.
 func (s *step) keep(eff mvcc.Effects) {
 	s.res.Batch.Writes = joined(s.res.Batch.Writes, eff.Writes)
 	for _, d := range eff.Detach {

@@ -10,12 +10,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// Caller is the verified identity behind a request, with its rights in one View. The zero Caller is
-// anonymous. Each check returns nil or etcd's error.
+// Caller is the verified identity behind a request, with its permissions in one snapshot of the auth state.
+// The zero Caller is anonymous. Each check returns nil or etcd's error.
 type Caller struct {
 	// Name is the user's name. A certificate can name a user that does not exist, or none.
 	Name string
-	// Outdated is set for a JWT from before the last auth change. It gives no access to keys.
+	// Outdated is set if the caller's JWT predates the last auth change. Such a caller cannot access keys.
 	Outdated   bool
 	identified bool
 	user       *User
@@ -32,8 +32,9 @@ func (v *View) Caller(name string) Caller {
 	return Caller{Name: name, identified: true, user: u}
 }
 
-// Recheck returns the caller whose credentials were verified at an earlier revision. It returns
-// ErrGRPCAuthOldRevision if the user's password has changed since then. Revision 0 means anonymous.
+// Recheck returns the caller, with current permissions, whose credentials were verified at an earlier auth
+// revision. It returns ErrGRPCAuthOldRevision if the user's password has changed or auth was enabled again
+// since then. Revision 0 means anonymous.
 func (v *View) Recheck(name string, revision uint64) (Caller, error) {
 	switch {
 	case !v.enabled:
@@ -80,7 +81,7 @@ func (c Caller) UserGet(name string) error {
 	switch {
 	case name != c.Name:
 		return c.Root()
-	case name == "": // etcd takes an anonymous caller for the user without a name
+	case name == "": // etcd treats an anonymous caller as the user with the empty name
 		return rpctypes.ErrGRPCUserNotFound
 	}
 	return nil
@@ -192,7 +193,7 @@ func (c Caller) coversLease(write bool, id int64, leases Leases) error {
 	ranges, err := c.ranges(write)
 	switch {
 	case ranges.CoversKeys(func(from string) (string, bool) { return leases.NextKey(id, from) }):
-		return nil // as in etcd, even an outdated caller may use a lease without keys
+		return nil // as in etcd, even a caller with an outdated JWT may use a lease without keys
 	case err != nil:
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
 )
 
-// Limits on another cluster's state. A name must fit in a database key, and the auth version is twice
-// the revision.
+// Limits on the auth state imported from another cluster. A name must fit in a database key, and the revision
+// must not overflow when View.Version doubles it.
 const (
 	foreignNameBytesMax = 32768
 	foreignRevisionMax  = 1 << 62
@@ -66,9 +66,10 @@ func parseNamed[M named](row []byte, m M, into *btree.Map[string, M]) error {
 	return nil
 }
 
-// Replace makes r the table's state; r must not be used afterwards. Users whose password stays the same
-// keep their tokens. The revision becomes r's, or the table's next one if that is higher, because the
-// auth version must grow with every change. The batch must already hold the feature level.
+// Replace makes r the table's state; r must not be used afterwards. Users whose password stays the same keep
+// their tokens. The auth revision becomes r's, unless that is too low: it never decreases, and it must grow
+// with every change of users or roles. b must already hold the feature level row, which the store requires
+// before auth is enabled.
 func (t *Table) Replace(r *Replacement, b *dbformat.Batch) {
 	t.view = nil
 	if !r.enabled {

@@ -22,11 +22,11 @@ const (
 	revisionKey = "authRevision"
 )
 
-// Holdfast's buckets, which a restore does not copy.
+// Holdfast's own buckets, which a restore from a snapshot does not copy.
 //
 //nolint:gosec // these are names, not credentials
 const (
-	// ownBucket holds sinceKey, which is View.since.
+	// ownBucket holds, under sinceKey, the auth revision at which auth was last enabled or restored.
 	ownBucket = "holdfast_auth"
 	sinceKey  = "since"
 	// passwordsBucket maps a user's name to the revision at which the password was set.
@@ -72,7 +72,7 @@ func (im *Import) Rows() []dbformat.Row {
 	if !im.state.enabled {
 		return nil
 	}
-	// The level keeps releases without auth from serving the database.
+	// Raise the feature level, so that releases without auth support refuse to open the database.
 	return append(enabledRows(im.state.revision), dbformat.Row{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: feature.Auth.Row()})
 }
 

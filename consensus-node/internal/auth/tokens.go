@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// TokensPerUserMax limits a user's simple tokens. Another login ends the one that expires first.
+	// TokensPerUserMax limits a user's simple tokens. A login beyond the limit revokes the user's token that
+	// expires first.
 	TokensPerUserMax = 1 << 16
 	// pruneMax limits the expired tokens that one login drops.
 	pruneMax = 64

@@ -33,7 +33,7 @@ func (t *Table) changePassword(r *pb.AuthUserChangePasswordRequest, b *dbformat.
 	return t.setPassword(proto.CloneOf(u.stored), r.GetHashedPassword(), b)
 }
 
-// setPassword stores a user with a new password, given as a bcrypt hash in base64, and ends the user's
+// setPassword stores a user with a new password, given as a bcrypt hash in base64, and revokes the user's
 // tokens.
 func (t *Table) setPassword(stored *authpb.User, hash string, b *dbformat.Batch) (err error) {
 	if !stored.GetOptions().GetNoPassword() {

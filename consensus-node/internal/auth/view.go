@@ -18,8 +18,8 @@ const Root = "root"
 type View struct {
 	enabled  bool
 	revision uint64
-	// since is the revision at which auth was last enabled, or the cluster restored. Credentials from
-	// before it are void.
+	// since is the auth revision at which auth was last enabled or the cluster was restored from a snapshot.
+	// Credentials verified before it are invalid.
 	since  uint64
 	users  *btree.Map[string, *User]
 	roles  *btree.Map[string, *authpb.Role]
@@ -30,7 +30,8 @@ type View struct {
 type User struct {
 	name   string
 	stored *authpb.User
-	// since is the revision at which the password was set, or 0 if the user was restored from a snapshot.
+	// since is the auth revision at which the password was set, or 0 if the user was restored from a
+	// snapshot.
 	since       uint64
 	root        bool
 	read, write access.Ranges
@@ -50,7 +51,8 @@ func (v *View) Enabled() bool { return v.enabled }
 // Revision returns etcd's auth revision.
 func (v *View) Revision() uint64 { return v.revision }
 
-// Version returns the auth version.
+// Version returns the auth version: twice the auth revision, plus 1 while auth is enabled. Unlike the
+// revision, it also grows when auth is enabled.
 func (v *View) Version() access.Version {
 	if v.enabled {
 		return access.Version(2*v.revision + 1)
@@ -85,8 +87,9 @@ func (v *View) Permissions(name string) ([]*authpb.Permission, error) {
 	return role.GetKeyPermission(), nil
 }
 
-// Since returns the revision from which the user has had the current password without a restart of auth.
-// ok is false if there is no such user.
+// Since returns the lowest auth revision at which the user's credentials still count: that of the last
+// password change, or that at which auth was last enabled or restored, whichever is later. ok is false if
+// there is no such user.
 func (v *View) Since(name string) (revision uint64, ok bool) {
 	u, ok := v.users.Get(name)
 	if !ok {

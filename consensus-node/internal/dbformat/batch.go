@@ -10,9 +10,8 @@ import (
 
 // Batch holds the changes of one log entry. They must be written in a single transaction.
 type Batch struct {
-	// Index is the entry's index and must exceed that of all earlier batches. A batch with only
-	// drops and rows may repeat the last Index, because physical compaction does not belong to an
-	// entry.
+	// Index is the entry's index and must exceed that of all earlier batches. A batch that sets only Drop and
+	// Rows may repeat the last Index, because physical compaction does not belong to an entry.
 	Index uint64
 	// Term is the entry's term.
 	Term uint64

@@ -30,10 +30,10 @@ var (
 	ErrLate = status.Error(codes.FailedPrecondition, "holdfast: the lease was granted or renewed after its checkpoint was computed")
 )
 
-// ChangeView advances the lease-service membership to the next epoch, with the instances in the
-// request. Departures are derived from the old and new membership, so none can be omitted or
-// invented; the request only marks which of them released their leases. When an instance restarts,
-// its old incarnation departs.
+// ChangeView advances the lease-service membership to the next epoch, with the instances in the request.
+// Departures are derived from the old and new membership, so none can be omitted or invented; the request
+// only marks which departed instances have certainly stopped acknowledging keepalives (Released). When an
+// instance restarts, its previous process (incarnation) counts as departed.
 //
 // It returns ErrEpoch if the request is based on another epoch, or ErrInstances.
 func (t *Table) ChangeView(vc *journalv1.ViewChange) (*feedv1.LeaseChange, error) {
@@ -55,9 +55,10 @@ func (t *Table) ChangeView(vc *journalv1.ViewChange) (*feedv1.LeaseChange, error
 	return t.nextView(view), nil
 }
 
-// PauseExpiry changes the view to one with the same instances that pauses or resumes expiry. The new
-// epoch voids all decisions in flight. Resuming skips an epoch: an owner of any release treats that
-// as a missed view, and restarts the timer of every lease without a checkpoint at its full TTL.
+// PauseExpiry pauses or resumes lease expiry through a new lease-service membership with the same instances.
+// Its new epoch invalidates all expiries and checkpoints in flight. Resuming skips an epoch: a lease-service
+// of any release treats that as a missed membership change, and restarts the timer of every lease without a
+// checkpoint at its full TTL.
 func (t *Table) PauseExpiry(paused bool) *feedv1.LeaseChange {
 	view := &feedv1.View{Epoch: t.cluster.Epoch + 1, Instances: t.cluster.Instances, Lineage: t.cluster.Lineage, ExpiryPaused: paused}
 	if !paused {
@@ -82,8 +83,8 @@ func (t *Table) setCluster(view *feedv1.View) {
 	t.owners = rendezvous.New(names)
 }
 
-// Named reports whether an instance may join the membership: it has a name and an incarnation, and
-// its name and address are valid UTF-8, as protobuf strings must be.
+// Named reports whether an instance may join the membership: it has a name and an incarnation (the ID of one
+// start of its process), and its name and address are valid UTF-8, as protobuf strings must be.
 func Named(i *feedv1.Instance) bool {
 	return i.GetName() != "" && i.GetIncarnation() != 0 && utf8.ValidString(i.GetName()) && utf8.ValidString(i.GetAddress())
 }
@@ -108,7 +109,8 @@ func sortedInstances(in []*feedv1.Instance) ([]*feedv1.Instance, error) {
 	return out, nil
 }
 
-// departed returns the incarnations that are in before but not in after, in name order.
+// departed returns the instances, identified by name and incarnation, that are in before but not in after, in
+// name order.
 func departed(before, after []*feedv1.Instance, proposed []*feedv1.Departed) []*feedv1.Departed {
 	var out []*feedv1.Departed
 	for _, old := range before {

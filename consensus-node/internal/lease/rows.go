@@ -99,7 +99,7 @@ func ParseSequence(value []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// ViewRow returns the value to store under ViewKey.
+// ViewRow encodes the lease-service membership for storage under ViewKey.
 func ViewRow(view *feedv1.View) ([]byte, error) {
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(view)
 	if err != nil {

@@ -131,10 +131,10 @@ func (t *Table) Remove(id int64) *feedv1.LeaseChange {
 	}
 }
 
-// Checkpoint records a lease's remaining TTL in seconds; 0 clears it. The caller must check that
-// the sender owns the lease. decided is the sequence number as of which the remaining TTL was
-// computed. A checkpoint that predates the latest grant or clearing is rejected, because it could
-// shorten a TTL that a client has been promised since.
+// Checkpoint records a lease's remaining TTL in seconds; 0 clears it. The caller must check that the sender
+// owns the lease. decided is the lease sequence number as of which the remaining TTL was computed. A
+// checkpoint that predates the latest grant or clearing is rejected, because it could shorten a TTL that a
+// client has been promised since.
 //
 // It returns ErrGRPCLeaseNotFound, ErrRemaining if remainingS is outside [0, TTL], or ErrLate.
 func (t *Table) Checkpoint(id, remainingS int64, decided uint64) (*feedv1.LeaseChange, error) {
@@ -185,7 +185,7 @@ func (t *Table) Detach(id int64, key []byte) {
 // Load is the stored state from which Restore rebuilds a table.
 type Load struct {
 	Sequence uint64
-	// View is nil if none was stored.
+	// View is the lease-service membership, or nil if none was stored.
 	View *feedv1.View
 	// Leases may be in any order.
 	Leases []Lease

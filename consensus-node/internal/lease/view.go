@@ -92,8 +92,8 @@ func (s *state) KeysUpTo(id int64, most int) (n int) {
 	return n
 }
 
-// Owner returns the instance that owns a lease ID under the current membership, whether or not the
-// lease exists, or nil if there are no instances. The result is shared and must not be modified.
+// Owner returns the lease-service instance that owns a lease ID under the current membership, whether or not
+// the lease exists, or nil if there are no instances. The result is shared and must not be modified.
 func (s *state) Owner(id int64) *feedv1.Instance {
 	if i := s.owners.Owner(id); i >= 0 {
 		return s.cluster.Instances[i]
@@ -101,17 +101,17 @@ func (s *state) Owner(id int64) *feedv1.Instance {
 	return nil
 }
 
-// Claim identifies the instance that made a decision about leases, and the membership epoch under
-// which it considered itself their owner.
+// Claim identifies the lease-service instance that made a decision about leases, and the membership epoch
+// under which it considered itself their owner.
 type Claim struct {
 	Name        string
 	Incarnation uint64
 	Epoch       uint64
 }
 
-// Owns reports whether the claim is valid for a lease ID. A matching owner is not enough; the epoch
-// must be current too. In an intervening epoch, another owner may have acknowledged a keepalive
-// that the claimant does not know about.
+// Owns reports whether the lease-service instance in c owns a lease ID in the current membership epoch. A
+// matching owner is not enough; the epoch must be current too. In an intervening epoch, another owner may
+// have acknowledged a keepalive that the claimant does not know about.
 func (s *state) Owns(c Claim, id int64) bool {
 	owner := s.Owner(id)
 	return owner != nil && c.Epoch == s.cluster.Epoch &&

@@ -33,7 +33,8 @@ const Margin = Removal / 10
 // find it first. Safety does not depend on it.
 const Grace = Removal / 4
 
-// heard is the last heartbeat that this leader received from one incarnation.
+// heard is the last heartbeat that this leader received from one incarnation, that is, one start of a
+// lease-service process.
 type heard struct {
 	instance *feedv1.Instance
 	at       time.Duration
@@ -72,7 +73,7 @@ func (k *Detector) Follow() {
 	clear(k.heard)
 }
 
-// Heartbeat records a heartbeat received at now. Once an incarnation has announced that it is
+// Heartbeat records a heartbeat received at now. Once a lease-service process has announced that it is
 // leaving, its later heartbeats are ignored.
 func (k *Detector) Heartbeat(now time.Duration, instance *feedv1.Instance, leaving bool) {
 	if !k.leading {
@@ -114,8 +115,8 @@ func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewC
 	return change
 }
 
-// prune forgets incarnations that are not members and have been silent for so long that none of
-// their messages can still be in flight.
+// prune forgets lease-service processes (incarnations) that are not members and have been silent for so long
+// that none of their messages can still be in flight.
 func (k *Detector) prune(now time.Duration, view *feedv1.View) {
 	const silence = 30 * Removal
 	for incarnation, h := range k.heard {
@@ -126,8 +127,8 @@ func (k *Detector) prune(now time.Duration, view *feedv1.View) {
 	}
 }
 
-// judge reports whether a member stays and, if not, whether its ownership lease has certainly
-// ended.
+// judge reports whether an instance stays in the membership and, if not, whether it has certainly stopped
+// acknowledging keepalives (released).
 func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, released bool) {
 	h, ok := k.heard[instance.GetIncarnation()]
 	last := k.since
@@ -145,9 +146,9 @@ func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, r
 	return true, false
 }
 
-// succeeded reports whether a newer incarnation of the instance is sending heartbeats. A silent
-// incarnation does not count, however high its number, because the numbers come from a clock that
-// may have been set back since.
+// succeeded reports whether the instance was restarted: a process with the same name and a higher incarnation
+// number is sending heartbeats. A silent incarnation does not count, however high its number, because the
+// numbers come from a clock that may have been set back since.
 func (k *Detector) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 	for incarnation, h := range k.heard {
 		if h.instance.GetName() == instance.GetName() && incarnation > instance.GetIncarnation() && !h.leaving && now-h.at <= Removal {
@@ -157,8 +158,8 @@ func (k *Detector) succeeded(now time.Duration, instance *feedv1.Instance) bool 
 	return false
 }
 
-// joining returns the live instances that are not members, with only the newest incarnation of
-// each name.
+// joining returns the live instances that are not members, with only the most recently started process
+// (highest incarnation) for each name.
 func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[string]bool) []*feedv1.Instance {
 	known := map[uint64]bool{}
 	for _, instance := range view.GetInstances() {

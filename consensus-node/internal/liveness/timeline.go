@@ -13,32 +13,38 @@ const (
 	samplesMax = 4096
 	// sampleSpacing is the time within which samples are merged.
 	sampleSpacing = 50 * time.Millisecond
-	// shortestOutage is the shortest time without a leader or a lease-service that does not count against leases.
+	// shortestOutage is how long the cluster must lack a leader or any lease-service for that time to be left
+	// out of checkpoint ages. Shorter outages count as elapsed lease time.
 	shortestOutage = Removal
 )
 
-// Timeline remembers by when this node had applied each part of the lease sequence. A lease-service instance that starts learns from it
-// how old the checkpoints are. It is local to the node and not replicated; every answer errs towards a younger age.
+// Timeline records the times by which this node had applied the numbers of the lease sequence. From them, a
+// starting lease-service instance learns how long ago each lease's remaining TTL was checkpointed. It is
+// local to the node and not replicated, and may underestimate an age but never overestimates it.
 //
 // The zero value is ready for use, by one goroutine at a time.
 type Timeline struct {
 	samples []sample // in sequence order
 	view    *feedv1.View
-	// settled is when no owner under a view before the current one can acknowledge keepalives any more.
+	// settled is the time after which no instance can still acknowledge keepalives under an earlier
+	// lease-service membership.
 	settled time.Duration
-	// down is set while leases cannot be renewed at all, since downSince.
+	// down is set while no lease can be renewed, for lack of a leader or of lease-services. downSince is when
+	// that began.
 	down      bool
 	downSince time.Duration
 }
 
-// sample records that the lease sequence had reached a number at a time, and what Timeline.settled was then.
+// sample records that the node had applied the lease sequence up to sequence by the time at. settled is the
+// value of Timeline.settled at that time.
 type sample struct {
 	sequence    uint64
 	first       time.Duration // the earliest of the observations merged into this sample
 	at, settled time.Duration
 }
 
-// Observe records the lease sequence and view that the node had applied before now. It ignores a state older than the last one.
+// Observe records the lease sequence and lease-service membership (view) that the node had applied before
+// now. It ignores a state older than the last one.
 func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View, hasLeader bool) {
 	var last *sample
 	if len(t.samples) > 0 {
@@ -66,11 +72,12 @@ func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View
 	}
 }
 
-// leavesOwnership reports whether an instance may have lost leases on the way to view while it could still acknowledge their keepalives.
+// leavesOwnership reports whether the change from the last observed membership to view may have moved leases
+// away from an instance that can still acknowledge their keepalives.
 func (t *Timeline) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 	switch {
 	case sequence == view.GetEpoch():
-		return false // nothing but views so far: there has never been a lease
+		return false // all changes so far were membership changes, so there has never been a lease
 	case t.view == nil || view.GetEpoch() != t.view.GetEpoch()+1:
 		return true
 	}
@@ -79,7 +86,8 @@ func (t *Timeline) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 	return stayed > 0 && joined > 0 || slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool { return !d.GetReleased() })
 }
 
-// trackOutage takes an outage out of all ages when it ends.
+// trackOutage records the start or end of an outage. At the end, it moves the samples forward in time, so
+// that the outage does not count towards checkpoint ages.
 func (t *Timeline) trackOutage(now time.Duration, down bool) {
 	if down == t.down {
 		return
@@ -102,9 +110,10 @@ func (t *Timeline) outage(now time.Duration) time.Duration {
 	return 0
 }
 
-// Age returns how much of a checkpoint's remaining time has elapsed at now, at least. sequence is the checkpoint's number, which must
-// have been observed. capped is set for a checkpoint of the whole TTL: it counts only from when former owners could no longer renew the
-// lease, so its age may be negative.
+// Age returns a lower bound on how much of a checkpoint's remaining TTL has elapsed at now. sequence is the
+// checkpoint's lease sequence number, which Observe must have reached. capped is set if the checkpoint
+// recorded the full TTL: that counts down only from when former owners can no longer renew the lease, so its
+// age may be negative.
 func (t *Timeline) Age(now time.Duration, sequence uint64, capped bool) time.Duration {
 	s := t.samples[sort.Search(len(t.samples), func(i int) bool { return t.samples[i].sequence >= sequence })]
 	age := max(now-s.at-t.outage(now), 0)
@@ -114,5 +123,6 @@ func (t *Timeline) Age(now time.Duration, sequence uint64, capped bool) time.Dur
 	return age
 }
 
-// SettledIn returns how much longer, at most, an owner under a view before the last observed one may acknowledge keepalives.
+// SettledIn returns how much longer, at most, an instance may acknowledge keepalives under a lease-service
+// membership older than the last observed one.
 func (t *Timeline) SettledIn(now time.Duration) time.Duration { return max(t.settled-now, 0) }

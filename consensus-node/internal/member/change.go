@@ -18,8 +18,9 @@ import (
 // reads a member's own setting, because it must produce the same result on every member.
 const LearnersMax = 1
 
-// The versions of a change's context, which are also its feature levels. A release that does not know
-// the limit on learners stops at a change that carries one, instead of rejecting it and diverging.
+// The versions of the MemberContext in a configuration change, which are also the change's feature level. A
+// change that carries a limit on learners has the higher version, so that a release that does not know the
+// limit exits on it, instead of rejecting the change and diverging from the other members.
 const (
 	ContextVersion  = 1
 	LearnersVersion = 2

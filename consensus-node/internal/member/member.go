@@ -55,8 +55,9 @@ func (l *List) Removed() []uint64 { return l.removed }
 // ClusterVersion returns the version that all members support, or zero until one is agreed on.
 func (l *List) ClusterVersion() Version { return l.version }
 
-// Changes returns the number of additions and removals since the cluster was created; a removed
-// member counts as one of each. It orders two lists unless they differ only in member attributes.
+// Changes returns the number of additions and removals since the cluster was created; a removed member counts
+// as one of each. Of two lists, the one with the higher number is newer. Promotions and changes of names or
+// URLs do not count.
 func (l *List) Changes() uint64 { return uint64(len(l.members) + 2*len(l.removed)) }
 
 // Get returns the member with the given ID and whether it exists.

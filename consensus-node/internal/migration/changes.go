@@ -19,13 +19,14 @@ const revisionMax = math.MaxInt64 / 2
 type Changes struct {
 	// Auth is nil if the users and roles stay as they are.
 	Auth *auth.Replacement
-	// Base is the revision up to which the history is incomplete. Sparse holds revisions up to it. After
-	// them the key space is at SkipTo, or unchanged if that is 0.
+	// Base is the source's compact revision, up to which the imported history has gaps. Sparse holds the
+	// writes at or below Base, one slice per revision. Once they are applied, the key space must be advanced
+	// to revision SkipTo, unless that is 0.
 	Base, SkipTo int64
 	Sparse       [][]mvcc.Write
-	// Revisions follow without gaps.
+	// Revisions holds the writes above Base, one slice per revision, without gaps.
 	Revisions [][]mvcc.Write
-	// Compact is at most the revision that the changes reach.
+	// Compact is the revision to compact at. It is not above the cluster's revision after these changes.
 	Compact int64
 
 	ReplaceLeases bool
@@ -33,8 +34,9 @@ type Changes struct {
 	Granted       []*migrationv1.Lease
 }
 
-// Parse decodes and validates the changes to a cluster that is at revision head and whose import has
-// the given base revision. Its errors are gRPC statuses.
+// Parse decodes and validates the changes to a cluster that is at revision head. base is the import's base
+// revision so far: the source's compact revision, up to which history may have gaps. Its errors are gRPC
+// statuses.
 func Parse(message []byte, head, base int64) (*Changes, error) {
 	m := &migrationv1.Changes{}
 	if proto.Unmarshal(message, m) != nil {

@@ -3,8 +3,8 @@
 //
 // # Guarantees
 //
-//   - Only the holder of the latest claim can change the cluster or finish the import. A migrator that
-//     has made a claim therefore knows that no earlier step, however delayed, will be applied.
+//   - A migrator first claims the import, and only the one with the latest claim can change the cluster or
+//     finish the import. After its claim, no step of an earlier claim is applied, however delayed.
 //   - A step is applied at most once, and one that is refused changes nothing.
 //   - A message of changes takes effect as a whole, however many parts it arrives in.
 package migration
@@ -23,14 +23,15 @@ import (
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
-// The rows of an import. A restore copies none of them.
+// The buckets and keys that store the state of an import. A restore from a snapshot copies none of them.
 const (
 	// Bucket holds stateKey and IncompleteKey.
 	Bucket   = "holdfast_import"
 	stateKey = "state"
-	// IncompleteKey exists while the key space has not reached the base revision.
+	// IncompleteKey exists while keys may be missing, because the import has not yet reached the source's
+	// compact revision (the base revision).
 	IncompleteKey = "incomplete"
-	// partsBucket holds the parts of an incomplete message, under their big-endian positions.
+	// partsBucket holds the parts received so far of a Changes message, keyed by big-endian part number.
 	partsBucket = "holdfast_import_parts"
 )
 
@@ -42,10 +43,10 @@ const (
 )
 
 var (
-	// ErrImporting refuses a client's write.
+	// ErrImporting is returned for a client's write while an import is active.
 	ErrImporting = status.Error(codes.FailedPrecondition,
 		`holdfast: the cluster is the target of a migration and accepts no writes until "holdfast migrate cutover"`)
-	// ErrClaim refuses a step whose claim is not the latest, or whose import has finished.
+	// ErrClaim is returned for a migrator's step if the import has since been claimed again or finished.
 	ErrClaim = status.Error(codes.Aborted, "holdfast: another migrator has claimed or finished the import")
 )
 
@@ -69,8 +70,8 @@ func (im *Import) State() *migrationv1.State { return im.state }
 // Active reports whether the import has begun and not finished.
 func (im *Import) Active() bool { return Active(im.state) }
 
-// Check reports whether the step has already been applied. It returns an error unless that is so or
-// the step is the next one.
+// Check reports whether the step has already been applied. It returns an error if the step is neither a
+// repeat nor the valid next step.
 func (im *Import) Check(r *migrationv1.ImportRequest) (repeated bool, err error) {
 	claim, valid := r.GetClaim(), im.state.GetClaim()
 	holds := claim.GetGeneration() == valid.GetGeneration() && claim.GetToken() == valid.GetToken()
@@ -114,7 +115,7 @@ func (im *Import) checkPart(part *migrationv1.Part) error {
 	return nil
 }
 
-// Message returns the message that a last part completes.
+// Message returns the whole encoded Changes message: the parts received so far, followed by last.
 func (im *Import) Message(last *migrationv1.Part) []byte {
 	if last.GetFirst() {
 		return last.GetData()
@@ -148,7 +149,7 @@ func (im *Import) Commit(r *migrationv1.ImportRequest, next *migrationv1.State, 
 		b.Put(partsBucket, partKey(len(im.parts)), part.GetData())
 		im.parts = append(im.parts, part.GetData())
 	}
-	row, _ := proto.MarshalOptions{Deterministic: true}.Marshal(next) // it has only numbers
+	row, _ := proto.MarshalOptions{Deterministic: true}.Marshal(next) // cannot fail: State has only numbers
 	b.Put(Bucket, []byte(stateKey), row)
 	if revision < next.GetBaseRevision() {
 		b.Put(Bucket, []byte(IncompleteKey), []byte{1})

@@ -13,9 +13,9 @@ type Drop struct {
 	Tombstone bool
 }
 
-// sweep tracks the progress of physical compaction, which scans the keys in rounds. A round never
-// continues past the last key, however many compactions arrive in the meantime. Keys that it had
-// already passed are left to the next round, which ends where the cursor was at the latest
+// sweep tracks the progress of physical compaction, which scans the keys in rounds. A round scans in key
+// order and never wraps around or restarts, however many compactions arrive in the meantime. Keys that it had
+// scanned before such a compaction are left to the next round, which ends where the cursor was at the latest
 // compaction.
 type sweep struct {
 	active bool
@@ -55,22 +55,21 @@ func (s *State) Compact(rev int64) error {
 // Compacting reports whether CompactStep has work left.
 func (s *State) Compacting() bool { return s.sweep.active || s.freed.draining }
 
-// Compacted returns the highest revision for which physical compaction is known to be complete:
-// CompactStep has returned everything that a compaction at that revision makes obsolete. It reaches
-// or passes each compact revision within two rounds, even if further compactions arrive. It is -1
-// if no compaction has completed, and after a restore that found an unfinished one.
+// Compacted returns the highest revision for which physical compaction is known to be complete: CompactStep
+// has returned everything that a compaction at that revision makes obsolete. It reaches or passes each
+// compact revision within two scans of the key index, even if further compactions arrive. It is -1 if no
+// compaction has completed, and after a restore that found an unfinished one.
 func (s *State) Compacted() int64 { return s.freed.gone }
 
 // indexShare is the number of revisions that a step may remove from the index per unit of its
 // limit. Removal from the index is far cheaper than deletion from the bucket.
 const indexShare = 8
 
-// CompactStep advances physical compaction and reports in done whether it is finished. Steps first
-// remove obsolete revisions from the index and buffer them, visiting up to limit keys each. Once
-// the round ends or freedMax revisions are buffered, steps return the entries to delete from the
-// bucket, up to limit each, in revision order. That is the bucket's order: a key's revisions are
-// scattered across it, so deleting key by key would write one page per revision and rewrite each
-// page many times.
+// CompactStep advances physical compaction and reports in done whether it is finished. Steps first remove
+// obsolete revisions from the index and buffer them, visiting up to limit keys each. Once the scan of the
+// keys ends or freedMax revisions are buffered, steps return the entries to delete from the bucket, up to
+// limit each, in revision order. That is the bucket's order: a key's revisions are scattered across it, so
+// deleting key by key would write one page per revision and rewrite each page many times.
 //
 // CompactStep may run between any two writes, and its result depends only on the State. If the
 // process exits between steps, the State restored from the bucket finds the remaining work again.
@@ -113,7 +112,8 @@ func (s *State) sweepStep(limit int) {
 	}
 }
 
-// endRound ends the current round. The buffered revisions are drained before the next one starts.
+// endRound ends the current scan of the keys. CompactStep returns all buffered revisions for deletion before
+// the next scan starts.
 func (s *State) endRound() {
 	s.freed.draining, s.freed.swept = true, s.sweep.rev
 	if last := s.sweep.next; last != nil {
@@ -126,16 +126,16 @@ func (s *State) endRound() {
 // freedMax limits the number of buffered revisions, which take 24 bytes each.
 const freedMax = 1 << 20
 
-// freed buffers the revisions that have been removed from the index but are still in the bucket. It
-// is a heap of sorted runs, ordered by their first revision. When it is full or a round ends, it is
-// drained completely before more are added.
+// freed buffers the revisions that have been removed from the index but are still in the bucket. It is a heap
+// of sorted slices (runs), ordered by their first revision. When it is full or a scan of the keys (a round)
+// ends, it is drained completely before more are added.
 type freed struct {
 	runs     [][]Drop
 	count    int
 	max      int
 	draining bool
-	swept    int64 // revision of the last finished round
-	gone     int64 // revision of the last round that was also drained
+	swept    int64 // compact revision that the last finished round covered
+	gone     int64 // value of swept when the buffer was last drained completely
 }
 
 func (f *freed) add(run []Drop) {
@@ -222,8 +222,8 @@ func (s *State) obsolete(h *history) int {
 	return n
 }
 
-// drop removes the n oldest records of h from the index and appends them to list. The remaining
-// history gets a new slot, because existing Views share the old slot and need all its records.
+// drop removes the n oldest records of h from the index and appends them to list. The remaining history gets
+// a new slot (history pointer), because existing Views share the old slot and need all its records.
 func (s *State) drop(list []Drop, key string, h *history, n int) []Drop {
 	if n == 0 {
 		return list

@@ -2,10 +2,10 @@ package mvcc
 
 import "go.etcd.io/etcd/api/v3/mvccpb"
 
-// Copy adds one main revision of another store, with its revisions and versions unchanged. writes
-// must not be empty, and must be in order, above the State's revision and accepted by CheckStored.
-// If that leaves out main or sub revisions, the caller must call SkipTo with the new revision before
-// it takes a View.
+// Copy adds the changes of one main revision imported from another cluster, with its revisions and versions
+// unchanged. writes must not be empty, and must be in order, above the State's revision and accepted by
+// CheckStored. If that leaves out main or sub revisions, the caller must call SkipTo with the new revision
+// before it takes a View.
 func (s *State) Copy(writes []Write) Effects {
 	w := s.write(Env{})
 	w.main = writes[0].Rev.Main
@@ -15,7 +15,8 @@ func (s *State) Copy(writes []Write) Effects {
 	return w.finish()
 }
 
-// copy is like store and remove, but a tombstone need not follow a put: compaction may have dropped it.
+// copy adds one imported put or tombstone to the index. Unlike remove, it accepts a tombstone for a key that
+// does not exist, because the source may have compacted the put before it.
 func (w *writer) copy(write Write) {
 	kv := write.KeyValue()
 	e, h := w.s.find(kv.Key)

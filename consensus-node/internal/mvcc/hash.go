@@ -107,10 +107,10 @@ func (v *View) kept(rev int64) []Revision {
 	return kept
 }
 
-// heldAt returns each key's current revision as of rev, if it is at or below the compact revision,
-// and reports whether any key exists at rev. A key that rev deleted and recreated does not count as
-// existing. This matches etcd, whose index uses the key's first generation that did not end before
-// rev.
+// heldAt returns each key's current revision as of rev, if it is at or below the compact revision, and
+// reports whether any key exists at rev. A key that rev deleted and recreated does not count as existing.
+// This matches etcd, whose index uses the key's first generation (from creation to deletion) that did not end
+// before rev.
 func (v *View) heldAt(rev int64) (held []Revision, exist bool) {
 	v.tree.Scan(func(e entry) bool {
 		h := e.slot.Load()

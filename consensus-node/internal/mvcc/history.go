@@ -30,7 +30,7 @@ type HistoryOptions struct {
 // It returns the revision up to which fn has consumed all events. That is less than to if fn
 // stopped or ScanMax was reached; the caller continues from there.
 //
-// History reads every stored change in the interval. Past is cheaper for a small set of keys.
+// History reads every stored change in the interval. View.Past is cheaper for a small set of keys.
 //
 // Event.Prev is set as in Effects, except for events at the compact revision, whose predecessors
 // are compacted.

@@ -23,8 +23,9 @@ func (r record) tombstone() bool { return r.version == 0 }
 // in a tree. A successor may share older's array and append past its end. This is safe because
 // there is one writer and one chain of successors, so no two append at the same position.
 //
-// The trees of several Views share a key's slot, so a View may see a history that extends past its
-// revision. It must therefore use at and before, and never assume that last is visible to it.
+// The trees of several Views share the pointer to a key's history (its slot), so a View may see a history
+// that extends past its revision. It must therefore use the methods at and before, and never assume that last
+// is visible to it.
 type history struct {
 	last  record
 	lease int64 // lease of last; 0 for no lease and for tombstones
@@ -88,7 +89,7 @@ func firstAfter(recs []record, main int64) int {
 	return sort.Search(len(recs), func(i int) bool { return recs[i].rev.Main > main })
 }
 
-// next returns the successor of h that ends in r. A nil h starts a history.
+// next returns a new history with the records of h followed by r. h is nil for a new key.
 func (h *history) next(r record, lease int64) *history {
 	n := &history{last: r, lease: lease}
 	if h != nil {
@@ -97,9 +98,9 @@ func (h *history) next(r record, lease int64) *history {
 	return n
 }
 
-// trim returns the successor of h without its first n records, or nil if none remain. The remaining
-// records are copied so that the old array can be freed, unless most of it is still in use: long
-// histories are trimmed in many small steps.
+// trim returns a new history without the first n records of h, or nil if none remain. The remaining records
+// are copied so that the old array can be freed, unless most of it is still in use: long histories are
+// trimmed in many small steps.
 func (h *history) trim(n int) *history {
 	switch {
 	case n > len(h.older):

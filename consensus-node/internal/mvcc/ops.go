@@ -19,7 +19,7 @@ func (o *Ops) Add(more Ops) {
 	o.PutBytes += more.PutBytes
 }
 
-// request returns o with Txns set for a single request.
+// request returns o, the counts of a single request, with Txns set to 1 if it has several operations.
 func (o Ops) request() Ops {
 	if o.Ranges+o.Puts+o.Deletes > 1 {
 		o.Txns = 1

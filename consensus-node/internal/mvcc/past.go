@@ -73,7 +73,8 @@ func (p *Past) take(v *View, key string, h *history, from int64) {
 	})
 }
 
-// previous returns Change.Prev for the record r of h.
+// previous returns the key's last revision before the main revision of r, a record of h. It returns zero if
+// the key did not exist then, if r creates it, or if r is at or below the compact revision.
 func (v *View) previous(h *history, r record) Revision {
 	if r.rev.Main > v.compact && r.create != r.rev.Main {
 		if p, ok := h.at(r.rev.Main - 1); ok {
@@ -83,7 +84,8 @@ func (v *View) previous(h *history, r record) Revision {
 	return Revision{}
 }
 
-// left reports whether rev, at or below the compact revision, is the key's last such record. h may be nil.
+// left reports whether rev is the key's newest change at or below the compact revision, the only one of those
+// that compaction can keep. h is the key's history and may be nil.
 func (v *View) left(h *history, rev Revision) bool {
 	if h == nil {
 		return false

@@ -190,8 +190,9 @@ func keysOnly(hits []hit) []*mvccpb.KeyValue {
 	return out
 }
 
-// checkReadRevision is etcd's check of a range inside a transaction, before
-// anything is executed. It differs from readRevision for negative revisions.
+// checkReadRevision is etcd's check of a range inside a transaction, before anything is executed. Unlike
+// readRevision, it does not treat a negative revision as the latest, but compares it with the compact
+// revision.
 func (s *snapshot) checkReadRevision(rev int64) error {
 	switch {
 	case rev == 0:

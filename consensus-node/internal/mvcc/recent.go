@@ -15,8 +15,8 @@ const (
 // recent is a two-way set-associative cache of the tree entries of recently written keys. Most
 // writes go to an existing key, and a tree search reads a dozen keys scattered in memory.
 //
-// Only the writer modifies the cache. It evicts a key when the key leaves the tree or gets a new
-// slot. The State's Views also read the cache.
+// Only the writer modifies the cache. It evicts a key when compaction removes the key from the tree or gives
+// it a new slot (history pointer). The State's Views also read the cache.
 type recent struct {
 	seed maphash.Seed
 	// sets is indexed by key hash.
@@ -26,8 +26,8 @@ type recent struct {
 // set holds the two most recently added keys that hash to it.
 type set [2]atomic.Pointer[remembered]
 
-// remembered is a cached tree entry. since is the compact revision when it was cached. A View with
-// a lower compact revision must not use the entry, because its tree may hold the slot that the key
+// remembered is a cached tree entry. since is the compact revision when it was cached. A View with a lower
+// compact revision must not use the entry, because its tree may hold the history pointer (slot) that the key
 // had before that compaction.
 type remembered struct {
 	entry

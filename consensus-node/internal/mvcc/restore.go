@@ -44,7 +44,8 @@ const (
 	hashShift = 32
 	// waitingMax is how many changes are looked up together.
 	waitingMax = 64
-	// slotBlock is how many slots are allocated at once. Most slots live as long as their keys.
+	// slotBlock is how many slots (per-key history pointers) are allocated at once. This wastes little
+	// memory, because most slots live as long as their keys.
 	slotBlock = 64
 )
 

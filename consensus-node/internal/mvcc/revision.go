@@ -64,8 +64,8 @@ func ParseBucketKey(b []byte) (rev Revision, tombstone bool, err error) {
 	return rev, tombstone, nil
 }
 
-// sequence checks a run of changes for gaps. Above the compact revision, every main revision has
-// changes, numbered consecutively from sub revision 0.
+// sequence checks a series of changes for gaps. Above the compact revision, every main revision has changes,
+// numbered consecutively from sub revision 0.
 type sequence struct{ at Revision }
 
 // sequenceFrom returns a sequence that expects main revision first as its first change.
@@ -80,7 +80,7 @@ func (s *sequence) add(rev Revision) error {
 	return nil
 }
 
-// end returns ErrBucketOrder, wrapped, if the run has not reached main revision last.
+// end returns ErrBucketOrder, wrapped, if the changes added so far end before main revision last.
 func (s *sequence) end(last int64) error {
 	if s.at.Main < last {
 		return fmt.Errorf("%w: revision %d is missing", ErrBucketOrder, s.at.Main+1)

@@ -138,9 +138,9 @@ func (t *txnCheck) readable(req *pb.RangeRequest) error {
 	return checkSort(req.SortTarget, req.SortOrder)
 }
 
-// put extends checkPut to reject ignore_value and ignore_lease on a key that the transaction has
-// already deleted. A delete to the end of the key space passes etcd's overlap check, and etcd then
-// crashes.
+// put extends checkPut to reject ignore_value and ignore_lease on a key that the transaction has already
+// deleted. This can happen because a delete to the end of the key space passes etcd's overlap check; etcd
+// itself crashes on such a transaction.
 func (t *txnCheck) put(req *pb.PutRequest) error {
 	if err := t.now.checkPut(req, t.leases); err != nil {
 		return err

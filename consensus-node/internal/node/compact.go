@@ -19,8 +19,8 @@ const pauseFactorUnderLoad = 3
 // workPerRevision is the cost of a revision in CompactBatch units: one to find it and one to drop it.
 const workPerRevision = 2
 
-// waitsMax limits the consecutive steps that yield to a busy store. Under sustained writes the store
-// is always busy, and history that is never dropped would fill the quota.
+// waitsMax limits how many compaction steps in a row are postponed because the store is busy. Under sustained
+// writes the store is always busy, and history that is never dropped would fill the quota.
 const waitsMax = 10
 
 func (c *Config) setDefaults() {

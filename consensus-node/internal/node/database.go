@@ -40,7 +40,7 @@ type Reader interface {
 	Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
 	// Stored yields keys and values in their on-disk encoding.
 	Stored(err *error) iter.Seq2[[]byte, []byte]
-	// Generation counts the commits and installs before the Reader was opened.
+	// Generation counts the commits, snapshot installs and defragmentations before the Reader was opened.
 	Generation() uint64
 	Close()
 }
@@ -63,7 +63,7 @@ func (d database) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The receiver may run a release that installs a snapshot without checking it.
+	// Verify before sending, because the receiver may run a release that installs snapshots unchecked.
 	if err := opened.Verify(ctx); err != nil {
 		opened.Close()
 		return nil, err

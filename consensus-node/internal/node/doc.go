@@ -1,5 +1,6 @@
 // Package node is the state machine of a member. It applies committed entries, stores their changes,
-// publishes an immutable view for readers, feeds the outbox, and serves linearizable reads.
+// publishes an immutable read snapshot (View), queues the changes for the change feed (outbox), and serves
+// linearizable reads.
 //
 // # Guarantees
 //
@@ -7,7 +8,8 @@
 //   - A write's outcome is delivered only after it is in a published view and in the feed.
 //   - Linearize returns a view with every write acknowledged by any member before the call.
 //   - A View never changes and blocks no writer.
-//   - Waiting is notified of every term and every snapshot, so that lost proposals fail promptly.
+//   - Config.Waiting, which tracks pending proposals, is notified of every applied term and installed
+//     snapshot, so that lost proposals fail promptly.
 //
 // # Order of one round of Apply
 //

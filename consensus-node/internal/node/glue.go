@@ -54,7 +54,7 @@ func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	return cc, nil
 }
 
-// RingState returns the outbox position that corresponds to view.
+// RingState returns the head revision, compact revision and lease sequence of view, for the change feed.
 func RingState(view *apply.View) outbox.State {
 	return outbox.State{
 		Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence(),
@@ -69,8 +69,8 @@ func (n *Node) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
 // Durable returns the database's fsynced consistent index.
 func (n *Node) Durable() uint64 { return n.cfg.Store.Durable() }
 
-// InstallSnapshot replaces the whole state with a received snapshot. Existing views keep the old file
-// open until they are released, and the feed reports a jump.
+// InstallSnapshot replaces the whole state with a received snapshot. Existing views keep the old file open
+// until they are released, and the change feed announces a reset to its subscribers.
 func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, path string) (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -48,7 +48,7 @@ type Config struct {
 	Raft    Raft
 	Ring    *outbox.Ring
 	Waiting Waiting
-	// Views, if set, is where the node publishes its views.
+	// Views, if set, is where the node publishes its read snapshots.
 	Views *Views
 	// Changed is called after the member list, the lease-service membership or the auth version
 	// changes. It must not block.
@@ -71,7 +71,8 @@ type Config struct {
 // methods are safe for concurrent use.
 type Node struct {
 	*Views
-	// Changelog includes the changes of every published view.
+	// Changelog holds recent lease and auth changes, for backups. It is updated before a read snapshot is
+	// published, so it is never behind one.
 	Changelog changelog.Log
 
 	cfg Config
@@ -92,9 +93,11 @@ type Node struct {
 	nextStep time.Time
 	// stepped is the applied index at the last compaction step; mu guards it.
 	stepped uint64
-	// waits counts the consecutive steps that yielded to the store; mu guards it.
+	// waits counts the consecutive compaction steps postponed because the store was busy or full; mu guards
+	// it.
 	waits int
-	// behind is the work added by writes during a compaction, minus the work done since; mu guards it.
+	// behind is the compaction backlog in CompactBatch units: the work that writes have added during the
+	// current compaction, minus the work of its steps; mu guards it.
 	behind int
 	// compacting and commandBegan are for the Observer; mu guards them.
 	compacting   compaction
@@ -156,7 +159,8 @@ func (n *Node) Step() (bool, error) {
 	}
 }
 
-// refreshView moves readers to the store's newest generation.
+// refreshView publishes a new read snapshot on the store's latest commit, so that the old bbolt transaction
+// can close and its pages can be reused.
 func (n *Node) refreshView() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -166,7 +170,8 @@ func (n *Node) refreshView() error {
 	return n.publish()
 }
 
-// Refresh asks Run to move readers to the store's newest generation. It does not block.
+// Refresh asks Run to publish a new read snapshot on the store's latest commit, so that the old one stops
+// pinning freed pages. It does not block.
 func (n *Node) Refresh() { notify(n.refresh) }
 
 // Apply applies committed entries in order. It must not be called again after an error.
@@ -187,8 +192,9 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 		return err
 	}
 	if round.confChanged {
-		// Make the change durable now, since the log's commit index is not synced. A removed member exits,
-		// so if the survivor of two forgot the removal in a crash, it could never be elected again.
+		// Make the change durable now, since the log's commit index is not synced. A removed member exits, so
+		// if the remaining member of a two-member cluster lost the removal in a crash, it could never be
+		// elected again.
 		if err := n.cfg.Store.Flush(context.Background()); err != nil {
 			return err
 		}
@@ -204,8 +210,8 @@ type round struct {
 	leases      []*feedv1.LeaseChange
 	ops         mvcc.Ops
 	outcomes    [][]apply.Outcome
-	changed     bool // the member list, the lease-service membership or the auth version
-	confChanged bool // the Raft configuration
+	changed     bool // the member list, the lease-service membership or the auth version changed
+	confChanged bool // the Raft configuration changed
 	jumped      bool // an import skipped revisions
 }
 
@@ -297,7 +303,7 @@ func decode(data []byte) (*journalv1.Entry, error) {
 		return nil, err
 	}
 	for _, c := range commands.GetCommands() {
-		if c.GetMemberAttributes() != nil || c.GetViewChange() != nil { // long-lived names would pin all of data
+		if c.GetMemberAttributes() != nil || c.GetViewChange() != nil { // copy: their strings are kept and would pin data
 			commands = &journalv1.Entry{}
 			return commands, commands.UnmarshalVT(data)
 		}
@@ -305,7 +311,8 @@ func decode(data []byte) (*journalv1.Entry, error) {
 	return commands, nil
 }
 
-// finish notifies the outbox, readers and writers once the round's view is published.
+// finish queues the applied changes for the change feed, wakes waiting readers and delivers the outcomes of
+// writes. The read snapshot with those changes must already be published.
 func (r *round) finish() {
 	n := r.node
 	view := n.machine.View()

@@ -15,7 +15,7 @@ import (
 type Observer interface {
 	// Command records how long a command took to apply.
 	Command(op apply.Op, failed bool, took time.Duration)
-	// Applied records the operations of one round of entries.
+	// Applied records the key operations and lease changes of one call of Node.Apply.
 	Applied(ops mvcc.Ops, leases []*feedv1.LeaseChange)
 	// CompactStep records how long a compaction step blocked Apply. Compacted records a compaction's
 	// total duration, including pauses, and the number of revisions that it dropped.
@@ -34,7 +34,7 @@ func (unobserved) CompactStep(time.Duration)               {}
 func (unobserved) Compacted(time.Duration, int)            {}
 func (unobserved) Installing(bool)                         {}
 
-// attach connects a machine's hooks to Waiting and the Observer.
+// attach sets the machine's callbacks, which look up waiting callers and record each command's duration.
 func (n *Node) attach(machine *apply.Machine) {
 	machine.Waits = n.cfg.Waiting.Waits
 	if n.cfg.Observer == (unobserved{}) {

@@ -38,7 +38,8 @@ func (n *Node) AtLeaseSequence(ctx context.Context, sequence uint64) (*View, err
 	return n.at(ctx, &n.leases, sequence)
 }
 
-// at waits for a view in which number has reached least.
+// at waits until the counter number (revision or lease sequence) reaches least, then returns the latest read
+// snapshot.
 func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, error) {
 	if number.value() < least {
 		fetching, cancel := context.WithCancel(ctx)
@@ -51,8 +52,8 @@ func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, e
 	return n.Current()
 }
 
-// fetchCommit requests a read index, whose reply carries a commit index that the leader might otherwise
-// delay. It has no effect without a leader.
+// fetchCommit requests a read index only to learn the leader's commit index sooner: the reply carries it, and
+// the leader may otherwise delay announcing it. It has no effect without a leader.
 func (n *Node) fetchCommit(ctx context.Context) { _, _ = n.cfg.Raft.ReadIndex(ctx) }
 
 // AwaitCompacted waits until the physical compaction at revision is done.

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// Views holds the latest View that a Node has published. It is separate from the Node so that the
-// parts that the Node depends on can read the state too. Reads cost one atomic load. A zero or nil
-// Views behaves like that of a stopped node.
+// Views holds the latest read snapshot (View) that a Node has published. It is separate from the Node so that
+// the parts that the Node depends on can read the state too. Reads cost one atomic load. A zero or nil Views
+// behaves like that of a stopped node.
 type Views struct {
 	view   atomic.Pointer[View]
 	closed atomic.Bool

@@ -18,7 +18,8 @@ func (r Run) First() int64 { return r.first }
 // Last returns the run's last revision.
 func (r Run) Last() int64 { return r.last }
 
-// Memory returns the number of bytes retained by a run that came directly from a Writer.
+// Memory returns the number of bytes that the run keeps allocated. It is accurate only for a whole run from a
+// Writer, not for a part of one.
 func (r Run) Memory() int {
 	const itself = 64 // the struct, plus spare capacity in a growing slice
 	return itself + cap(r.data)

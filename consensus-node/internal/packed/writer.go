@@ -66,8 +66,8 @@ func (w *Writer) Runs() []Run {
 // their approximate total size. It affects only the size of allocations.
 type Ahead struct{ Revisions, Bytes int }
 
-// Revision starts the next consecutive revision, which must be positive. The caller must then add
-// one or more events whose Sizes sum to eventBytes. span may be empty.
+// Revision starts the next consecutive revision, which must be positive. The caller must then add one or more
+// events whose Sizes sum to eventBytes. span is the tracing span context and may be empty.
 func (w *Writer) Revision(revision int64, span []byte, eventBytes int, ahead Ahead) {
 	body := protofield.IntSize(revision) + protofield.BytesSize(len(span)) + eventBytes
 	size := protowire.SizeBytes(body)

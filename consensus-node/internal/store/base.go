@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
-// base is the committed state, read through one bbolt transaction that all Readers of a generation
+// base is the committed state, read through one bbolt transaction that all Readers opened between two commits
 // share. The Store and each Reader and DBSnapshot hold one reference.
 //
 // A bbolt transaction is not safe for concurrent use, because a bucket lookup caches the bucket.
@@ -77,8 +77,8 @@ type lookup struct {
 // and sorts immediately after.
 const bucketKeyLen = 17
 
-// get returns the stored bytes of a revision, valid for the lifetime of the base. It returns
-// ErrNoRevision or ErrCorrupt on failure.
+// get returns the stored bytes of a revision, valid until b's read transaction ends. It returns ErrNoRevision
+// or ErrCorrupt on failure.
 func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	l, ok := b.lookups.Get().(*lookup)
 	if !ok {
@@ -96,8 +96,8 @@ func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	return data, nil
 }
 
-// value returns a copy of the key-value at rev, because its pages may be overwritten once the base
-// is released.
+// value returns a copy of the key-value at rev, because its pages may be overwritten once b's read
+// transaction ends.
 func (b *base) value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	data, err := b.get(rev)
 	if err != nil {

@@ -18,8 +18,8 @@ type Batch = dbformat.Batch
 // Row is a change to a bucket other than BucketKey.
 type Row = dbformat.Row
 
-// checkBatch returns ErrBatch for a batch that would make a commit fail, when it would be too late
-// to reject it.
+// checkBatch returns ErrBatch for a batch that would make a commit fail. Apply checks this up front, because
+// the commit runs later and its failure is fatal.
 func checkBatch(b *Batch, applied uint64, last mvcc.Revision) error {
 	switch again := b.Index == applied; {
 	case b.Index < applied || b.Index == 0:

@@ -77,7 +77,8 @@ func (s *Store) due() (wait time.Duration, end bool) {
 	return time.Until(s.slot(g.since)), false
 }
 
-// slot returns the start of the first commit slot after the given time.
+// slot returns this store's first scheduled commit time later than after. Those times are the multiples of
+// CommitInterval plus the offset from SetCommitSlot.
 func (s *Store) slot(after time.Time) time.Time {
 	interval := int64(s.opts.CommitInterval)
 	past := (after.UnixNano() - s.commitSlot.Load()) % interval
@@ -87,17 +88,18 @@ func (s *Store) slot(after time.Time) time.Time {
 	return after.Add(time.Duration(interval - past))
 }
 
-// SetCommitSlot assigns this store the commit slot number (from 0) out of a total of "of", one per
-// replica. If the replicas' clocks agree, their commits are spread evenly over CommitInterval, so
-// most replicas are not committing at any given time. It may be called at any time.
+// SetCommitSlot staggers timed commits across replicas: this store, replica number (from 0) out of "of",
+// commits number/of of the way into each CommitInterval. If the replicas' clocks agree, their commits are
+// spread evenly over CommitInterval, so most replicas are not committing at any given time. It may be called
+// at any time.
 func (s *Store) SetCommitSlot(number, of int) {
 	s.commitSlot.Store(int64(s.opts.CommitInterval) / int64(max(of, 1)) * int64(number))
 }
 
-// CommitSlot returns the offset of this store's commit slot from the multiples of CommitInterval.
+// CommitSlot returns the offset of this store's timed commits from the multiples of CommitInterval.
 func (s *Store) CommitSlot() time.Duration { return time.Duration(s.commitSlot.Load()) }
 
-// full reports whether g should be committed because of its size alone.
+// full reports whether the pending changes g should be committed early because of their size.
 func (s *Store) full(g *generation) bool {
 	return g.count >= s.opts.CommitOps || g.bytes >= s.opts.CommitBytes || s.Pressure() >= 1
 }
@@ -112,7 +114,7 @@ func (s *Store) commit() error {
 		defer s.mu.Unlock()
 		return s.err
 	}
-	// The published view remains valid: it holds the same records as cur.
+	// Readers need no new view yet: the published one holds the same records, as cur instead of frozen.
 	s.frozen, s.cur = g, newGeneration(len(g.recs), len(g.rows))
 	s.mu.Unlock()
 
@@ -143,7 +145,7 @@ func (s *Store) commit() error {
 	return nil
 }
 
-// replaceBase publishes b, which includes the changes of g.
+// replaceBase switches new Readers to the read transaction b, which includes the just committed changes g.
 func (s *Store) replaceBase(b *base, g *generation) {
 	// Reduce the pending size first, so that a caller adding Pending and SizeInUse never counts g
 	// twice.
@@ -181,8 +183,8 @@ func (s *Store) fail(err error) {
 // (Rebalance), laying out new pages (Spill), and writing and syncing them (Write).
 type CommitTimes struct{ Whole, Rebalance, Spill, Write time.Duration }
 
-// write commits g on top of b, the newest base, in one fsynced transaction and returns the new
-// checksum. The caller sets times.Whole.
+// write commits the pending changes g in one fsynced transaction and returns the new checksum of the revision
+// bucket. b must be the latest committed state. The caller sets times.Whole.
 func (b *base) write(g *generation) (times CommitTimes, sum checksum, err error) {
 	sum = b.sum
 	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sum) }); damage != nil {
@@ -191,7 +193,7 @@ func (b *base) write(g *generation) (times CommitTimes, sum checksum, err error)
 	return times, sum, err
 }
 
-// write commits g as the successor of the transaction lastTx and updates sum.
+// write commits the pending changes g in the bbolt transaction that follows lastTx, and updates sum.
 func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTimes, err error) {
 	tx, err := f.db.Begin(true)
 	if err != nil {
@@ -221,13 +223,13 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 	return CommitTimes{Rebalance: stats.GetRebalanceTime(), Spill: stats.GetSpillTime(), Write: stats.GetWriteTime()}, err
 }
 
-// yieldEvery is the number of drops or rows after which the committer yields the CPU. With few
-// CPUs, a large commit would otherwise delay other goroutines for its whole duration. The committer
-// does not yield during writes, because Apply may be waiting for capacity.
+// yieldEvery is the number of deleted revisions or written rows after which the committer yields the CPU.
+// With few CPUs, a large commit would otherwise delay other goroutines for its whole duration. The committer
+// does not yield while it writes new revisions, because Apply may be waiting for capacity.
 const yieldEvery = 128
 
-// writeRevisions writes the records of s and deletes its drops. Records that were dropped before
-// being committed are skipped.
+// writeRevisions writes the new revisions in s and deletes those that compaction has dropped. A revision that
+// was dropped before being committed is never written.
 func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 	keys.FillPercent = fillPercent
 	var buf [bucketKeyLen + 1]byte

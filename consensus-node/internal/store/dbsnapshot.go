@@ -40,8 +40,8 @@ func (s *Store) DBSnapshot(ctx context.Context) (*DBSnapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	// The DBSnapshot takes over the Reader's reference to the base, whose metadata was read in the same
-	// transaction.
+	// The DBSnapshot takes over the Reader's reference to the shared bbolt read transaction (base). The
+	// metadata was read in that transaction, so it matches the snapshot.
 	b := r.v.base
 	return &DBSnapshot{
 		Index: b.meta.Index, Term: b.meta.Term, ConfState: cloneConfState(b.meta.ConfState),

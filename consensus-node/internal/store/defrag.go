@@ -60,8 +60,8 @@ func (s *Store) Defragment(ctx context.Context) error {
 	}
 	defer func() { <-s.copying }()
 	began := time.Now()
-	// A copy would turn damaged rows into well-formed pages. Verifying also flushes:
-	// drops that are pending would leave holes in the new file.
+	// Verify first, because a copy would hide damaged rows in well-formed pages. Verifying also commits
+	// pending compaction deletes, which would otherwise leave free pages in the new file.
 	if err := s.verifyCurrent(ctx); err != nil {
 		return fmt.Errorf("defragment: %w", err)
 	}
@@ -128,7 +128,7 @@ func (s *Store) defragment(ctx context.Context) (err error) {
 	return d.finish()
 }
 
-// begin creates the empty copy and starts recording drops.
+// begin creates the empty copy and starts recording the revisions that compaction deletes from the source.
 func (d *defragmentation) begin() error {
 	s := d.store
 	if err := removeStale(d.temp); err != nil {
@@ -172,8 +172,8 @@ func (d *defragmentation) end(err error) error {
 	return errors.Join(err, removeStale(d.temp))
 }
 
-// copyAhead copies as much as possible without blocking commits: first the revisions, in rounds
-// that each reach the newest revision, then the rows.
+// copyAhead copies as much as possible without blocking commits: first the revisions, in rounds that each
+// reach the newest revision, then the other buckets.
 func (d *defragmentation) copyAhead() error {
 	for i := range roundsMax {
 		copied, err := d.round(false, i < roundsMax-roundsEager)
@@ -315,8 +315,8 @@ func dropRevisions(keys *bbolt.Bucket, drops []mvcc.Drop) error {
 	return nil
 }
 
-// swapFile publishes f and b, which have the same content as the current file and base. The caller
-// holds commitMu.
+// swapFile switches the Store to the defragmented file f and its read transaction b, which have the same
+// content as the current file. The caller holds commitMu.
 func (s *Store) swapFile(f *file, b *base) {
 	s.mu.Lock()
 	oldFile, oldBase := s.file, s.base

@@ -22,8 +22,9 @@ func (s *Store) DiskFull() bool {
 	return s.diskFull != nil
 }
 
-// writeRetrying commits g on top of b and retries for as long as the disk is full, or until the Store
-// is closed. Readers keep seeing g in memory meanwhile, and the Raft log holds it durably.
+// writeRetrying commits the pending changes g on top of the committed state b, and retries for as long as the
+// disk is full, or until the Store is closed. Readers keep seeing g in memory meanwhile, and the Raft log
+// holds it durably.
 //
 // Only a refused write is retried. It leaves the previous transaction intact and the retry writes
 // every page again, whereas after a failed sync the content of the disk is unknown.

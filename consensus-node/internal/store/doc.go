@@ -13,7 +13,7 @@
 //     it.
 //   - A Reader is an immutable snapshot of committed and uncommitted changes. Opening and using one
 //     takes no lock that the writer holds.
-//   - a DBSnapshot is a database snapshot from one bbolt transaction, which also supplies its index,
+//   - A DBSnapshot is a database snapshot from one bbolt transaction, which also supplies its index,
 //     term and ConfState.
 //   - Defragment rewrites the file without its free pages while the Store stays in use, and
 //     replaces the old file atomically. A crash leaves one of the two intact.
@@ -36,14 +36,15 @@
 //  5. Exit the process after OnFailure.
 //  6. Set Options.MapBytes above the largest size the file can reach while open; twice the space
 //     quota is a good value. Stop writing at SizeMax.
-//  7. Avoid drops while Defragmenting, because each is kept in memory until the end.
+//  7. Pause compaction (Batch.Drop) while Defragmenting, because each dropped revision is kept in memory
+//     until the defragmentation ends.
 //
 // # Memory map size
 //
-// bbolt can remap only when no read transaction is open, and here one always is: the newest
-// generation's, shared by all Readers. The map therefore never moves and must be large from the
-// start. Unused address space costs nothing. A commit that would outgrow the map fails with a clear
-// error, and the next Open maps at least twice the file's size.
+// bbolt can remap only when no read transaction is open, and here one always is: the one begun after the last
+// commit, which Readers share. The map therefore never moves and must be large from the start. Unused address
+// space costs nothing. A commit that would outgrow the map fails with a clear error, and the next Open maps
+// at least twice the file's size.
 //
 // # Freelist
 //
@@ -55,11 +56,11 @@
 //
 // # Online defragmentation
 //
-// The copy proceeds in rounds. Each round reads one transaction of the old file and writes small
-// transactions to the new one. Revisions only increase and never change, so each round simply
-// resumes after the last revision copied. The other buckets are small and are copied last. Commits
-// record their changes to data already copied: drops from the start, and rows from when their
-// buckets are copied.
+// The copy proceeds in rounds. Each round reads one transaction of the old file and writes small transactions
+// to the new one. Revisions only increase and never change, so each round simply resumes after the last
+// revision copied. The other buckets are small and are copied last. Commits record their changes to data
+// already copied: revisions deleted by compaction from the start, and rows of the other buckets from when
+// those are copied.
 //
 // Finally, commits are blocked while the remaining changes are copied, the file is synced and
 // renamed, and its directory is synced. New Readers then use the new file. Apply does not wait for

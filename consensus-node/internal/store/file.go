@@ -18,8 +18,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/vfs"
 )
 
-// file is an open database file. The Store and every base hold a reference. Releasing the last one
-// closes and unlocks the file.
+// file is an open database file. The Store and every shared read transaction (base) hold a reference.
+// Releasing the last one closes and unlocks the file.
 type file struct {
 	db *bbolt.DB
 	// handle is bbolt's descriptor of the file, for reads that bypass the memory map.
@@ -46,13 +46,13 @@ type file struct {
 type order struct {
 	mu    sync.Mutex
 	going int
-	// dropping is the number of further commits for which compaction counts as a sequential reader.
-	// Only the committer uses it.
+	// dropping is the number of further commits for which readahead stays enabled for compaction. Only the
+	// committer uses it.
 	dropping int
 }
 
-// droppingCommits is the number of commits without a drop after which a compaction is considered
-// finished.
+// droppingCommits is the number of commits that delete no compacted revision after which a compaction is
+// considered finished.
 const droppingCommits = 100
 
 // goInOrder enables readahead for a sequential read until done is called.

@@ -7,9 +7,9 @@ import (
 	"os"
 )
 
-// markerSuffix names an empty file beside a database whose values were found changed. Without it a
-// restart would forget that damage, because the checksum is computed again from the changed content.
-// Open detects all other damage by itself.
+// markerSuffix is the suffix of the damage marker, an empty file created beside a database whose values no
+// longer match their checksum. Without it a restart would forget that damage, because Open recomputes the
+// checksum from the changed content. Open detects all other damage by itself.
 const markerSuffix = ".damaged"
 
 var (
@@ -34,7 +34,7 @@ func (f *file) writeMarker() error {
 	return syncDir(f.path)
 }
 
-// loadMarker makes f report the damage that an earlier run found.
+// loadMarker marks f as damaged if a damage marker file was left beside it before this start.
 func (f *file) loadMarker() {
 	if _, err := os.Stat(f.path + markerSuffix); !errors.Is(err, fs.ErrNotExist) {
 		err = damaged(f.path, fmt.Errorf("%w (deleting %s accepts them as they are)", errChangedBefore, f.path+markerSuffix))
@@ -42,7 +42,8 @@ func (f *file) loadMarker() {
 	}
 }
 
-// removeMarker ignores errors: a marker that stays errs on the safe side.
+// removeMarker deletes the damage marker file, unless f has been replaced. It ignores errors, because a
+// leftover marker is safe: it can only report an intact database as damaged.
 func (f *file) removeMarker() {
 	if f.isCurrent() {
 		_ = os.Remove(f.path + markerSuffix)

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Defaults for Options. The map size matches etcd's on Linux. The commit interval is longer than
-// etcd's 100 ms: requests do not wait for commits, because the log holds the same changes, and each
-// commit costs two syncs that delay log syncs, plus a CPU burst proportional to its size. Under
-// normal load only the interval triggers commits, which keeps the nodes' commit slots staggered.
+// Defaults for Options. The map size matches etcd's on Linux. The commit interval is longer than etcd's 100
+// ms: requests do not wait for commits, because the log holds the same changes, and each commit costs two
+// syncs that delay log syncs, plus a CPU burst proportional to its size. Under normal load only the interval
+// triggers commits, which keeps the nodes committing at different times (see SetCommitSlot).
 const (
 	DefaultMapBytes        = 10 << 30
 	DefaultCommitInterval  = 250 * time.Millisecond

@@ -44,7 +44,7 @@ type Store struct {
 	mu       sync.Mutex
 	file     *file
 	base     *base
-	frozen   *generation // being committed, nil if none is
+	frozen   *generation // changes being committed; nil between commits
 	cur      *generation
 	applied  uint64
 	seq      uint64 // batches applied
@@ -106,11 +106,11 @@ func (s *Store) start(f *file) error {
 	return nil
 }
 
-// use makes f, with its base and last revision, the Store's current file. The caller holds mu or
-// has exclusive access.
+// use makes f the Store's current file. b is the read transaction on f, and last its highest stored revision.
+// The caller holds mu or has exclusive access.
 func (s *Store) use(f *file, b *base, last mvcc.Revision) {
 	if s.file != nil {
-		f.removeMarker() // it was about the replaced file
+		f.removeMarker() // a damage marker refers to the replaced file
 	}
 	s.file, s.base, s.lastRev, s.applied = f, b, last, b.meta.Index
 	s.durable.Store(b.meta.Index)
@@ -120,9 +120,10 @@ func (s *Store) use(f *file, b *base, last mvcc.Revision) {
 	s.publish()
 }
 
-// adopt opens a base on f and returns it with the last stored revision.
+// adopt begins the read transaction (base) that Readers of the newly opened file f will share, and returns it
+// with the highest stored revision.
 func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) {
-	// bbolt updates its free page count only at the end of a write transaction.
+	// Run an empty write transaction, because bbolt updates its free page count only at the end of one.
 	tx, err := f.db.Begin(true)
 	if err != nil {
 		return nil, last, err
@@ -165,8 +166,8 @@ func (s *Store) broadcast() {
 	s.changed = make(chan struct{})
 }
 
-// Apply makes a batch visible to Readers opened after it returns, and queues it for commit. It
-// blocks while Pressure is 1 or more, except for a limited amount of small batches. It returns
+// Apply makes a batch visible to Readers opened after it returns, and queues it for commit. It blocks while
+// the uncommitted changes reach MaxPendingBytes, except for a limited amount of small batches. It returns
 // ErrBatch for an invalid batch, none of which is applied, or ErrClosed or the Store's fatal error.
 func (s *Store) Apply(b Batch) error {
 	// Reading applied needs no lock here: only this goroutine changes it.

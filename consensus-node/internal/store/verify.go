@@ -58,7 +58,7 @@ func (i *DBSnapshot) Verify(ctx context.Context) error {
 	}
 	f := i.base.file
 	if known := f.damage.Load(); known != nil && errors.Is(*known, errChangedBefore) {
-		return *known // the checksum includes the changed bytes
+		return *known // the checksum was computed from the already changed bytes, so it would match
 	}
 	file := interruptible{ReaderAt: f.handle, stopped: func() error {
 		if f.ending.Load() {
@@ -82,13 +82,13 @@ func (i *DBSnapshot) Verify(ctx context.Context) error {
 	return f.markDamaged(err)
 }
 
-// verifyCurrent verifies all that has been applied.
+// verifyCurrent commits everything applied so far and checks the database with DBSnapshot.Verify.
 func (s *Store) verifyCurrent(ctx context.Context) error {
 	dbSnapshot, err := s.DBSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	dbSnapshot.observe = nil // not a snapshot
+	dbSnapshot.observe = nil // keep this internal use out of the snapshot metric
 	defer dbSnapshot.Close()
 	return dbSnapshot.Verify(ctx)
 }
