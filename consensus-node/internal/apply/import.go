@@ -99,7 +99,7 @@ func (s *step) finishImport(finish *migrationv1.Finish, next *migrationv1.State)
 	}
 	head := s.m.kv.Revision()
 	if finish.GetRevision() != head || head < next.GetBaseRevision() {
-		return migration.Invalid("cannot finish at revision %d: the cluster is at %d, and its base revision is %d",
+		return migration.Invalid("cannot finish at revision %d: the cluster is at %d, and its base revision is %d (the source's compact revision, which the import must reach)",
 			finish.GetRevision(), head, next.GetBaseRevision())
 	}
 	next.Finished = &migrationv1.Finished{

@@ -114,7 +114,7 @@ func (m *Machine) restoreLeases(l Loader) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("apply: restoring the lease view: %w", err)
+		return fmt.Errorf("apply: restoring the lease sequence and lease-service membership: %w", err)
 	}
 	m.leases = lease.Restore(load)
 	return nil

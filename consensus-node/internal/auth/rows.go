@@ -102,7 +102,7 @@ func Restore(rows func(bucket string, fn func(key, value []byte) error) error) (
 
 func parseNumber(value []byte) (uint64, error) {
 	if len(value) != 8 {
-		return 0, fmt.Errorf("a number has %d bytes instead of 8", len(value))
+		return 0, fmt.Errorf("a stored auth revision has %d bytes instead of 8", len(value))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }

@@ -103,7 +103,7 @@ func ParseSequence(value []byte) (uint64, error) {
 func ViewRow(view *feedv1.View) ([]byte, error) {
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(view)
 	if err != nil {
-		return nil, fmt.Errorf("lease: encoding the view: %w", err)
+		return nil, fmt.Errorf("lease: encoding the lease-service membership: %w", err)
 	}
 	return value, nil
 }
@@ -112,7 +112,7 @@ func ViewRow(view *feedv1.View) ([]byte, error) {
 func ParseView(value []byte) (*feedv1.View, error) {
 	view := &feedv1.View{}
 	if err := proto.Unmarshal(value, view); err != nil {
-		return nil, fmt.Errorf("%w: view: %w", ErrRow, err)
+		return nil, fmt.Errorf("%w: lease-service membership: %w", ErrRow, err)
 	}
 	return view, nil
 }

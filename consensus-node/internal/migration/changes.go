@@ -54,7 +54,7 @@ func Parse(message []byte, head, base int64) (*Changes, error) {
 	}
 	for _, l := range c.Granted {
 		if l.GetId() == 0 || l.GetTtlS() <= 0 || l.GetTtlS() > lease.TTLMaxS {
-			return nil, Invalid("lease %x has a TTL of %d s", l.GetId(), l.GetTtlS())
+			return nil, Invalid("lease %x has a TTL of %d s: the ID must not be 0, and the TTL must be positive and within etcd's limit", l.GetId(), l.GetTtlS())
 		}
 	}
 	if err := c.parseRevisions(m, head); err != nil {

@@ -87,7 +87,7 @@ func CheckStored(last, rev Revision, tombstone bool, kv *mvccpb.KeyValue) error 
 	case tombstone && len(kv.GetKey()) == 0:
 		return fmt.Errorf("%w: %d_%d has no key", ErrBucketOrder, rev.Main, rev.Sub)
 	case !tombstone && len(kv.GetKey()) > 0 && (kv.Version < 1 || kv.ModRevision != rev.Main || kv.CreateRevision > rev.Main):
-		return fmt.Errorf("%w: %d_%d holds version %d of %d to %d", ErrBucketOrder,
+		return fmt.Errorf("%w: %d_%d holds an impossible key-value (version %d, create revision %d, mod revision %d)", ErrBucketOrder,
 			rev.Main, rev.Sub, kv.Version, kv.CreateRevision, kv.ModRevision)
 	}
 	return nil

@@ -61,7 +61,7 @@ func (s *Store) Close(ctx context.Context) error {
 	case s.copying <- struct{}{}: // no Defragment is running, and a later one fails immediately
 		<-s.copying
 	case <-ctx.Done():
-		return errors.Join(err, fmt.Errorf("close: the file is being copied: %w", ctx.Err()))
+		return errors.Join(err, fmt.Errorf("close: a defragmentation is still running: %w", ctx.Err()))
 	}
 	f := s.letGo()
 	select {

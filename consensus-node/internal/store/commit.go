@@ -203,7 +203,7 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 	if tx.ID() != lastTx+1 {
 		// bbolt falls back to the older meta page if the newer one is damaged. Writing
 		// on top of that would silently drop the last commit.
-		return times, f.markDamaged(fmt.Errorf("the meta page of transaction %d is lost", lastTx))
+		return times, f.markDamaged(fmt.Errorf("the meta page of transaction %d is lost: the file no longer shows the last commit", lastTx))
 	}
 	f.drops(!g.drops.empty())
 	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment, sum); err != nil {

@@ -14,7 +14,7 @@ const markerSuffix = ".damaged"
 
 var (
 	errChanged       = errors.New("stored key-values have changed on disk since they were written")
-	errChangedBefore = errors.New("an earlier run found that stored key-values had changed on disk")
+	errChangedBefore = errors.New("a check before the last restart found that stored key-values had changed on disk")
 )
 
 // isCurrent reports whether f is still the file at its path, and has not been replaced.
@@ -29,7 +29,7 @@ func (f *file) writeMarker() error {
 		return nil
 	}
 	if err := os.WriteFile(f.path+markerSuffix, nil, 0o600); err != nil {
-		return fmt.Errorf("a restart will forget this: %w", err)
+		return fmt.Errorf("cannot write the damage marker file, so a restart will forget this damage: %w", err)
 	}
 	return syncDir(f.path)
 }
@@ -37,7 +37,7 @@ func (f *file) writeMarker() error {
 // loadMarker marks f as damaged if a damage marker file was left beside it before this start.
 func (f *file) loadMarker() {
 	if _, err := os.Stat(f.path + markerSuffix); !errors.Is(err, fs.ErrNotExist) {
-		err = damaged(f.path, fmt.Errorf("%w (deleting %s accepts them as they are)", errChangedBefore, f.path+markerSuffix))
+		err = damaged(f.path, fmt.Errorf("%w (deleting %s accepts the changed values as correct at the next start)", errChangedBefore, f.path+markerSuffix))
 		f.damage.Store(&err)
 	}
 }
