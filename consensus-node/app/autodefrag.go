@@ -55,7 +55,8 @@ func (n *Node) buildAutoDefrag() {
 	}
 }
 
-// autoDefragParts are two parts, so that a long copy does not delay the clearing of an alarm.
+// autoDefragParts returns defragmentation and alarm clearing as separate parts, so that a long copy of the
+// database does not delay the clearing of an alarm.
 func (n *Node) autoDefragParts() []lifecycle.Part {
 	if !n.cfg.autoDefrag.enabled {
 		return nil

@@ -159,9 +159,9 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 	return err
 }
 
-// logBytesMax limits the entries that the log keeps in memory for a member that is receiving a
-// snapshot. A second snapshot may need four times as much, which is a quarter of the process's memory
-// limit. 0 means the log's default.
+// logBytesMax returns how many bytes of entries the log may keep in memory for a member that is receiving a
+// snapshot, given the process's memory limit. If the member needs a second snapshot, the log may keep four
+// times as much, which is a quarter of that limit. A result of 0 selects the log's default.
 func logBytesMax(limit int64) uint64 {
 	const least, most = 32 << 20, 256 << 20
 	if limit == math.MaxInt64 {
@@ -174,8 +174,9 @@ func logBytesMax(limit int64) uint64 {
 // two writes of a single client.
 const commitDelay = 5 * time.Millisecond
 
-// eager returns a function that reports whether this member needs commits without delay, because a
-// hub in its process has watchers. It returns nil if only the leader publishes.
+// eager returns a function that reports whether this member needs the leader's commit notifications without
+// delay, because a watch-hub in its process has watchers. It returns nil if only the leader publishes
+// changes.
 func (n *Node) eager() func() bool {
 	if !n.deps.SpeakAlways {
 		return nil
@@ -198,7 +199,8 @@ func (n *Node) buildTransport(applied *apply.View) {
 	}
 }
 
-// busyPressure is how full the store's queue may get before compaction steps yield to writes.
+// busyPressure is the fill level of the store's queue, from 0 to 1, at which compaction steps yield to
+// writes.
 const busyPressure = 0.5
 
 // buildWritePath builds the packer that proposes writes, the node that applies them and their feed.

@@ -65,12 +65,13 @@ type Config struct {
 	tuneStore func(*store.Options)
 	// These durations let tests override the defaults in limits; 0 means the default.
 	healthInterval, requestTimeout, catchUpTimeout time.Duration
-	// discovered is the result of Join.
+	// discovered is what Join learned about this member and its cluster.
 	discovered bootstrap.Result
 	// diskFree lets tests replace the file system's count of free bytes.
 	diskFree func() (int64, error)
 
-	// DeclareProcess declares the remaining fields, for a node that runs as its own process.
+	// The remaining fields are only for a node that runs as its own process. DeclareProcess declares their
+	// flags.
 
 	ListenAdminURLs   *config.URLs
 	ListenMetricsURLs *config.URLs
@@ -218,7 +219,8 @@ func (c *Config) startURLs() []string {
 }
 
 func (c *Config) limits() backend.Limits {
-	// As in etcd, a request may take 5 s plus two election timeouts, and a lease lasts at least 1.5.
+	// As in etcd, a request may take 5 s plus two election timeouts, and a lease lasts at least 1.5 election
+	// timeouts.
 	election := c.election()
 	const requestBase = 5 * time.Second
 	lease := election * 3 / 2

@@ -112,8 +112,8 @@ func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 	n.RegisterConsensus(registrar)
 }
 
-// RegisterConsensus registers only the services for proxies, watch-hubs and lease-services, for
-// example on a direct binding.
+// RegisterConsensus registers only the services for proxies, watch-hubs and lease-services, for example on an
+// in-process connection (package direct).
 func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 	n.server.Register(registrar)
 }
@@ -175,7 +175,8 @@ func (n *Node) Close() error {
 
 func (n *Node) leads() bool { return n.raft.Status().Leader == n.memberID }
 
-// reportAuth lets the network warn of inner hops that bypass auth.
+// reportAuth passes the auth version to the network, which warns about unauthenticated connections between
+// services when auth becomes enabled.
 func (n *Node) reportAuth() {
 	if state := n.views.Auth(); state != nil {
 		n.deps.Network.SawAuth(state.Version())

@@ -115,8 +115,8 @@ func (n *Node) handOver(ctx context.Context) error {
 	return nil
 }
 
-// watchLeader counts leader changes and wakes the packer, so that writes that wait here for the disk
-// move to the new leader.
+// watchLeader counts leader changes and wakes the write queue (the packer), so that writes that wait
+// here for the disk are redirected to the new leader.
 func (n *Node) watchLeader(ctx context.Context) error {
 	var last raftnode.Leadership
 	for {

@@ -55,8 +55,8 @@ func (c *SpaceConfig) finish() error {
 	return nil
 }
 
-// unboundedMapBytes is the mmap size of a database without a quota. Unused address space is free. A
-// file that fills three quarters of it raises the alarm, and the next start maps twice the file size.
+// unboundedMapBytes is the mmap size of a database without a quota. Unused address space costs nothing. A
+// file that fills three quarters of it raises the NOSPACE alarm, and the next start maps twice the file size.
 const unboundedMapBytes = 256 << 30
 
 // mapBytes returns the database's mmap size. It is twice the quota, which leaves space for deletions,

@@ -23,11 +23,11 @@ import (
 // ProtocolVersion is this node's version of the Calls protocol.
 const ProtocolVersion = 1
 
-// answerLimits limit the queue of answers to one proxy. When the queue is full, large answers are
-// deferred, up to deferredBytesMax over all proxies, and withheld beyond that. Small answers, such as
-// those to writes, do not wait behind them. If nothing leaves the queue for stallTimeout and no large
-// answer is in transit, the proxy has stopped reading. Its stream then ends, and it has to ask again
-// to learn the outcome of its calls.
+// answerLimits limit the queue of answers to one proxy. When the queue is full, large answers wait outside
+// it, up to deferredBytesMax over all proxies, and are replaced with an error beyond that. Small answers,
+// such as those to writes, do not wait behind them. If nothing leaves the queue for stallTimeout and no large
+// answer is in transit, the proxy has stopped reading. Its stream then ends, and it has to ask again to learn
+// the outcome of its calls.
 var answerLimits = credit.Limits{QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20}
 
 const (
@@ -35,7 +35,7 @@ const (
 	// linkBytesPerSecondMin is the lowest throughput to a proxy that does not count as a stall.
 	linkBytesPerSecondMin = 10 << 20
 	deferredBytesMax      = 1 << 30
-	// deferredOverhead is the memory in bytes that a deferred answer uses besides its response.
+	// deferredOverhead is the memory in bytes, besides its response, of an answer that waits for queue space.
 	deferredOverhead = 4 << 10
 	// answerBytesMax is gRPC's maximum message size minus the envelope of an answer.
 	answerBytesMax = math.MaxInt32 - 1<<10
@@ -122,8 +122,9 @@ func (c *callStream) send(ctx context.Context) error {
 	}
 }
 
-// receive reads batches until the stream ends. It pauses while too many calls are unanswered, so the
-// proxy runs out of credit. The pause is finite because every call is answered in bounded time.
+// receive reads batches until the stream ends. It pauses while too many calls are unanswered, so the proxy
+// runs out of flow-control credit and stops sending. The pause is finite because every call is answered in
+// bounded time.
 func (c *callStream) receive(ctx context.Context, batch *consensusv1.CallBatch) error {
 	for {
 		c.queue.Taken(batch.GetTaken())

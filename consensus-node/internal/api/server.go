@@ -19,8 +19,8 @@
 // call arrived. No request makes the node panic, and each stream's queues are bounded.
 //
 // A streamed response (Snapshot, RangeStream) is sent at its reader's pace, uses the memory of one
-// message, and ends with its caller's context. A range holds no view while it waits for its reader. A
-// snapshot holds a database transaction, and fails when its reader has read nothing for a minute.
+// message, and ends with its caller's context. A range holds no read snapshot while it waits for its reader.
+// A snapshot holds a database transaction, and fails when its reader has read nothing for a minute.
 package api
 
 import (
@@ -48,7 +48,8 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// Config holds the dependencies of a Server. The constructors of the parts describe the functions.
+// Config holds the dependencies of a Server. The function fields are documented at the constructors that New
+// passes them to.
 type Config struct {
 	Backend   *backend.Backend
 	Guard     *writeguard.Guard

@@ -18,7 +18,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Loop compacts the history while this member is the leader. An import compacts as its source does instead.
+// Loop compacts the history while this member is the leader. It pauses during a live migration, which repeats
+// the source cluster's compactions instead.
 type Loop struct {
 	Mode compactor.Mode
 	// Retention is the result of compactor.ParseRetention; 0 disables automatic compaction.

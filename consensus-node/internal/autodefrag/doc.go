@@ -3,10 +3,11 @@
 //
 // # One member at a time
 //
-// Each member decides for itself, so a change of leader does not matter. It sets its claim, then asks
-// every other member for its state, and starts only if none of them has a claim. It keeps the claim
-// until the copy has ended. Of two members that try at once, the one that set its claim second sees the
-// first claim. A claim needs no timeout, because it ends with the process, as the copy does.
+// Each member decides for itself, so a change of leader does not matter. It sets its claim, an in-memory flag
+// that says it is about to defragment. It then asks every other member for its state, and starts only if none
+// of them has a claim. It keeps the claim until the defragmentation has ended. Of two members that try at
+// once, the one that set its claim second sees the first claim. A claim needs no timeout, because it ends
+// with the process, as the defragmentation does.
 //
 // A voter that does not answer may hold a claim, so no member starts while one is down or cut off. A
 // learner that does not answer is ignored, because no quorum depends on it.

@@ -74,12 +74,12 @@ func (m Local) Defragment(ctx context.Context) error {
 	return m.Store.Defragment(ctx)
 }
 
-// HasSpace is for [Alarms].
+// HasSpace reports whether this member can take writes again, both in the quota and on disk. See [Alarms].
 func (m Local) HasSpace() bool {
 	return m.Raft.Fault() == nil && !m.Raft.WritesRestricted() && m.Guard.Usage().Recovered(m.Guard.QuotaBytes, m.RequestBytesMax)
 }
 
-// Disarm is for [Alarms].
+// Disarm deactivates the NOSPACE alarm of member id through the leader. See [Alarms].
 func (m Local) Disarm(ctx context.Context, id uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout)
 	defer cancel()

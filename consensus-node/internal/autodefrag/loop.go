@@ -20,8 +20,8 @@ const (
 	checkInterval = 500 * time.Millisecond
 	// A member that must wait asks again after checkInterval, doubling up to askIntervalMax.
 	askIntervalMax = 2 * time.Second
-	// After a failure the member rests for failurePauseFirst, doubling up to failurePauseMax. The others
-	// do not wait for it meanwhile.
+	// After a failure the member waits for failurePauseFirst, doubling up to failurePauseMax. The others do
+	// not wait for it meanwhile.
 	failurePauseFirst, failurePauseMax = 30 * time.Second, time.Hour
 )
 
@@ -38,7 +38,8 @@ type Storage struct {
 // Member is the running member as a Loop uses it. Its methods must be safe for concurrent use.
 type Member interface {
 	Storage() Storage
-	// State returns the member's state without Wanted, and with Claimed set only if a copy is running.
+	// State returns the member's state. It leaves Wanted unset, and sets Claimed only if a defragmentation is
+	// running; Loop.State adds its own flags to both.
 	State(ctx context.Context) *peerv1.StorageState
 	// Members returns the applied member list.
 	Members() []member.Member
@@ -53,8 +54,8 @@ type Loop struct {
 
 	Member    Member
 	Threshold Threshold
-	// Delay is how long the threshold must stay reached. Free pages that are reused meanwhile are not
-	// worth a copy.
+	// Delay is how long the threshold must stay reached. Free pages that are reused meanwhile are not worth a
+	// defragmentation.
 	Delay time.Duration
 	Log   *slog.Logger
 
@@ -74,7 +75,7 @@ type Counts struct {
 	Waiting bool
 }
 
-// Counts is safe for concurrent use.
+// Counts returns the Loop's counters. It is safe for concurrent use.
 func (l *Loop) Counts() Counts {
 	return Counts{Succeeded: l.succeeded.Load(), Failed: l.failed.Load(), Waiting: l.waiting.Load()}
 }
@@ -122,7 +123,8 @@ func (l *Loop) step(ctx context.Context, now func() time.Time) {
 	l.wanted.Store(false)
 }
 
-// due updates wanted and reports whether the delay has passed.
+// due records in wanted whether this member should defragment, and reports whether that has been so for Delay
+// or is urgent.
 func (l *Loop) due(now time.Time) bool {
 	storage, threshold := l.Member.Storage(), l.Threshold
 	if storage.Urgent {
@@ -172,7 +174,7 @@ func (l *Loop) defragment(ctx context.Context, now func() time.Time) time.Time {
 		l.failurePause = 0
 		l.Log.Info("automatic defragmentation finished",
 			"bytes_before", before.Size, "bytes_after", l.Member.Storage().Size, "took", now().Sub(began).String())
-		// If the file is still above the threshold, do not copy more than half of the time.
+		// If the file is still above the threshold, spend at most half of the time defragmenting.
 		return now().Add(now().Sub(began))
 	case ctx.Err() == nil:
 		l.failed.Add(1)

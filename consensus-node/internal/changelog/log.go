@@ -2,8 +2,8 @@
 // between which revisions leases, users and roles changed. Backups read it through the Changelog
 // service.
 //
-// The log is in memory, is bounded, and is not replicated. A caller whose position it no longer
-// covers gets the current state instead.
+// The log is in memory, is bounded, and is not replicated. A caller that asks for changes that the log no
+// longer has gets the current leases, users and roles instead.
 package changelog
 
 import (
@@ -17,11 +17,13 @@ import (
 )
 
 const (
-	// weightMax limits the changes. A lease change weighs 1, and an auth change authWeight, because it
-	// keeps parts of an old table alive. At the limit the oldest quarter is dropped.
+	// weightMax limits the total weight of the stored changes. A lease change weighs 1, and an auth change
+	// authWeight, because it keeps parts of an old auth state in memory. At the limit the oldest quarter is
+	// dropped.
 	weightMax  = 1 << 16
 	authWeight = 64
-	// timesMax limits the times. At the limit the older ones are thinned to one a second, or dropped.
+	// timesMax limits the stored apply times of revisions. At the limit the older ones are thinned to one a
+	// second, or dropped.
 	timesMax = 1 << 16
 )
 
@@ -44,8 +46,8 @@ func (c change) weight() int {
 
 type revisionTime struct{ revision, unixNs int64 }
 
-// Log holds recent changes. It is safe for concurrent use. Call Reset first, and record each change
-// before publishing the view that includes it.
+// Log holds recent changes. It is safe for concurrent use. Call Reset first, and record each change before
+// the state that includes it becomes visible to readers.
 type Log struct {
 	mu sync.Mutex
 	// The log may lack changes at or before floorIndex, all of which have at most floorRevision.

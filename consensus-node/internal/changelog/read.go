@@ -10,7 +10,8 @@ import (
 	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
 )
 
-// pageWeight is the weight of changes after which a response ends with the current entry.
+// pageWeight limits a response: once its changes have this total weight (see weightMax), it ends after the
+// remaining changes of the same Raft entry.
 const pageWeight = 1 << 10
 
 // Read answers a request as of view. It leaves the cluster ID unset.
@@ -39,7 +40,8 @@ func (l *Log) Read(view *apply.View, request *changelogv1.ChangesRequest) *chang
 	return response
 }
 
-// page copies the first changes after the request's position, up to index last.
+// page copies the first changes after the request's revision and Raft index, up to index last. covered is
+// false if the caller must get the current state instead, and more is set if the page was cut short.
 func (l *Log) page(request *changelogv1.ChangesRequest, last uint64) (page []change, covered, more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -3,9 +3,9 @@
 //
 // # Log positions
 //
-// The converted member continues etcd's Raft log. Entry i keeps its term and becomes entry i+1,
-// which puts a restored directory where package restore puts it. The current term and the vote are
-// kept. Raft therefore reconciles members that stopped at different points as it would have in etcd:
+// The converted member continues etcd's Raft log. Entry i keeps its term and becomes entry i+1, so a
+// directory that etcdutl restored gets the same index as one from package restore. The current term and the
+// vote are kept. Raft therefore reconciles members that stopped at different points as it would have in etcd:
 // only a member with every committed entry is elected, and one that lags gets a database snapshot.
 //
 // # Entries that the database lacks

@@ -70,7 +70,7 @@ func (r *replay) hardState(commit uint64) *raftpb.HardState {
 }
 
 // checkMembers verifies that the database's member list has this member and agrees with the WAL.
-// etcd before 3.6 takes its members from another store, and the database's copy can be stale.
+// etcd before 3.6 takes its members from its v2 store, and the database's copy can be stale.
 func (r *replay) checkMembers(list *member.List) error {
 	if _, listed := list.Get(r.log.MemberID); !listed {
 		return refuse("member %x of %s was removed from its cluster, or has not finished joining it: "+
@@ -146,8 +146,8 @@ func (r *replay) applyConfChange(entry *raftpb.Entry) error {
 
 var errUndecided = errors.New("it changes a lease, a user, a role or the members, and only the cluster can decide whether it is committed")
 
-// uncommitted returns an entry for the new log. No such entry changes the auth state, so state is
-// valid for all of them.
+// uncommitted converts an entry that may not be committed into an entry for the new log. It refuses auth
+// changes, so the same state is valid for translating all such entries.
 func (r *replay) uncommitted(entry *raftpb.Entry, state *apply.View) (*raftpb.Entry, error) {
 	if entry.GetType() != raftpb.EntryNormal {
 		return nil, errUndecided

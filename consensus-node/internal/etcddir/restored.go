@@ -36,8 +36,9 @@ func (p InPlace) marker() string    { return filepath.Join(p.memberDir(), "conve
 func (p InPlace) stagedData() string { return filepath.Join(p.memberDir(), "converting") }
 func (p InPlace) stagedLog() string  { return filepath.Join(p.etcdWAL(), "converting-log") }
 
-// retired returns the name that etcd's segment gets once the staged files are durable. That rename
-// commits the conversion: a restart begins again before it, and completes the conversion after it.
+// retired returns the name that etcd's WAL segment gets once the staged files are durable. That rename
+// commits the conversion: after a crash before it the conversion starts over, and after a later crash it is
+// completed.
 func (p InPlace) retired() string { return filepath.Join(p.etcdWAL(), "retired") }
 
 // Converted reports whether Convert has converted the directory.

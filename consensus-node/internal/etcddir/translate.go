@@ -146,9 +146,9 @@ func caller(r *pb.InternalRaftRequest, state *apply.View) (user string, accepted
 	return auth.Root, true // etcd's apply checks no permission
 }
 
-// deniedByNewerChecks reports whether a request is denied although its user may write its key, or
-// is a denied transaction. Permissions for leases, previous values and nested transactions were
-// added in patch releases, so etcd may have applied it.
+// deniedByNewerChecks reports whether a request is a put that is denied although its user may write its key,
+// or a transaction that is denied. etcd added the permission checks for leases, previous values and nested
+// transactions in patch releases, so an older release may have applied the request.
 func deniedByNewerChecks(r *pb.InternalRaftRequest, c auth.Caller, state *apply.View) bool {
 	if r.Put != nil {
 		return c.Put(r.Put, state.Leases) != nil && c.Put(&pb.PutRequest{Key: r.Put.Key}, state.Leases) == nil

@@ -73,8 +73,9 @@ func (d *decoder) segment(data []byte, last bool) error {
 	return nil
 }
 
-// torn reports whether the invalid record in data[start:end] is the prefix of a write: the file has
-// only zeros from the record's last sector on. If a shorter record is valid, its length is corrupt.
+// torn reports whether the invalid record in data[start:end] is the prefix of an interrupted write: the file
+// has only zeros from the record's last sector on. If the bytes hold a shorter, valid record, the length
+// field is corrupt instead, and torn reports false.
 func (d *decoder) torn(data []byte, start, end int) bool {
 	if !zeros(data[max(start, (end-1)/sectorBytes*sectorBytes):]) {
 		return false

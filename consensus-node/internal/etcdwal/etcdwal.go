@@ -33,9 +33,10 @@ type Log struct {
 	// Entries are in ascending order, without those that a later leader overwrote. There is a gap
 	// where the member received a snapshot.
 	Entries []*raftpb.Entry
-	// Reconfigured are the IDs in all membership changes, including overwritten and omitted ones.
+	// Reconfigured are the member IDs in all membership changes, including those that a later leader
+	// overwrote and those below the index given to Read.
 	Reconfigured []uint64
-	// HighestIndex is the highest index of any entry, including overwritten and omitted ones.
+	// HighestIndex is the highest index of any entry in the files, including those that Entries omits.
 	HighestIndex uint64
 
 	from uint64

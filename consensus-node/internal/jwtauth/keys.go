@@ -12,8 +12,8 @@ import (
 // verifiedMax limits the remembered tokens. At the limit all are forgotten.
 const verifiedMax = 1 << 15
 
-// keys is one version of the key files, with the tokens that it has verified. Checking a signature costs
-// more than most requests do.
+// keys is one version of the key files, with a cache of the tokens that it has verified, because checking a
+// signature costs more than most requests do.
 type keys struct {
 	sign   any // nil if tokens can only be verified
 	verify any

@@ -22,9 +22,9 @@ type load struct {
 	samples int
 }
 
-// A node becomes busy after busySamples consecutive samples of at least busyFrom. Reads are then spread
-// over three or more members, so it stays busy until its usage has long been low enough to take all
-// reads back.
+// A node becomes busy after busySamples consecutive samples with a CPU share of at least busyFrom. Reads are
+// then spread over three or more members, which lowers its usage. So it stays busy until spareSamples
+// consecutive samples are below spareBelow, which is low enough to take all reads back.
 const (
 	busyFrom     = 0.85
 	busySamples  = 2

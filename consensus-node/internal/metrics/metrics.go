@@ -50,8 +50,8 @@ var (
 	_ backend.Observer = (*Metrics)(nil)
 )
 
-// outcomes caches a histogram's two series for the last label, success. Each series is exported from
-// its first observation.
+// outcomes caches the two series of a histogram that differ in its last label, "success". A series is
+// exported only after its first observation.
 type outcomes struct {
 	vec    *prometheus.HistogramVec
 	labels []string

@@ -30,8 +30,9 @@ type Hasher struct {
 	cost            int
 	logins, changes queue
 
-	// verified maps a bcrypt hash to an HMAC of the password that matched it. etcd's Go client logs in for
-	// every new stream. The key exists only in this process's memory.
+	// verified maps a bcrypt hash to an HMAC of the password that matched it. This cache avoids bcrypt for
+	// repeated logins: etcd's Go client logs in for every new stream. The HMAC key exists only in this
+	// process's memory.
 	mu       sync.Mutex
 	key      []byte
 	verified map[string][]byte

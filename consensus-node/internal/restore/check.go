@@ -106,8 +106,8 @@ func checkContent(path string, source *store.Foreign) error {
 	return nil
 }
 
-// checkImport rejects a snapshot from the first phase of an import. A restore ends the import, so the
-// cluster would serve a part of the source's keys as if it were all.
+// checkImport rejects a snapshot that was saved while a live migration was still copying keys. A restore ends
+// the migration, so the cluster would serve a part of the source's keys as if it were all.
 func checkImport(path string, source *store.Foreign) error {
 	row, err := source.Get(migration.Bucket, migration.IncompleteKey)
 	switch {

@@ -24,7 +24,8 @@ func checkLogDir(dir string) error {
 	return nil
 }
 
-// logDir returns where to create the log while the member directory has the temporary name half.
+// logDir returns where to create the Raft log. half is the temporary path of the member directory during the
+// restore.
 func (p Plan) logDir(half string) string {
 	if p.LogDir == "" {
 		return filepath.Join(half, "log")

@@ -148,7 +148,7 @@ func written(p Plan, err error) error {
 	return failure.Wrap(failure.Storage, fmt.Sprintf("data directory %s could not be written", p.Dir), err)
 }
 
-// fill creates the database and the log in the directory half.
+// fill creates the database and the log in half, the member directory under its temporary name.
 func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Result, error) {
 	snap := filepath.Join(half, "snap")
 	if err := (vfs.OS{}).MkdirAll(snap); err != nil {

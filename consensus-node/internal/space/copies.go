@@ -7,27 +7,27 @@ import (
 	"path/filepath"
 )
 
-// copyMarginShare is the share of the reserve that a copy claims beyond its estimated size.
+// A copy of the database reserves 1/copyMarginShare of the volume's Reserve on top of its estimated size.
 const copyMarginShare = 4
 
 // copies accounts for the files that are being written to replace the database.
 type copies struct {
 	claimed int64
-	// written is the most that was seen of them. The replaced file is freed a little after the copy
-	// loses its own name, so this falls only when a claim is released.
+	// written is the highest total size seen of those files. It falls only when a reservation is released,
+	// because the space of the old database is freed a little after the copy is renamed over it.
 	written int64
 }
 
-// ClaimCopy reserves space for a copy of the database until release is called, or returns an error
-// if the copy would leave the member low on space. A copy that is smaller than the database frees
-// space in the end, so it may use half of the reserve. A member that is low already may use all of it:
-// nothing else shrinks a database that has filled its volume.
+// ClaimCopy reserves space for a copy of the database until release is called, or returns an error if the
+// copy would leave the member low on space. A copy that is smaller than the database frees space in the end,
+// so it may use half of the space that is otherwise kept free (Reserve). A member that is low already may use
+// all of it: nothing else shrinks a database that has filled its volume.
 func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 	return m.claim(bytes, math.MaxInt64)
 }
 
-// ClaimSnapshot is ClaimCopy for a received snapshot, whose size is exact. A member that is low on
-// space needs only a margin of that size, because the quorum may depend on it catching up.
+// ClaimSnapshot is ClaimCopy for a received snapshot, whose size is exact. A member that is low on space
+// needs at most twice that size, because the quorum may depend on it catching up.
 func (m *Monitor) ClaimSnapshot(bytes int64) (release func(), err error) {
 	return m.claim(bytes, 2*bytes)
 }
@@ -62,18 +62,20 @@ func (m *Monitor) claim(bytes, lowBytesMax int64) (release func(), err error) {
 	}, nil
 }
 
-// writtenBytes returns how much of the claimed space the files beside the database already use.
+// writtenBytes returns how much of the reserved space the other files in the database's directory already
+// use.
 func (c *copies) writtenBytes(database string) int64 {
 	if c.claimed == 0 {
 		return 0
 	}
 	var present int64
-	entries, _ := os.ReadDir(filepath.Dir(database)) // what cannot be read counts as nothing
+	entries, _ := os.ReadDir(filepath.Dir(database)) // a directory that cannot be read counts as empty
 	for _, entry := range entries {
 		if info, err := entry.Info(); err == nil && entry.Name() != filepath.Base(database) {
 			present += info.Size()
 		}
 	}
-	c.written = min(max(c.written, present), c.claimed) // bbolt extends its file ahead, sparsely
+	// The cap is needed because bbolt grows its file in advance, as a sparse file.
+	c.written = min(max(c.written, present), c.claimed)
 	return c.written
 }

@@ -24,17 +24,21 @@ var ErrLow = errors.New(health.LowDiskSpace)
 const (
 	reserveShare    = 8
 	reserveBytesMax = 64 << 20
-	// One commit rewrites whole pages, each of which can hold several of the largest values.
+	// reserveBytesMin allows for one commit, which rewrites whole pages that can each hold several of the
+	// largest values.
 	reserveBytesMin = 10 << 20
-	// A member recovers with this share of the reserve on top of it, so that it does not flap.
+	// A member that is low on space recovers only when the reserve plus 1/recoveryShare of it is free, so
+	// that it does not flap.
 	recoveryShare = 4
-	// A check is due each time this share of the reserve has been written to the log.
+	// A check is due each time 1/checkShare of the reserve has been written to the log.
 	checkShare = 16
-	// Free pages up to this share of the database are not counted as usable.
+	// Free pages up to 1/scatteredShare of the database's size are not counted as usable, because they may be
+	// too scattered for large values.
 	scatteredShare = 4
-	// ampleBytes of free space hold the largest backlog of writes, so Admits need not measure.
+	// With ampleBytes of free space even the largest backlog of writes fits, so Admits need not measure the
+	// volume.
 	ampleBytes = 512 << 20
-	// Admits keeps this share of the reserve free for deletions.
+	// Admits keeps 1/floorShare of the reserve free for deletions.
 	floorShare = 4
 	// logSpareBytes of the log are kept for votes and snapshot records.
 	logSpareBytes = 16 << 10
@@ -176,12 +180,15 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	m.untilDue.Store(reserve / checkShare)
 	m.scarce.Store(volume.FreeBytes < ampleBytes)
 
-	// Commits fill the database's free pages before they grow the file. The log cannot use those
-	// pages, so they replace only half of the reserve, and some are too scattered for large values.
+	// Commits fill the database's free pages before they grow the file, so those pages lower the free disk
+	// space that the member needs. They lower it by at most half of the reserve, because the Raft log cannot
+	// use them. Some are not counted, because they may be too scattered for large values.
 	reusable := db.Size() - db.SizeInUse() - db.Pending()
 	unclaimed = volume.FreeBytes + min(reusable, 0)
 	credit := min(max(reusable-db.Size()/scatteredShare, 0), reserve/2)
-	if volume.FreeBytes >= reserve/2 { // a copy gives back what it takes when it replaces the database
+	// Space that a running copy of the database has written counts as free, because it comes back when the
+	// copy replaces the database.
+	if volume.FreeBytes >= reserve/2 {
 		credit += m.copies.writtenBytes(db.Path())
 	}
 	needed := reserve

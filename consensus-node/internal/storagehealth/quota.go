@@ -31,7 +31,7 @@ func (q QuotaAlarm) Run(ctx context.Context) error {
 	ticker := clock.Boottime{}.NewTicker(checkInterval)
 	defer ticker.Stop()
 	for {
-		// A faulty member's database size may be out of date.
+		// Skip a member that is low on disk space or damaged: its database size may be out of date.
 		if leader := q.Raft.Status().Leader; leader != q.MemberID && q.Full() && q.Raft.Fault() == nil {
 			q.raise(ctx, leader)
 		}

@@ -20,8 +20,8 @@ import (
 // checks of the disk.
 const checkInterval = 500 * time.Millisecond
 
-// Checker turns a damaged database and low disk space into the member's Raft condition. That
-// keeps the member from leading, and is what its health check and Status report.
+// Checker reports a damaged database and low disk space to Raft (raftnode.Condition). Such a fault keeps the
+// member from leading, and is what its health check and Status report.
 type Checker struct {
 	Disk  *space.Monitor
 	Store *store.Store

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
-// Checker checks calls against a state. It is safe for concurrent use.
+// Checker checks the credentials and permissions of calls against the applied state that it is given. It is
+// safe for concurrent use.
 type Checker struct {
 	Tokens Tokens
 }
@@ -21,7 +22,7 @@ type Checker struct {
 type Identity struct {
 	caller auth.Caller
 	state  *auth.View
-	// byToken is set if the credentials were a token, or a session that stands for one.
+	// byToken is set if the credentials were a token, or the session that replaces a token during a stream.
 	byToken bool
 }
 
@@ -32,9 +33,9 @@ func (id Identity) Sign(command *journalv1.Command) {
 	}
 }
 
-// Lasting returns the credentials to use for the rest of a stream, given those of the call that was
-// checked. A token is replaced with a session, which does not expire. An outdated JWT stays, because
-// a session would restore its access to keys.
+// Lasting returns the credentials to use for the rest of a stream, given those of the call that was checked.
+// A token is replaced with a session (a user name and an auth revision), which does not expire. A JWT from
+// before the last auth change is kept, because it gives no access to keys and a session would.
 func (id Identity) Lasting(checked *consensusv1.Credentials) *consensusv1.Credentials {
 	if !id.byToken || id.caller.Outdated {
 		return checked

@@ -49,7 +49,8 @@ var rules = map[consensusv1.Method]rule{
 	}),
 }
 
-// permit applies the method's class in the method table. A method without a row or a rule needs root.
+// permit checks the caller against the method's Access class in services/methods. A method that is not listed
+// there, or is of class ByRequest and has no entry in rules, needs root.
 func permit(c auth.Caller, state *apply.View, call *consensusv1.Call) error {
 	if call.GetMethod() == consensusv1.Method_METHOD_AUTHORIZE {
 		if call.GetChecked() == consensusv1.Method_METHOD_UNSPECIFIED {

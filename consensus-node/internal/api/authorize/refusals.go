@@ -7,7 +7,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Anonymous clients can cause refusals, so their lines are limited to refusalsPerSecond after a burst.
+// Anonymous clients can cause refused logins, so the log lines about them are limited to refusalsPerSecond
+// after a burst.
 const (
 	refusalsPerSecond = 10
 	refusalsBurst     = 100

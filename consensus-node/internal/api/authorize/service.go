@@ -103,7 +103,8 @@ func (s *Service) verify(ctx context.Context, state *auth.View, request *pb.Auth
 	return err
 }
 
-// issueJWT returns a token with the current revision, unless the password has changed since it was verified.
+// issueJWT returns a token with the current auth revision. It fails if the user's password has changed since
+// it was verified.
 func (s *Service) issueJWT(user string, verified, now *auth.View) (string, error) {
 	if since, exists := now.Since(user); !exists || since > verified.Revision() {
 		return "", rpctypes.ErrGRPCAuthFailed
@@ -142,7 +143,7 @@ func (s *Service) Propose(ctx context.Context, call *consensusv1.Call, id Identi
 	}
 }
 
-// prepare replaces a password with its hash, so that none reaches the log.
+// prepare replaces a password with its hash, so that no plaintext password reaches the Raft log.
 func (s *Service) prepare(ctx context.Context, request *pb.InternalRaftRequest) (err error) {
 	if add := request.GetAuthUserAdd(); add != nil {
 		if add.HashedPassword = ""; !add.GetOptions().GetNoPassword() {
@@ -180,7 +181,8 @@ func (s *Service) failed(ctx context.Context, call *consensusv1.Call, outcome pr
 	return s.Backend.Failed(ctx, call, err)
 }
 
-// versioned adds the auth version to an answer. A state is published before its outcomes.
+// versioned adds the current auth version to an answer. That version includes the answered change, because
+// the node publishes a new state before it reports the outcomes of the commands in it.
 func (s *Service) versioned(answer *consensusv1.Answer) *consensusv1.Answer {
 	if state := s.Backend.Node.State(); state != nil {
 		answer.AuthVersion = uint64(state.Auth.Version())

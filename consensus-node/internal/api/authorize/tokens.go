@@ -47,13 +47,13 @@ func (t Tokens) verify(state *auth.View, token []byte) (auth.Caller, error) {
 }
 
 const (
-	// extendMax limits the tokens in one extension. Others are extended after their next use.
+	// extendMax limits the tokens whose expiry one request extends. Others are extended after their next use.
 	extendMax = 8192
-	// extendInterval is the pause between two extensions.
+	// extendInterval is the pause between two requests that extend the expiry of tokens.
 	extendInterval = 100 * time.Millisecond
 )
 
-// SimpleTokens creates and verifies random tokens, and extends those that are in use.
+// SimpleTokens creates and verifies random tokens, and extends the expiry of those that are in use.
 type SimpleTokens struct {
 	ttl  time.Duration
 	wake chan struct{}
@@ -67,7 +67,8 @@ func NewSimpleTokens(ttl time.Duration) *SimpleTokens {
 	return &SimpleTokens{ttl: ttl, wake: make(chan struct{}, 1), due: map[auth.TokenHash]struct{}{}}
 }
 
-// expiryMs returns the expiry of a token that is used now. The margin saves an extension for every use.
+// expiryMs returns the expiry of a token that is used now. It adds a tenth of the TTL, so that not every use
+// of the token needs a write to extend it.
 func (s *SimpleTokens) expiryMs(now time.Time) int64 { return now.Add(s.ttl + s.ttl/10).UnixMilli() }
 
 // create returns a new token and the command that records it.
@@ -116,8 +117,8 @@ func (s *SimpleTokens) takeDue(state *auth.View, now time.Time) (hashes [][]byte
 	return hashes
 }
 
-// Extend sends the tokens that were used to the leader, until ctx ends. state returns the current auth
-// state, or nil once the node has stopped.
+// Extend asks the leader to extend the expiry of the tokens that were used, until ctx ends. state returns the
+// current auth state, or nil once the node has stopped.
 func (s *SimpleTokens) Extend(
 	ctx context.Context, state func() *auth.View, send func(context.Context, *consensusv1.Call) (*consensusv1.Answer, error),
 ) error {

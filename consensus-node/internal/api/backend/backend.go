@@ -40,7 +40,8 @@ type Limits struct {
 	LearnersMax uint32
 	// HealthInterval is how long a member must have been connected to count in the StrictReconfig check.
 	HealthInterval time.Duration
-	// CatchUpTimeout is how long a request about this member waits for acknowledged writes.
+	// CatchUpTimeout is how long a request about this member, such as Status, waits for the member to apply
+	// the writes that the cluster has acknowledged.
 	CatchUpTimeout time.Duration
 }
 
@@ -61,7 +62,7 @@ type Backend struct {
 	// Buffers supplies the memory of large responses. The last reader of a response may return it.
 	Buffers  *buffers.Pool
 	Observer Observer
-	Slow     *slowlog.Log // of reads; may be nil
+	Slow     *slowlog.Log // logs slow reads; may be nil
 	Audit    *audit.Log   // may be nil
 	Limits   Limits
 	Logger   *slog.Logger
@@ -94,9 +95,9 @@ func (b *Backend) Timeout(call *consensusv1.Call) time.Duration {
 	return b.Limits.RequestTimeout
 }
 
-// ViewFor returns the view that a streamed response starts from. The view is linearizable if linear
-// is set. Otherwise it includes the revision that the client has seen, and the asked revision if the
-// cluster has it. The caller must release the view.
+// ViewFor returns the view (read snapshot) that a streamed response starts from. The view is linearizable if
+// linear is set. Otherwise it is at least as new as the revision that the client has seen, and as the
+// revision asked if the cluster has reached that. The caller must release the view.
 func (b *Backend) ViewFor(ctx context.Context, call *consensusv1.Call, linear bool, asked int64) (*node.View, error) {
 	bounded, cancel := context.WithTimeout(ctx, b.Timeout(call))
 	defer cancel()
@@ -115,7 +116,8 @@ func (b *Backend) ViewFor(ctx context.Context, call *consensusv1.Call, linear bo
 	return newer, nil
 }
 
-// RecentView returns a view for a request about this member. The caller must release it.
+// RecentView returns a view (read snapshot) for a request about this member, such as Status. The caller must
+// release it.
 //
 // An etcd member applies a write before acknowledging it. Here the leader acknowledges, and followers
 // learn of the commit slightly later, so RecentView waits for acknowledged writes and for a leader.
@@ -129,7 +131,7 @@ func (b *Backend) RecentView(ctx context.Context) (*node.View, error) {
 	return b.Node.Current()
 }
 
-// LinearView returns a view that includes every acknowledged write, waiting at most
+// LinearView returns a view (read snapshot) that includes every acknowledged write, waiting at most
 // Limits.RequestTimeout. The caller must release it.
 func (b *Backend) LinearView(ctx context.Context) (*node.View, error) {
 	bounded, cancel := context.WithTimeout(ctx, b.Limits.RequestTimeout)

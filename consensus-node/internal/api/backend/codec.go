@@ -11,9 +11,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// SendFunc sends one message of a streamed response and does not retain it. revision is the revision
-// that the message shows, or 0. It blocks on a slow reader, so the caller must hold no view during
-// the call, or limit the wait.
+// SendFunc sends one message of a streamed response and does not retain it. revision is the revision that the
+// message shows, or 0. It blocks on a slow reader, so the caller must hold no read snapshot (node.View)
+// during the call, or limit the wait.
 type SendFunc func(message proto.Message, revision int64) error
 
 // Message constrains a type parameter to *T, a generated protobuf message.
@@ -39,7 +39,8 @@ func DecodeError(call *consensusv1.Call, err error) error {
 	return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
 }
 
-// Marshal encodes a response into a buffer from Buffers. The sender may return the buffer.
+// Marshal encodes a response into a buffer from the pool Buffers. The code that sends the response may return
+// the buffer to the pool.
 func (b *Backend) Marshal(response proto.Message) ([]byte, error) {
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b.Buffers.Take(proto.Size(response)), response)
 }

@@ -10,7 +10,7 @@ import (
 type Observer interface {
 	// Request reports the time from a call's arrival to its answer. Redirected calls are excluded.
 	Request(kind RequestKind, failed bool, took time.Duration)
-	// Ranged reports the time to read a range from a view, and Ops the operations of a read-only
+	// Ranged reports the time to read a range from a read snapshot, and Ops the operations of a read-only
 	// transaction.
 	Ranged(failed bool, took time.Duration)
 	Ops(ops mvcc.Ops)

@@ -6,7 +6,8 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Reads share a message until it has coalesceBytes, or coalesceDelay has passed since the last one.
+// The results of history reads are merged into one message until it has coalesceBytes, or coalesceDelay has
+// passed since the last message was sent.
 const (
 	coalesceBytes = 64 << 10
 	coalesceDelay = 100 * time.Millisecond

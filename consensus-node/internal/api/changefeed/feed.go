@@ -21,13 +21,15 @@ type Source struct {
 	throttle  throttle
 }
 
-// New returns a Source that serves recent changes from ring, and identifies itself as publisher.
+// New returns a Source that serves recent changes from the in-memory buffer ring. Its messages name publisher
+// as their sender.
 func New(b *backend.Backend, ring *outbox.Ring, publisher outbox.Origin) *Source {
 	head := func() int64 { return ring.State().Head }
 	return &Source{backend: b, ring: ring, publisher: publisher, throttle: newThrottle(head, runtime.GOMAXPROCS(0))}
 }
 
-// Feed streams the changes that this node applies from now on. Lease changes can start earlier.
+// Feed streams the changes that this node applies from now on. Lease changes start earlier if the request
+// sets AfterLeaseSequence.
 func (s *Source) Feed(request *consensusv1.FeedRequest, stream consensusv1.Consensus_FeedServer) error {
 	cursor := s.ring.Cursor(s.publisher, feedBytesMax)
 	if request.AfterLeaseSequence != nil {

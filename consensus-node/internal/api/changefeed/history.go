@@ -21,8 +21,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
-// History streams past changes. It finds the changes of a few keys through the key index. Others
-// come from the ring while it holds them, and otherwise from the MVCC history.
+// History streams past changes. It finds the changes of a few keys through the key index. Others come from
+// the in-memory ring of recent changes while it holds them, and otherwise from the MVCC history.
 func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1.Consensus_HistoryServer) error {
 	view, err := s.backend.Node.AtRevision(stream.Context(), request.GetUpToRevision())
 	if err != nil {
@@ -54,7 +54,7 @@ type history struct {
 	source   *Source
 	stream   consensusv1.Consensus_HistoryServer
 	wanted   *mvcc.Ranges // nil means all keys
-	useIndex bool         // wanted is not known to have too many keys for the index
+	useIndex bool         // try the key index; cleared once wanted turns out to match too many keys
 	past     *mvcc.Past   // the index's result, or nil if it must be queried
 	upTo     int64
 	bytesMax int
@@ -82,7 +82,8 @@ func (h *history) run(ctx context.Context, position int64) error {
 		if err != nil {
 			return cmp.Or(out.flush(), err)
 		}
-		// Send without holding a view or the throttle's slot, because the receiver may be slow.
+		// Send without holding a read snapshot or blocking other throttled reads, because the receiver may be
+		// slow.
 		if err := out.add(revisions, next); err != nil {
 			return err
 		}
@@ -91,7 +92,8 @@ func (h *history) run(ctx context.Context, position int64) error {
 	return out.flush()
 }
 
-// next reads one step of revisions after position, and returns them with the position reached.
+// next reads one batch of the revisions after revision position, and returns them with the last revision that
+// it covered.
 func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 	if h.useIndex {
 		if revisions, reached, ok, err := h.fromIndex(position); ok || err != nil {
@@ -108,8 +110,8 @@ func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 	return h.fromStore(position)
 }
 
-// fromIndex reads the changes of a few keys. ok is false if there are too many keys, or if the
-// history was compacted, in which case the ring may still hold it.
+// fromIndex reads the changes of a few keys through the key index. ok is false if there are too many keys, or
+// if the history was compacted, in which case the in-memory ring of recent changes may still hold it.
 func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reached int64, ok bool, err error) {
 	view, err := h.source.backend.Node.Current()
 	if err != nil {
@@ -122,7 +124,9 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 	}
 	if !ok && err == nil {
 		if h.past, err = view.KV.Past(h.wanted, position+1, min(h.upTo, view.KV.Revision())); h.past == nil {
-			h.useIndex = err != nil // too many keys is permanent; the position soon passes a compaction
+			// Give up on the index if there are too many keys. After a compaction error try it again, because
+			// the read soon passes the compact revision.
+			h.useIndex = err != nil
 			if errors.Is(err, rpctypes.ErrGRPCCompacted) {
 				err = nil
 			}
@@ -136,8 +140,9 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 	return m.revisions, reached, ok, err
 }
 
-// fromStore reads one step from the MVCC history, stopping where the ring begins. Changes below the
-// compact revision are gone. The change at that revision is kept, even if it is a deletion.
+// fromStore reads one batch from the MVCC history, stopping where the in-memory ring of recent changes
+// begins. Changes below the compact revision are gone. The change at that revision is kept, even if it is a
+// deletion.
 func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
 	view, err := h.source.backend.Node.Current()
 	if err != nil {
@@ -175,8 +180,8 @@ func (m *message) add(revision *feedv1.Revision) bool {
 	return true
 }
 
-// fill adds the next revisions of past. After until it stops, once the message has a revision.
-// reached and ok are the results of Past.Next.
+// fill adds the next revisions of past to the message. It stops at the deadline until, but not before the
+// message has one revision. reached and ok are the results of Past.Next.
 func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reached int64, ok bool, err error) {
 	reached, ok = past.Next(view.KV, func(changes []mvcc.Change) bool {
 		if m.bytes > 0 && time.Now().After(until) {

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// historyStep limits one history read, because new entries wait for the CPU during it.
+	// historyStep limits the duration of one history read, because new Raft entries wait for the CPU during
+	// it.
 	historyStep = time.Millisecond / 4
 	// A read is followed by a pause of pauseFactorMin times its duration, plus pausePerEvent and
 	// pausePerByte for the work that its results cause in the hub, the proxy and the network. A read
@@ -21,14 +22,16 @@ const (
 	pausePerEvent  = 100 * time.Microsecond
 	pausePerByte   = 500 * time.Nanosecond
 	pauseMax       = 25 * time.Millisecond
-	// A reader pauses only if it covers at least catchUpFactor times as many revisions as arrive.
+	// No pause follows a read unless it covered at least catchUpFactor times as many revisions as were
+	// written since the reader's previous read. Otherwise the reader might never catch up.
 	catchUpFactor = 4
-	// busyRate is the revisions per second from which reads pause. It is measured over at least
-	// busyWindow, because delayed writes produce no revisions and need the pause most.
+	// busyRate is the write rate, in revisions per second, from which history reads pause. It is measured
+	// over at least busyWindow: over a shorter time, writes that are delayed would produce no revisions and
+	// look idle, just when they need the pause most.
 	busyRate   = 100
 	busyWindow = 100 * time.Millisecond
-	// slotTimeout limits the wait for the slot. One revision can take long to read, and a hub abandons a
-	// silent node.
+	// slotTimeout limits the wait for other history reads, after which a read runs unthrottled. One revision
+	// can take long to read, and a hub abandons a node that sends nothing.
 	slotTimeout = 500 * time.Millisecond
 )
 
@@ -51,8 +54,8 @@ func newThrottle(head func() int64, processors int) throttle {
 	return throttle{slot: make(chan struct{}, 1), head: head, processors: processors, busy: true, asOf: time.Now()}
 }
 
-// do waits for the slot and for the current pause to end, then calls read. A reader must eventually
-// catch up, so no pause follows a read that barely outpaced the new revisions.
+// do waits until no other history read runs and the current pause has ended, then calls read. A reader must
+// eventually catch up, so no pause follows a read that barely outpaced the new revisions.
 func (p *throttle) do(ctx context.Context, h *history, read func() (covered int64, found []*feedv1.Revision, err error)) error {
 	timeout := time.NewTimer(slotTimeout)
 	defer timeout.Stop()

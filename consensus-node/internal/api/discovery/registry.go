@@ -135,8 +135,8 @@ func (r *Registry) registrations() []*statusv1.Registration {
 	return all
 }
 
-// list returns the announced services in a stable order. A service that rejoins before its old stream
-// has ended is listed once, with its latest run.
+// list returns the announced services in a stable order. A service that rejoins before its old stream has
+// ended is listed once, with the announcement of its latest process start (the highest Run).
 func (r *Registry) list() []*consensusv1.Announcement {
 	type identity struct {
 		kind consensusv1.ServiceKind

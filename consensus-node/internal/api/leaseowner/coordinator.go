@@ -1,6 +1,6 @@
 // Package leaseowner serves the lease-service instances, which own the leases' timers. It confirms their
-// heartbeats, removes silent instances from the view, proposes the expiries and checkpoints that they
-// decide on, and lets them read the lease table.
+// heartbeats, removes silent instances from the lease-service membership (the view), proposes the expiries
+// and checkpoints that they decide on, and lets them read the lease table.
 package leaseowner
 
 import (
@@ -24,13 +24,14 @@ type Coordinator struct {
 	silence func(ctx context.Context, member, term uint64) (time.Duration, error)
 }
 
-// New returns a Coordinator. silence asks a member for how long it has not supported any leader of a
-// term below the given one.
+// New returns a Coordinator. silence asks a member how long ago it last received a heartbeat from a leader of
+// a term below the given one, or was such a leader itself.
 func New(b *backend.Backend, silence func(ctx context.Context, member, term uint64) (time.Duration, error)) *Coordinator {
 	return &Coordinator{backend: b, tracker: newTracker(clock.Boottime{}.Now), silence: silence}
 }
 
-// RunLeases follows leadership and proposes view changes when they are due, until ctx ends.
+// RunLeases tracks this node's leadership and, while it leads, proposes the changes of the lease-service
+// membership that are due. It runs until ctx ends.
 func (c *Coordinator) RunLeases(ctx context.Context) error {
 	ticker := clock.Boottime{}.NewTicker(liveness.Margin / 2)
 	defer ticker.Stop()
@@ -80,8 +81,8 @@ func (r *termRunner) end() {
 	r.running.Wait()
 }
 
-// inherit determines the last time at which an earlier leader could have confirmed a heartbeat. If
-// that fails, the start of this leadership is used.
+// inherit determines the last time at which an earlier leader could have confirmed a lease-service heartbeat,
+// and passes it to the failure detector. If that fails, the detector uses the start of this leadership.
 func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 	at, err := c.backend.Raft.Inherited(ctx, term, c.silence)
 	if err != nil {
@@ -93,10 +94,10 @@ func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 	c.tracker.at(term, func(detector *liveness.Detector, _ time.Duration) { detector.Inherit(at) })
 }
 
-// changeView proposes the view change that is due in term, if any, and waits for its outcome. A lost
-// change is decided again. An error means that a change may still be in flight, so no heartbeat may be
-// confirmed: the change could remove the sender for its earlier silence, and other instances would
-// take over its leases as if it had renewed none since.
+// changeView proposes the change of the lease-service membership that is due in term, if any, and waits for
+// its outcome. If the proposal is lost, a later call decides again. An error means that a change may still be
+// in flight, so no heartbeat may be confirmed: the change could remove the sender for its earlier silence,
+// and other instances would take over its leases as if it had renewed none since.
 func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	bounded, cancel := context.WithTimeout(ctx, c.backend.Limits.RequestTimeout)
 	defer cancel()
@@ -120,7 +121,8 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	ended := make(chan error, 1)
 	c.backend.Packer.Submit(propose.Write{
 		Command: &journalv1.Command{Command: &journalv1.Command_ViewChange{ViewChange: change}},
-		// Valid only in this term: another leader may since have confirmed an instance that it removes.
+		// The change is valid only in this term: another leader may since have confirmed a heartbeat of an
+		// instance that the change removes.
 		Term: term,
 		Done: func(outcome propose.Outcome) {
 			if outcome.Err != nil {
@@ -138,9 +140,9 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	}
 }
 
-// LeaseHeartbeat confirms an instance. It does so only after a read index round that began after the
-// heartbeat arrived, and only if this node led throughout, so that the next decision about the
-// instance takes the heartbeat into account.
+// LeaseHeartbeat confirms the heartbeat of a lease-service instance. It does so only after a read index round
+// that began after the heartbeat arrived, and only if this node led throughout, so that the next decision
+// about removing the instance takes the heartbeat into account.
 func (c *Coordinator) LeaseHeartbeat(
 	ctx context.Context, request *consensusv1.LeaseHeartbeatRequest,
 ) (*consensusv1.LeaseHeartbeatResponse, error) {
@@ -155,7 +157,8 @@ func (c *Coordinator) LeaseHeartbeat(
 	c.tracker.at(term, func(detector *liveness.Detector, now time.Duration) {
 		detector.Heartbeat(now, instance, request.GetLeave())
 	})
-	// A confirmation is useless if it takes longer than the ownership that it grants.
+	// A confirmation lets the instance renew leases for liveness.Removal after it sent the heartbeat, so one
+	// that takes longer is useless.
 	bounded, cancel := context.WithTimeout(ctx, liveness.Removal)
 	defer cancel()
 	if err := c.changeView(bounded, term); err != nil {

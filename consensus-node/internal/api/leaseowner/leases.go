@@ -14,8 +14,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// ExpireLeases proposes the revocations that an owner decided on. It splits them into entries by key
-// count, because a large entry delays all other writes.
+// ExpireLeases proposes the revocations that a lease-service instance decided on. It splits them into Raft
+// entries by key count, because a large entry delays all other writes.
 func (c *Coordinator) ExpireLeases(ctx context.Context, request *consensusv1.ExpireLeasesRequest) (*consensusv1.ExpireLeasesResponse, error) {
 	view, err := c.backend.Node.Current()
 	if err != nil {
@@ -114,7 +114,7 @@ func (c *Coordinator) CheckpointLeases(
 	return response, nil
 }
 
-// ReadLeases returns the TTLs of the given leases, 0 for a missing one, from a linearizable view.
+// ReadLeases returns the TTLs of the given leases, 0 for a missing one. The read is linearizable.
 func (c *Coordinator) ReadLeases(ctx context.Context, request *consensusv1.ReadLeasesRequest) (*consensusv1.ReadLeasesResponse, error) {
 	view, err := c.backend.LinearView(ctx)
 	if err != nil {

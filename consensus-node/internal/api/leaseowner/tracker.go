@@ -25,10 +25,11 @@ type tracker struct {
 	mu       sync.Mutex
 	detector *liveness.Detector
 	term     uint64 // the term in which the detector assumes that this node leads, or 0
-	// pending is the last view change if its outcome is unknown, and pendingTerm its term.
+	// pending is the last change of the lease-service membership if its outcome is unknown, and pendingTerm
+	// the term in which it was proposed.
 	pending     *journalv1.ViewChange
 	pendingTerm uint64
-	// changing holds a token from the decision on a view change until its proposal ends, even if the
+	// changing holds a token from the decision on a membership change until its proposal ends, even if the
 	// caller has stopped waiting.
 	changing chan struct{}
 	timeline liveness.Timeline
@@ -59,14 +60,15 @@ func (t *tracker) at(term uint64, f func(detector *liveness.Detector, now time.D
 	f(t.detector, now)
 }
 
-// observe adds a state that the node has applied to the timeline.
+// observe records in the timeline that the node has applied this lease table by now. The ages of lease
+// checkpoints are computed from these records.
 func (t *tracker) observe(table *lease.View, hasLeader bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timeline.Observe(t.now(), table.Sequence(), table.Cluster(), hasLeader)
 }
 
-// observeCurrent adds the node's current state to the timeline.
+// observeCurrent calls observe with the node's current lease table.
 func (t *tracker) observeCurrent(n *node.Node, hasLeader bool) {
 	if view, err := n.Current(); err == nil {
 		t.observe(view.Leases, hasLeader)
@@ -74,7 +76,8 @@ func (t *tracker) observeCurrent(n *node.Node, hasLeader bool) {
 	}
 }
 
-// page returns a page of an observed lease table, with the ages of its checkpoints.
+// page returns a page of a lease table, with the ages of its checkpoints. The table must have been passed to
+// observe.
 func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.LeaseTableResponse {
 	leases, more := table.Page(after, limit)
 	response := &consensusv1.LeaseTableResponse{
@@ -88,7 +91,8 @@ func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.L
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
-	// Milliseconds truncates, so both values get one more on the safe side.
+	// Milliseconds truncates, so both values are moved by 1 ms in the direction that makes leases expire
+	// later.
 	response.SettledInMs = new(uint32(t.timeline.SettledIn(now).Milliseconds() + 1))
 	for i, row := range leases {
 		if row.RemainingTTLS > 0 {
@@ -99,10 +103,11 @@ func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.L
 	return response
 }
 
-// due returns the view change to propose in term, or nil. A change with an unknown outcome stays due
-// until the view advances, regardless of later heartbeats: its earlier proposal either precedes the new
-// one in the log or is lost, so the new outcome settles both. It is dropped in a later term, because a
-// leader applies all surviving entries of earlier terms before it confirms anything.
+// due returns the change of the lease-service membership (view) to propose in term, or nil. A change with an
+// unknown outcome stays due until the membership's epoch advances, regardless of later heartbeats: its
+// earlier proposal either precedes the new one in the log or is lost, so the new outcome settles both. It is
+// dropped in a later term, because a leader applies all surviving entries of earlier terms before it confirms
+// anything.
 func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewChange) {
 	t.at(term, func(detector *liveness.Detector, now time.Duration) {
 		if t.pendingTerm != term || t.pending.GetFromEpoch() != view.GetEpoch() {
@@ -115,7 +120,7 @@ func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewCha
 	return change
 }
 
-// errOutcomeUnknown rejects heartbeats while a view change may still be applied.
+// errOutcomeUnknown rejects heartbeats while a change of the lease-service membership may still be applied.
 var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: the outcome of a lease-service view change is not known yet")
 
 // ended records the outcome of proposing a change. It returns errOutcomeUnknown if the change may

@@ -15,7 +15,7 @@ import (
 )
 
 // Defragment defragments the database. As in etcd, it continues if the caller stops waiting, until it
-// finishes or the database closes. Callers that arrive during a run share the next one.
+// finishes or the database closes. Callers that arrive during a defragmentation share the next one.
 func (s *Service) Defragment(ctx context.Context, _ *consensusv1.Call, _ *pb.DefragmentRequest) (proto.Message, error) {
 	err := s.defragmenting.do(ctx, func() error { return s.defragmentOnce(context.WithoutCancel(ctx)) })
 	if err != nil {

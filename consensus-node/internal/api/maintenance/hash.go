@@ -62,7 +62,8 @@ func (s *Service) HashKV(ctx context.Context, call *consensusv1.Call, request *p
 }
 
 // lockHash waits until no other hash is running, since each uses a CPU for a full scan of the database.
-// The caller must hold no view while it waits, because that would pin freed pages.
+// The caller must hold no read snapshot while it waits, because that would keep freed pages from being
+// reused.
 func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
 	select {
 	case s.hashing <- struct{}{}:
@@ -72,9 +73,9 @@ func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
 	}
 }
 
-// catchUp waits for the revision that the client has seen, and then briefly for acknowledged writes.
-// If this member does not have the given revision yet and there is a leader, the second wait may take
-// the call's whole timeout.
+// catchUp waits until this member has applied the revision that the client has seen, and then briefly until
+// it has applied all acknowledged writes. If this member does not have the given revision yet and there is a
+// leader, the second wait may take the call's whole timeout.
 func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision int64) error {
 	bounded, cancel := context.WithTimeout(ctx, s.backend.Timeout(call))
 	defer cancel()

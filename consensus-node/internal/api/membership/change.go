@@ -57,8 +57,8 @@ func checkPeerURLs(texts []string) ([]string, error) {
 		if err != nil {
 			return nil, rpctypes.ErrGRPCMemberBadURLs
 		}
-		// etcd accepts more. A member could not start with such a URL, and the quorum that lacks it might
-		// be unable to remove it.
+		// etcd accepts more URLs than this. A member could not start with such a URL, and without that member
+		// the cluster might lack the quorum to remove it again.
 		if advertised := config.NewURLs(config.Advertise); advertised.Set(u.String()) != nil || len(advertised.List()) != 1 { // an empty string yields no URL
 			return nil, rpctypes.ErrGRPCMemberBadURLs
 		}

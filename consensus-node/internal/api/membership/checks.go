@@ -40,8 +40,9 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 	return nil
 }
 
-// limitLearners writes this member's limit into a change that adds a learner beyond the first. Apply
-// rejects a second learner without it, after the checks that etcd makes first.
+// limitLearners writes this member's --max-learners into a change that adds a learner beyond the first, if
+// the limit allows that learner. Otherwise the change carries no limit, and apply rejects it, but only after
+// the other checks, so that errors come in etcd's order.
 func (m *Manager) limitLearners(list *member.List, change *Change) error {
 	learners, limit := list.Learners(), m.backend.Limits.LearnersMax
 	switch {

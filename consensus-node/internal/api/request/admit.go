@@ -24,8 +24,8 @@ type role uint8
 const (
 	voter role = iota
 	learner
-	// nonMember has not applied its own addition yet, so its state is older than its membership, or it
-	// was removed. etcd serves no clients in that state.
+	// nonMember is a node that is missing from its own member list: it was removed, or has joined and not yet
+	// applied the entry that added it. etcd serves no clients in that state.
 	nonMember
 )
 

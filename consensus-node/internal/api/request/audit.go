@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Audit prepares the audit log's line for a call on the admin port, which no proxy sees. Call it before
-// the call runs, and its result afterwards. answer may be nil.
+// Audit prepares the audit log's line for a call on the admin port, which no proxy sees. Call Audit before
+// the call runs, and finish afterwards. answer may be nil.
 func (d *Dispatcher) Audit(ctx context.Context, call *consensusv1.Call) (finish func(answer *consensusv1.Answer, err error)) {
 	if d.backend.Audit == nil {
 		return func(*consensusv1.Answer, error) {}
@@ -25,7 +25,8 @@ func (d *Dispatcher) Audit(ctx context.Context, call *consensusv1.Call) (finish 
 	if client, ok := peer.FromContext(ctx); ok {
 		entry.Client, entry.Certificate = client.Addr.String(), string(access.CommonName(client.AuthInfo))
 	}
-	// The call may delete its user, and this member may learn of a login only during the call.
+	// Look up the user both before and after the call: the call may delete its user, and this member may
+	// learn of a login only during the call.
 	before := d.checker.User(d.backend.Node.State(), credentials)
 	return func(answer *consensusv1.Answer, err error) {
 		entry.User = cmp.Or(before, d.checker.User(d.backend.Node.State(), credentials))

@@ -14,8 +14,8 @@ import (
 // member's state is final only if there is no leader. Otherwise the member catches up and checks again,
 // because it may not have applied the caller's login or permission yet.
 
-// authorizeWork starts work other than a read if the caller may do it. If the member must catch up first,
-// it returns a read that carries the work.
+// authorizeWork starts work other than a read if the caller may do it. If the member must catch up before it
+// can decide, it returns a linearizable read that repeats the check and then starts the work.
 func (a *arrival) authorizeWork(call *consensusv1.Call, w work) read {
 	d := a.dispatcher
 	id, err := d.checker.CheckLocal(d.backend.Node.State(), call)
@@ -32,8 +32,9 @@ func (a *arrival) authorizeWork(call *consensusv1.Call, w work) read {
 	return read{}
 }
 
-// authorizeRead reports whether the caller may read from the view. If not, the call has been answered or
-// handed on.
+// authorizeRead reports whether the read may run on the read snapshot view. If not, the call has been
+// answered, will be checked again after the member catches up, or was not a read and its work has been
+// started.
 func (d *Dispatcher) authorizeRead(r read, view *node.View) bool {
 	check := d.checker.CheckLocal
 	if r.linear {
@@ -53,8 +54,8 @@ func (d *Dispatcher) authorizeRead(r read, view *node.View) bool {
 	return false
 }
 
-// authorizeStream checks a call with a streamed response. It replaces the call's token with a session, so
-// that later checks do not fail merely because the token has expired.
+// authorizeStream checks a call with a streamed response. It replaces the call's token with a session, a
+// credential without expiry, so that later checks do not fail merely because the token has expired.
 func (d *Dispatcher) authorizeStream(ctx context.Context, call *consensusv1.Call) error {
 	id, err := d.checker.CheckLocal(d.backend.Node.State(), call)
 	if err != nil && d.backend.Raft.Status().Leader != 0 {
@@ -72,9 +73,10 @@ func (d *Dispatcher) authorizeStream(ctx context.Context, call *consensusv1.Call
 	return err
 }
 
-// askLeader has the leader check a call about this member, and then starts it again. It reports false if
-// that is not needed. A member that is low on disk space or loading a snapshot may not catch up for a long
-// time, and that is when an operator needs its status and its defragmentation.
+// askLeader has the leader check the permission for a call about this member, and restarts the call if it is
+// permitted. It reports false if that is not needed. A member that is low on disk space or loading a snapshot
+// may have an outdated auth state for a long time, and that is when an operator needs its status and its
+// defragmentation.
 func (a *arrival) askLeader(call *consensusv1.Call) bool {
 	d, method := a.dispatcher, call.GetMethod()
 	if !methods.ByID(method).ServedByLearner || method == consensusv1.Method_METHOD_AUTHORIZE || !d.lag.mayLag() {

@@ -55,7 +55,8 @@ func (c *Cancels) begin(id uint64, r read) read {
 	return r
 }
 
-// isolate returns an arrival with its own context for one call. The answer also ends the context.
+// isolate returns a copy of the shared batch state (arrival) with its own context, for one call. Answering
+// the call ends that context.
 func (c *Cancels) isolate(id uint64, shared *arrival, timeout time.Duration) *arrival {
 	return &arrival{
 		dispatcher: shared.dispatcher, ctx: c.await(shared.ctx, id, timeout), began: shared.began, long: c, origin: shared.origin, role: shared.role,

@@ -4,7 +4,7 @@
 // Dispatcher.admit decides whether the call may run. The method's entry in the handler table then
 // validates the request as etcd's API layer does, and fixes the values that apply must not choose, such as
 // generated lease IDs and the minimum TTL. The caller's permission is checked next (authorize.go). Reads
-// run on a published view, and writes go to the packer.
+// run on a read snapshot (node.View), and writes go to the packer, which batches them into Raft entries.
 //
 // To add an RPC, add a row to services/methods and an entry to Dispatcher.newHandlers.
 package request
@@ -54,7 +54,7 @@ type Dispatcher struct {
 	encoders sync.Pool // of *mvcc.Encoder
 	round    readRound
 	lag      lag
-	long     Cancels       // of the proxy in this process
+	long     Cancels       // cancels the calls of the proxy in this process
 	checking chan struct{} // holds a token for each large request that is being parsed
 	waiting  chan struct{} // holds a token for each call that waits for long-running work
 	// adminAuthVersion is the highest auth version in an answer on the admin port.
@@ -267,8 +267,8 @@ func (d *Dispatcher) wait(run func()) bool {
 	}
 }
 
-// answerRead and answerWrite answer a call and report it to the observer. As in etcd, a write counts
-// as failed only if it timed out, not if apply returned an error.
+// answerRead and answerWrite answer a call and record it in the metrics. As in etcd, a write counts as failed
+// only if it timed out, not if apply returned an error.
 func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer) {
 	took := a.observe(a.dispatcher.handlers[call.GetMethod()].readKind, answer, answer.GetCode() != uint32(codes.OK))
 	if slow := a.dispatcher.backend.Slow; took > 0 && slow.Slow(took) {

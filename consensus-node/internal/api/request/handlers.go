@@ -126,7 +126,7 @@ func (d *Dispatcher) parseCheck(call *consensusv1.Call) (work, error) {
 	}}, nil
 }
 
-// readFunc computes a response from a view, and taskFunc one that needs none.
+// readFunc computes a response from a read snapshot, and taskFunc a response that needs no snapshot.
 type (
 	readFunc func(ctx context.Context, view *node.View) (proto.Message, error)
 	taskFunc func(ctx context.Context) (proto.Message, error)
@@ -173,7 +173,7 @@ func decoded[T any, M backend.Message[T]](parse func(*consensusv1.Call, M) (work
 	}
 }
 
-// longRead adapts a method that runs on a local view and may block.
+// longRead adapts a method that runs on this member's current read snapshot and may block.
 func longRead[T any, M backend.Message[T]](run func(context.Context, M, *node.View) (proto.Message, error)) parseFunc {
 	return decoded(func(_ *consensusv1.Call, request M) (work, error) {
 		read := func(ctx context.Context, view *node.View) (proto.Message, error) { return run(ctx, request, view) }

@@ -13,8 +13,8 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// A read is long if it visits manyKeys keys, or needs another value after reading manyBytes. A smaller
-// read costs about as much as creating a goroutine and a context for it.
+// A read is long, and gets its own goroutine, if it visits manyKeys keys or needs another value after reading
+// manyBytes. A smaller read costs about as much as creating a goroutine and a context for it.
 const (
 	manyKeys  = 16
 	manyBytes = 64 << 10

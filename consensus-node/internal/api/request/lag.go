@@ -58,7 +58,8 @@ func (l *lag) redirects() bool {
 	return true
 }
 
-// view is Backend.ViewFor for a member that may lag.
+// view returns a read snapshot as Backend.ViewFor does, but first lets a member that may lag catch up. It
+// returns ErrGRPCNotLeader if the call should go to another member.
 func (l *lag) view(ctx context.Context, call *consensusv1.Call, linear bool, asked int64) (*node.View, error) {
 	if !l.mayLag() {
 		return l.backend.ViewFor(ctx, call, linear, asked)

@@ -14,7 +14,8 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// barrier is the read barrier that a proxy uses for watches.
+// barrier parses the read barrier that a proxy uses for watches: a read that returns only the current
+// revision and the compact revision, with this member's IDs and term.
 func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	return work{linear: !call.GetLocal(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
 		return &consensusv1.FenceResponse{

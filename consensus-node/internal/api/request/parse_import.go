@@ -14,10 +14,10 @@ import (
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
-// importStepBytesMax limits a step, whatever the limit for client requests is.
+// importStepBytesMax limits the size of one step of a live migration, regardless of --max-request-bytes.
 const importStepBytesMax = migration.PartBytesMax + 1<<10
 
-// importStep proposes a step of an import. Apply validates it.
+// importStep proposes one step of a live migration into this cluster. Apply validates it.
 func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportRequest) (work, error) {
 	if len(call.GetRequest()) > importStepBytesMax {
 		return work{}, rpctypes.ErrGRPCRequestTooLarge

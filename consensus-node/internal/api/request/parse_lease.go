@@ -50,7 +50,8 @@ func (p *parser) timeToLive(_ *consensusv1.Call, request *pb.LeaseTimeToLiveRequ
 	return work{linear: true, long: request.GetKeys(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
 		response := &pb.LeaseTimeToLiveResponse{Header: p.backend.Header(view.KV.Revision()), ID: request.GetID(), TTL: -1}
 		if lease, ok := view.Leases.Get(request.GetID()); ok {
-			// Only the lease's owner knows the remaining TTL. The granted TTL is its upper limit.
+			// Only the lease-service that owns the lease knows the remaining TTL. The granted TTL is its
+			// upper limit.
 			response.GrantedTTL, response.TTL = lease.TTLS, lease.TTLS
 			if request.GetKeys() {
 				response.Keys = view.Leases.Keys(request.GetID())

@@ -23,8 +23,8 @@ import (
 // rangeChunkKeys is how many keys the first message of a RangeStream holds, as in etcd.
 const rangeChunkKeys = 10
 
-// sendRange streams a range in pages at one revision. It holds no view while it sends a page, so a
-// compaction can overtake it. The stream then fails with ErrGRPCCompacted, as in etcd.
+// sendRange streams a range in pages at one revision. It holds no read snapshot while it sends a page, so
+// that revision can be compacted meanwhile. The stream then fails with ErrGRPCCompacted, as in etcd.
 func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
 	if d.lag.redirects() { //nolint:contextcheck // the probe serves all reads
 		return rpctypes.ErrGRPCNotLeader
@@ -61,8 +61,8 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	}
 }
 
-// sendSorted streams a range that is not in key order, and releases the view. Pages cannot resume
-// from a key then, so the whole range is read first, as Range does.
+// sendSorted streams a range that is not in key order, and releases view. Pages of such a range cannot resume
+// from a key, so the whole range is read first, as Range does.
 func (d *Dispatcher) sendSorted(view *node.View, request *pb.RangeRequest, send backend.SendFunc) error {
 	began, revision := time.Now(), view.KV.Revision()
 	response, err := view.KV.Range(request, view.Values)

@@ -13,16 +13,17 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// read is one call that is answered from a view.
+// read is one call that is answered from a read snapshot (node.View).
 type read struct {
 	*arrival
 	call   *consensusv1.Call
 	keys   keyRead
 	run    readFunc // set if keys is not
 	linear bool
-	mayLag bool // the read is linear only while this member may lag
+	mayLag bool // a serializable read that is linearizable only while this member may lag
 	long   bool
-	// deferred, if set, is work to start instead of reading, once the view has confirmed the permission.
+	// deferred, if set, is work to start instead of reading, once the caller's permission has been checked
+	// against an up-to-date state.
 	deferred *work
 }
 
@@ -39,8 +40,9 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	return data, revisionOf(response), err
 }
 
-// readRound batches linearizable reads: all that arrive while one round is being answered share the next
-// read index. A busier node therefore requests fewer, and each costs work on a majority of members.
+// readRound batches linearizable reads: all that arrive while one round is being answered share the next read
+// index. A busier node therefore requests fewer read indexes per read, which matters because each costs work
+// on a majority of members.
 type readRound struct {
 	mu      sync.Mutex
 	waiting []read
@@ -66,7 +68,7 @@ func (q *readRound) take() []read {
 	return reads
 }
 
-// readLinear answers reads from a view that includes every write acknowledged before the call.
+// readLinear answers reads from a read snapshot that includes every write acknowledged before the call.
 func (d *Dispatcher) readLinear(reads ...read) {
 	if d.round.add(reads) {
 		go func() {
@@ -116,8 +118,8 @@ func (d *Dispatcher) readRound(reads []read) {
 	}
 }
 
-// readWithoutBarrier serves locally the reads that were linear only because of possible lag, and
-// returns the others.
+// readWithoutBarrier serves, without a read index, the serializable reads that were queued for one only
+// because this member might lag. It returns the other reads.
 func (d *Dispatcher) readWithoutBarrier(reads []read) []read {
 	return slices.DeleteFunc(reads, func(r read) bool {
 		if r.mayLag {
@@ -134,7 +136,8 @@ func (d *Dispatcher) failReads(reads []read, err error) {
 	}
 }
 
-// readCurrent answers a read from the current view, which is at least as recent as its batch's.
+// readCurrent answers a read from the current read snapshot, which is at least as recent as the one that the
+// read's batch was given.
 func (d *Dispatcher) readCurrent(r read) {
 	view, err := d.backend.Node.Current()
 	if err != nil {
@@ -190,7 +193,7 @@ func (d *Dispatcher) readAhead(r read, first error) {
 	d.run(r, view)
 }
 
-// run answers a read from a view.
+// run checks the caller's permission and answers a read from the read snapshot view.
 func (d *Dispatcher) run(r read, view *node.View) {
 	if !d.authorizeRead(r, view) {
 		return

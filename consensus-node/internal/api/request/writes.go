@@ -63,7 +63,8 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 func (d *Dispatcher) applied(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
 	answer := d.backend.Applied(call, outcome)
 	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_REVOKE {
-		if view, err := d.backend.Node.Current(); err == nil { // the view is published before the outcome
+		// The node publishes a new state before it reports outcomes, so this state includes the revocation.
+		if view, err := d.backend.Node.Current(); err == nil {
 			answer.LeaseEpoch = view.Leases.Cluster().GetEpoch()
 			view.Release()
 		}

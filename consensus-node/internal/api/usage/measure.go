@@ -11,13 +11,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/keys"
 )
 
-// The index has no sizes, and reading every value would read the whole database. So the distance between
-// two revisions whose size is read grows with the size of their group.
+// The index has no sizes, and reading every value would read the whole database. So sizes are sampled: the
+// more revisions a group (the keys of one prefix) has, the more are skipped between two samples.
 const (
-	// exactRevisions is the size up to which all revisions of a group are read, within readsMax.
+	// exactRevisions is the number of revisions per group up to which every value is read, as long as the
+	// scan has not reached readsMax.
 	exactRevisions = 512
-	// After readsMax reads, a group is sampled only each time it doubles, from lateRevisions on. Smaller
-	// ones get the average size.
+	// After readsMax reads in all, a group is sampled only each time its number of revisions doubles,
+	// starting at lateRevisions. Smaller groups get the average size of all values read.
 	readsMax      = 100_000
 	lateRevisions = 8
 	prefixesMax   = 100
@@ -46,11 +47,12 @@ type scan struct {
 	open    []group
 	largest []group
 	total   group
-	// reads values were read, with readBytes bytes in all.
+	// reads is the number of values read so far, and readBytes their total size.
 	reads, readBytes int64
 }
 
-// measure groups the keys with a prefix by depth further segments.
+// measure groups the keys that start with prefix by their next depth segments, which end in '/' or ':'. It
+// returns the total and the largest groups.
 func measure(ctx context.Context, index index, values values, prefix string, depth int) (*statusv1.StorageResponse, error) {
 	s, visited := scan{total: group{prefix: prefix}}, 0
 	index.EachRevision(prefix, func(key string, rev mvcc.Revision, current bool) bool {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// reportLifetime covers a few lost reports.
+	// reportLifetime is how long a proxy's report is kept. It is long enough to bridge a few lost reports.
 	reportLifetime = 7 * time.Second
 	// reportBytesMax limits the reports of all proxies together, which must fit into one response.
 	reportBytesMax = 32 << 20
@@ -41,7 +41,8 @@ type proxy struct {
 	run  uint64
 }
 
-// report is kept encoded, because a message belongs to one caller at a time.
+// report is a proxy's last load report. It is kept encoded, because concurrent callers must not share one
+// decoded message.
 type report struct {
 	encoded  []byte
 	received time.Time
