@@ -51,7 +51,7 @@ func (a *Alarms) step(ctx context.Context) {
 			a.cleared.Add(1)
 			a.Log.Info("cleared a NOSPACE alarm, because the database has space again", "alarm_member_id", fmt.Sprintf("%x", alarm.Member))
 		case !a.failing && ctx.Err() == nil:
-			a.Log.Warn("the NOSPACE alarm is not cleared yet", "error", err)
+			a.Log.Warn("failed to clear a NOSPACE alarm; will retry", "error", err)
 		}
 		a.failing = err != nil
 	}

@@ -48,7 +48,7 @@ func obstacle(self *peerv1.StorageState, others []reply) string {
 		case voter && !self.GetFaulty() && (state.GetFaulty() || !state.GetCurrent()):
 			reason = "is not healthy"
 		case state.GetWanted() && (state.GetCurrent() || state.GetFaulty()) && precedes(state, self):
-			reason = "goes first"
+			reason = "goes first in the defragmentation order"
 		}
 		if reason != "" {
 			return fmt.Sprintf("member %x %s", other.member.ID, reason)

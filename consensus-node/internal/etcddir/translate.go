@@ -124,7 +124,7 @@ func checkAuthChange(r *pb.InternalRaftRequest, state *auth.View) error {
 	held, _ := state.Permissions(grant.GetName()) // apply reports a missing role
 	held = slices.DeleteFunc(slices.Clone(held), func(p *authpb.Permission) bool { return !bytes.Equal(p.GetKey(), grant.GetPerm().GetKey()) })
 	if len(held) > 1 && slices.ContainsFunc(held[1:], func(p *authpb.Permission) bool { return bytes.Equal(p.GetRangeEnd(), grant.GetPerm().GetRangeEnd()) }) {
-		return errors.New("it grants a range again that shares its first key with another range of the role")
+		return errors.New("it grants a role a range that the role already has, and another of its ranges starts at the same key")
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	}
 	if len(change.GetContext()) > 0 {
 		if err := json.Unmarshal(change.GetContext(), &described); err != nil {
-			return nil, fmt.Errorf("its member is not readable: %w", err)
+			return nil, fmt.Errorf("the member description in it is not readable: %w", err)
 		}
 	}
 	kind := member.Add

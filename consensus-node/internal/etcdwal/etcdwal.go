@@ -150,7 +150,7 @@ func (l *Log) addMetadata(payload []byte) error {
 		return err
 	}
 	if l.MemberID != 0 && (metadata.GetNodeID() != l.MemberID || metadata.GetClusterID() != l.ClusterID) {
-		return errors.New("the member or cluster ID changes")
+		return errors.New("the member or cluster ID differs from that in an earlier record")
 	}
 	l.ClusterID, l.MemberID = metadata.GetClusterID(), metadata.GetNodeID()
 	return nil

@@ -115,7 +115,7 @@ func checkImport(path string, source *store.Foreign) error {
 		return unreadable(path, err)
 	case row != nil:
 		return refuse("snapshot %s was saved while \"holdfast migrate run\" was still copying keys, and lacks some: "+
-			"restore a later snapshot, or one of the source", path)
+			"restore a later snapshot, or a snapshot of the source cluster", path)
 	}
 	return nil
 }

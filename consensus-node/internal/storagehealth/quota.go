@@ -52,6 +52,6 @@ func (q QuotaAlarm) raise(ctx context.Context, leaderID uint64) {
 	leader, _ := q.Views.Members().Get(leaderID)
 	request := &pb.AlarmRequest{MemberID: q.MemberID, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 	if err := q.Client.Call(ctx, leader, consensusv1.Method_METHOD_ALARM, 0, request, &pb.AlarmResponse{}); err != nil {
-		q.Log.Warn("the NOSPACE alarm is not raised yet", "error", err)
+		q.Log.Warn("failed to raise the NOSPACE alarm; will retry", "error", err)
 	}
 }

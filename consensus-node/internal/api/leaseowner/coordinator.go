@@ -126,7 +126,7 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 		Term: term,
 		Done: func(outcome propose.Outcome) {
 			if outcome.Err != nil {
-				c.backend.Logger.Warn("failed to change the lease-service view", "epoch", cluster.GetEpoch(), "error", outcome.Err)
+				c.backend.Logger.Warn("failed to change the lease-service membership", "epoch", cluster.GetEpoch(), "error", outcome.Err)
 			}
 			ended <- c.tracker.ended(term, change, outcome)
 			<-c.tracker.changing

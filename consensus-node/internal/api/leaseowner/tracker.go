@@ -121,7 +121,7 @@ func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewCha
 }
 
 // errOutcomeUnknown rejects heartbeats while a change of the lease-service membership may still be applied.
-var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: the outcome of a lease-service view change is not known yet")
+var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: the outcome of a lease-service membership change is not known yet")
 
 // ended records the outcome of proposing a change. It returns errOutcomeUnknown if the change may
 // still be applied.
