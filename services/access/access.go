@@ -53,8 +53,8 @@ func CommonName(info credentials.AuthInfo) []byte {
 // a client's request.
 func Internal() *consensusv1.Credentials { return &consensusv1.Credentials{Internal: true} }
 
-// Version orders the states of auth: it is twice the auth revision, plus 1 while auth is enabled. It is
-// 0 if unknown.
+// Version grows with every change of users, roles or the auth setting: it is twice the auth revision, plus 1
+// while auth is enabled. It is 0 if unknown.
 type Version uint64
 
 // Enabled reports whether auth is enabled in this version.

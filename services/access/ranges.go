@@ -24,7 +24,7 @@ func Everything() Ranges { return Ranges{{End: open}} }
 func Merge(ranges []Range) (merged Ranges) {
 	for _, r := range slices.SortedFunc(slices.Values(ranges), func(a, b Range) int { return cmp.Compare(a.Key, b.Key) }) {
 		if r == (Range{}) {
-			continue // its end would be taken for an open one
+			continue // the End computed below would be "\x00", which means no upper limit
 		}
 		r.End = cmp.Or(r.End, r.Key+"\x00")
 		last := len(merged) - 1
@@ -46,8 +46,8 @@ func (rs Ranges) Covers(key, end string) bool {
 	return ok && (limit == open || end != open && end <= limit)
 }
 
-// CoversKeys reports whether the set contains every key of a sorted collection. next returns the first
-// key of the collection at or above from. It is called at most once per range, and once more.
+// CoversKeys reports whether the set contains every key of a sorted collection. next returns the first key of
+// the collection at or above from. It is called at most len(rs)+1 times.
 func (rs Ranges) CoversKeys(next func(from string) (key string, ok bool)) bool {
 	for from := ""; from != open; {
 		key, ok := next(from)

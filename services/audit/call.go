@@ -24,7 +24,8 @@ type Call struct {
 	Err error
 }
 
-// Covers reports whether a call of the method may be logged although it is permitted.
+// Covers reports whether successful calls of the method can be logged: those that may write, and
+// administrative ones. Denied calls are logged for every method.
 func (l *Log) Covers(m methods.Method) bool {
 	return l != nil && (m.Writes || m.MayWrite || administrative(m))
 }
@@ -74,7 +75,8 @@ func (l *Log) Expiry(lease int64, keys [][]byte, revision int64, err error) {
 	l.add(entry)
 }
 
-// outcome calls a failure refused only if the error proves that nothing was changed.
+// outcome returns the logged outcome of a call. A failure is "refused" only if the error proves that nothing
+// was changed, and "unknown" otherwise.
 func outcome(err error) string {
 	switch status.Code(err) {
 	case codes.OK:

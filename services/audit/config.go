@@ -14,7 +14,7 @@ import (
 type Config struct {
 	// Path is a file, "stdout", or empty for no log.
 	Path string
-	// SizeMB is the size at which the file is rotated. Backups old files are kept, or all if it is 0.
+	// SizeMB is the size at which the file is rotated. Backups is how many rotated files are kept; 0 keeps all.
 	SizeMB, Backups uint32
 }
 

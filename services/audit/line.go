@@ -7,14 +7,15 @@ import (
 	"unicode/utf8"
 )
 
-// Limits that keep a line below 1 MB, the smallest file, even if JSON escapes every byte.
+// Limits that keep a line below 1 MB, the lowest --audit-log-maxsize, even if JSON escapes every byte.
 const (
 	textBytesMax = 4 << 10
 	keysMax      = 1024
 	keyBytesMax  = 64 << 10 // of all keys in a line
 )
 
-// Limits for callers without a permission, who must not be able to fill the log quickly.
+// Lower limits for denied calls and for methods that need no login, whose callers must not be able to fill
+// the log quickly.
 const (
 	briefTextBytesMax = 128
 	briefKeysMax      = 5

@@ -1,6 +1,6 @@
-// Package bus broadcasts messages between services: applied changes, lease events and membership
-// views. The bus is a fast path, never the source of truth. Messages can be lost, so a subscriber
-// must be able to detect a loss and fetch the missing data elsewhere.
+// Package bus broadcasts messages between services: applied changes, lease events and the lease-service
+// membership. The bus is a fast path, never the source of truth. Messages can be lost, so a subscriber must
+// be able to detect a loss and fetch the missing data elsewhere.
 //
 // The Bus interface has two implementations: NewNATS connects separate processes and is the only
 // user of nats.go, and Memory connects the components of one process. Both pass the conformance
@@ -17,7 +17,7 @@
 //     does not delay other subscriptions.
 //   - Loss on the subscriber's side is reported to onGap with its cause. The call can come late,
 //     after messages that follow the gap, and a message lost before it reaches the subscriber is
-//     not reported. Treat onGap as a prompt to check for missing data; only positions carried in
+//     not reported. Treat onGap as a prompt to check for missing data; only revisions or sequence numbers in
 //     the messages can prove that nothing is missing.
 //   - Messages are not replayed after an interruption.
 //

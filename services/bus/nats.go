@@ -154,10 +154,10 @@ var errNowhere = errors.New("bus: dialing is disabled while validating the URL")
 
 func (nowhere) Dial(string, string) (net.Conn, error) { return nil, errNowhere }
 
-// keep maintains a connection until Close. It runs in its own goroutine because nats.Connect
-// resolves names and tries each server once before it returns, which can be slow. nats.go
-// reconnects by itself, except that it closes the connection after an unrecognized server error;
-// keep then opens a new one, as it does for a new NKey.
+// keep maintains a connection until Close. It runs in its own goroutine because nats.Connect resolves names
+// and tries each server once before it returns, which can be slow. nats.go reconnects by itself, except that
+// it closes the connection after an unrecognized server error; keep then opens a new one. It also does so
+// when a reconnect finds a new NKey in the seed file.
 func (b *natsBus) keep(url string, identity credentials, opts []nats.Option) {
 	for {
 		closed := make(chan struct{})

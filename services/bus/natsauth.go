@@ -70,7 +70,7 @@ type credentials struct {
 	creds, nkey *certs.Watched[user]
 }
 
-// user is the content of a creds file or a seed file.
+// user is a NATS identity, read from a creds file (a JWT and its NKey seed) or a file with only a seed.
 type user struct {
 	jwt       string // empty for a seed file
 	publicKey string

@@ -19,8 +19,8 @@ import (
 const (
 	// checkInterval is the minimum time between two reads of the same files.
 	checkInterval = time.Second
-	// settleTime is how long files must be unmodified before they are reloaded. It hides the moment
-	// between the writes of a certificate and its key, and between two certificates of a bundle.
+	// settleTime is how long files must be unmodified before they are reloaded. That avoids a reload between
+	// the writes of a certificate and its key, and between two certificates of a bundle.
 	settleTime = 250 * time.Millisecond
 )
 
@@ -53,8 +53,8 @@ func Watch[T any](logger *slog.Logger, parse func(contents [][]byte) (T, error),
 	return w, nil
 }
 
-// Get returns the value of the last valid contents. At most once a second it rereads the files
-// first; concurrent calls do not wait for that. Otherwise it costs one reading of the clock.
+// Get returns the value of the last valid contents. At most once a second it rereads the files first;
+// concurrent calls do not wait for that. All other calls only read the clock.
 func (w *Watched[T]) Get() T {
 	if now := time.Since(w.created); int64(now) >= w.due.Load() && w.mu.TryLock() {
 		defer w.mu.Unlock()

@@ -22,7 +22,8 @@ const (
 	leaveTimeout = 500 * time.Millisecond
 )
 
-// announcer holds the service's current announcement.
+// announcer holds the service's current announcement: the identity, health and shutdown state that it sends
+// to the consensus nodes.
 type announcer struct {
 	mu      sync.Mutex
 	current latest[consensusv1.Announcement]
@@ -46,7 +47,8 @@ func (a *announcer) update(change func(*consensusv1.Announcement)) {
 	a.current.set(next)
 }
 
-// send sends the announcement and each update until the stream ends. The stream's reader gets the error.
+// send sends the announcement and each update until the stream ends. A Send error is dropped, because Recv on
+// the same stream reports the failure.
 func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinClient) {
 	for {
 		current, updated := a.current.get()

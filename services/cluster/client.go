@@ -25,8 +25,9 @@ type Config struct {
 	Announcement *consensusv1.Announcement
 	// Health, if set, is polled for the lag and the problem that `holdfast status` shows.
 	Health func() (lag uint64, problem error)
-	// Dial connects to a config.DialAddress without waiting. If nil, the Client dials through Network,
-	// checks the cluster generation of nodes, and receives long messages into Buffers. Both may be nil.
+	// Dial connects to a config.DialAddress without waiting. If nil, the Client dials through Network, checks
+	// the cluster generation of nodes (see package lineage), and receives long messages into Buffers. Network
+	// and Buffers may be nil.
 	Dial    func(address string) (Conn, error)
 	Network *network.Network
 	Buffers *buffers.Pool
@@ -39,7 +40,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Client follows the consensus tier. It is safe for concurrent use.
+// Client tracks the members, leader and reachability of the consensus nodes. It is safe for concurrent use.
 type Client struct {
 	config    Config
 	pool      *Pool
@@ -50,7 +51,7 @@ type Client struct {
 	state latest[State]
 }
 
-// New returns a Client that joins no node until it runs.
+// New returns a Client. It connects to no node until Run is called.
 func New(config Config) *Client {
 	c := &Client{config: config, guard: lineage.NewGuard(config.Log), announcer: newAnnouncer(config.Announcement)}
 	c.pool = NewPool(c.Dial)
@@ -79,8 +80,8 @@ func (c *Client) Drain() {
 	c.announcer.update(func(a *consensusv1.Announcement) { a.Draining = true })
 }
 
-// Parts returns the parts that run the Client. They fail if the cluster generation changes, and
-// announce a clean shutdown when they stop.
+// Parts returns the parts that run the Client. They fail if the cluster is recreated with
+// --force-new-cluster, and announce a clean shutdown when they stop.
 func (c *Client) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		c.guard.Part(),
@@ -88,7 +89,7 @@ func (c *Client) Parts() []lifecycle.Part {
 	}
 }
 
-// Run joins the nodes and follows the member list until ctx ends. Services run it through Parts.
+// Run opens a Join stream to each node and follows the member list until ctx ends. Services run it through Parts.
 func (c *Client) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -143,7 +144,7 @@ func (c *Client) update(change func(*State) *State) {
 	}
 }
 
-// latest holds a value that readers load without locking and can wait on. Writers must take turns.
+// latest holds a value that readers load without locking and can wait on. Callers must serialize calls to set.
 type latest[T any] struct{ current atomic.Pointer[versioned[T]] }
 
 type versioned[T any] struct {

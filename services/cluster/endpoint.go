@@ -11,7 +11,7 @@ import (
 type Endpoint struct {
 	// Scheme is "http" unless the URL has another one.
 	Scheme string
-	// Address is host:port. It identifies the endpoint in a State and in a Pool. In those of a Client
+	// Address is host:port. It identifies the endpoint in a State and in a Pool. In a Client's State and Pool
 	// it is a config.DialAddress, so that http and https on one port are different endpoints.
 	Address string
 }

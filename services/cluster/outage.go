@@ -14,7 +14,7 @@ import (
 const (
 	// warnEvery is the interval between warnings about one outage.
 	warnEvery = 30 * time.Second
-	// warnGap limits the warnings about a peer that keeps failing and recovering.
+	// warnGap is the minimum interval between warnings about a peer that keeps failing and recovering.
 	warnGap = 3 * time.Second
 )
 

@@ -63,7 +63,7 @@ func (p *Pool) Close() {
 	p.conns = nil
 	p.mu.Unlock()
 	for _, conn := range conns {
-		_ = conn.Close() // no caller is left to report to
+		_ = conn.Close() // the pool is shutting down, so the error has no use
 	}
 }
 

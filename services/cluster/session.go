@@ -62,7 +62,8 @@ func (s *session) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		// After a broken stream, the next attempt follows at once and has the more useful error.
+		// A stream that broke after it was established is not logged: the next attempt follows at once, and
+		// its error says more about the cause.
 		if !joined || errors.Is(err, errSilent) {
 			s.outage.Observe(err)
 		}

@@ -11,7 +11,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// errConnecting stands for the result of a first attempt that has not ended yet.
+// errConnecting is reported for an endpoint whose first connection attempt is still in progress.
 var errConnecting = errors.New("connecting")
 
 // State is what is known of the consensus tier at one moment. It is immutable: Joined and Lost
@@ -25,8 +25,8 @@ type State struct {
 	// Members is the newest member list in order of preference: as configured, then by ID. It is kept
 	// while no node is reachable.
 	Members []Member
-	// Endpoints are those to join, in order of preference. They include the configured ones while no
-	// node is reachable, because the member list may be out of date.
+	// Endpoints are those to open Join streams to, in order of preference. They include the configured ones
+	// while no node is reachable, because the member list may be out of date.
 	Endpoints []Endpoint
 	// Reports has the latest report of each reachable node, by address.
 	Reports map[string]*consensusv1.Topology
@@ -88,8 +88,8 @@ func (s *State) Joined(address string, report *consensusv1.Topology) (*State, er
 	return next, nil
 }
 
-// Lost returns the State after the node at address has become unreachable. cause is nil if the
-// caller left the node.
+// Lost returns the State after the node at address has become unreachable. cause is nil if the caller
+// disconnected on purpose.
 func (s *State) Lost(address string, cause error) *State {
 	next := s.clone()
 	delete(next.Reports, address)
@@ -145,9 +145,9 @@ func (s *State) findLeader() {
 	}
 }
 
-// newer reports whether the report's member list replaces the known one. A lagging node, such as one
-// that has just joined, reports old lists even in the current term, so the version decides first.
-// Lists of one version may differ in names and URLs; there the leader decides while it is reachable.
+// newer reports whether the report's member list replaces the known one. A lagging node, such as one that has
+// just joined, reports old lists even in the current term, so the higher list version wins. Lists of one
+// version may differ in names and URLs; of those, the leader's is preferred while the leader is reachable.
 func (s *State) newer(report *consensusv1.Topology) bool {
 	switch {
 	case len(report.GetMembers()) == 0:
@@ -190,7 +190,7 @@ func (s *State) resolve() {
 	s.Members, s.Endpoints = members, endpoints
 }
 
-// candidates returns the endpoint at which a member is joined, or all of its peer URLs if it is not.
+// candidates returns the endpoint at which a member is connected, or all of its peer URLs if it is not connected.
 func (s *State) candidates(m *consensusv1.Member) []Endpoint {
 	var listed []Endpoint
 	for _, url := range m.GetPeerUrls() {

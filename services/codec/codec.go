@@ -98,7 +98,7 @@ func (c Codec) Unmarshal(data mem.BufferSlice, message any) error {
 	if !lent {
 		err := decode(data.Materialize())
 		if carrier != nil {
-			carrier.MovePayloads(slices.Clip) // Put would otherwise pool the bytes after the payload too
+			carrier.MovePayloads(slices.Clip) // or pooling a payload would also reuse the bytes that follow it
 		}
 		return wrap(err)
 	}

@@ -81,9 +81,9 @@ func (p *pacer) adjust(live uint64) {
 	}
 }
 
-// Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the
-// headroom grows by a quarter. It shrinks by a fifth below half the target, or if collection took
-// little of an interval of at least long. The headroom changes by one step per judgedS seconds of
+// Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the headroom grows
+// by a quarter. It shrinks by a fifth below half the target, or if an interval lasted at least the constant
+// long and collection took under 5% of its wall time. The headroom changes by one step per judgedS seconds of
 // CPU time, so that a short burst does not leave a heap sized for sustained load.
 const (
 	shareOfTime = 10

@@ -6,8 +6,8 @@ import (
 	"runtime/debug"
 )
 
-// fillingMin and fillingMax limit the size, in bytes, that Filling prepares for. Less is not worth
-// a collection, and the operating system may refuse more.
+// fillingMin and fillingMax limit the size, in bytes, that Filling prepares for. A smaller load does not
+// justify the collection that Filling forces, and the operating system may refuse a larger allocation.
 const (
 	fillingMin = 32 << 20
 	fillingMax = 1 << 30

@@ -141,7 +141,8 @@ func (r *fileReader) keysOf(section string) (keys []string) {
 
 func isNull(node *yaml.Node) bool { return node.ShortTag() == "!!null" }
 
-// flagText converts a value to the syntax of flag. An ignored flag takes any list.
+// flagText converts a value to the syntax of flag. If ignored is set, the flag has no effect in this program,
+// so a list is accepted whatever the flag's type.
 func flagText(flag *pflag.Flag, value *yaml.Node, ignored bool) (string, error) {
 	kind, entries := flag.Value.Type(), []*yaml.Node{value}
 	if value.Kind == yaml.SequenceNode && (ignored || kind == listType || kind == "urls" || hasWord(listFlags, flag.Name)) {

@@ -9,7 +9,7 @@ import (
 // unused describes etcd settings that no Holdfast program declares.
 type unused struct {
 	names string
-	// matching is the value that describes Holdfast's behaviour anyway, and so needs no note.
+	// matching is the value that describes Holdfast's fixed behaviour, and so is accepted without a warning.
 	matching string
 	reason   string
 }

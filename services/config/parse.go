@@ -18,7 +18,7 @@ type setting struct {
 	from  string
 }
 
-// parser is one call of Parse. It continues after a problem, so that one run reports all of them.
+// parser holds the state of one call of Parse. It continues after a problem, so that one run reports all of them.
 type parser struct {
 	*Set
 	out      Outcome

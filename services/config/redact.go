@@ -12,7 +12,8 @@ const redacted = "xxxxx"
 var (
 	// A password may contain any character, so user information extends to the last @ of a URL.
 	userinfo = regexp.MustCompile(`(://)[^\s"]*@`)
-	// The same without a scheme. The port distinguishes an address from a name or path with an @.
+	// bareUserinfo matches user information in an address without a scheme. The port distinguishes an address
+	// from a name or path with an @.
 	bareUserinfo = regexp.MustCompile(`(^|[\s"=])[^\s"]*@([\w.\[\]:-]+:\d+)`)
 	urlQuery     = regexp.MustCompile(`(://[^\s"?]*\?)[^\s",]+`)
 	listedURL    = regexp.MustCompile(`,([\w.-]+=)?[a-z]+://`)

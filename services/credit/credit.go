@@ -184,8 +184,8 @@ func (l *Lane[T]) Next(ctx context.Context) (Batch[T], error) {
 	}
 }
 
-// Emptied refunds the credit of the last batch returned by Next, when that batch is sent without
-// its items. Only the caller of Next may call it.
+// Emptied stops counting the last batch returned by Next as unacknowledged. Call it when that batch is sent
+// without its items, because the peer does not acknowledge an empty message. Only the caller of Next may call it.
 func (l *Lane[T]) Emptied() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

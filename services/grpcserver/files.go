@@ -14,13 +14,12 @@ import (
 // File descriptors reserved for the process itself. A node exits if it cannot create the next log
 // file.
 const (
-	// filesSpared is the number of descriptors that client connections cannot use. A node needs
-	// about twenty for its log, its database and copies of both. The remainder serves connections
-	// with members and services: half of the reserve is for incoming peer connections, and the
-	// other descriptors are for outgoing ones.
+	// filesSpared is the number of descriptors that client connections cannot use. A node needs about twenty
+	// for its log, its database and copies of both. The remainder serves connections with members and
+	// services: half of filesSpared is for incoming peer connections, and what is left is for outgoing ones.
 	filesSpared = 1024
-	// filesPerAddress is the part of the reserve dedicated to each client address, so that health
-	// checks and metrics scrapes succeed even when clients hold all other descriptors.
+	// filesPerAddress is the part of the reserve dedicated to each client or metrics listen address, so that
+	// health checks and metrics scrapes succeed even when clients hold all other descriptors.
 	filesPerAddress = 16
 )
 
@@ -35,11 +34,11 @@ type Files struct {
 	perAddress     int
 
 	mu      sync.Mutex
-	waiting int       // listeners waiting for a slot
+	waiting int       // listeners waiting because the connection limit is reached
 	waited  time.Time // when the last wait ended
 }
 
-// places is a semaphore of connection slots.
+// places is a semaphore with one slot for each connection that may be open.
 type places chan struct{}
 
 // NewFiles returns a Files sized by the process's limit on open files.
@@ -68,7 +67,7 @@ func (f *Files) Listen(ctx context.Context, addresses ...string) ([]net.Listener
 	return f.listen(ctx, addresses, f.forClients)
 }
 
-// ListenPeers is like Listen, for connections from members and services. These have reserved slots
+// ListenPeers is like Listen, for connections from members and services. These have reserved file descriptors
 // that clients cannot take.
 func (f *Files) ListenPeers(ctx context.Context, addresses ...string) ([]net.Listener, error) {
 	return f.listen(ctx, addresses, f.forPeers)
@@ -99,11 +98,12 @@ func (f *Files) wait(address net.Addr) (done func()) {
 	}
 }
 
-// listener accepts a connection only when it has a slot for it.
+// listener limits open connections: it accepts one only after taking a slot from a semaphore.
 type listener struct {
 	net.Listener
 	files *Files
-	// Slots are taken from own first, and then from shared.
+	// Slots are taken first from own, which is reserved for this address or for peers, and then from shared,
+	// which all listeners use.
 	own, shared places
 	closed      chan struct{}
 	once        sync.Once

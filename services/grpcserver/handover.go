@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// Over TLS, HTTP/2 carries both gRPC and plain HTTP, and only the first request shows which. The
-// server cannot wait for it: gRPC clients send nothing before they have the server's settings, and may
-// then stay idle. So gRPC gets every HTTP/2 connection at once, as a provisional. If the first request
-// is plain HTTP, gRPC reads EOF and net/http continues the connection, as an adopted.
+// Over TLS, HTTP/2 carries both gRPC and plain HTTP, and only the first request shows which. The server
+// cannot wait for it: gRPC clients send nothing before they have the server's settings, and may then stay
+// idle. So gRPC gets every HTTP/2 connection at once, wrapped in the type provisional. If the first request
+// is plain HTTP, gRPC reads EOF and net/http continues the connection, wrapped in the type adopted.
 
 // The owners of a provisional connection.
 const (
@@ -106,7 +106,8 @@ func (c *provisional) release() bool {
 	return released
 }
 
-// Write notes the setup frames in p. Before the first request, gRPC writes only whole frames.
+// Write records which SETTINGS and WINDOW_UPDATE frames gRPC sends, so that net/http does not repeat them.
+// Before the first request, gRPC writes only whole frames.
 func (c *provisional) Write(p []byte) (int, error) {
 	if c.owner.Load() == ownerGRPC {
 		return c.Conn.Write(p)
@@ -192,8 +193,8 @@ func httpSettings(c Config) *http.HTTP2Config {
 	}
 }
 
-// refuseGRPC answers a gRPC call that arrives on an adopted connection, and closes that connection
-// gracefully, so that the client's next call opens one that gRPC keeps.
+// refuseGRPC answers a gRPC call that arrives on a connection that was handed over to net/http, and closes
+// that connection gracefully, so that the client's next call opens one that gRPC keeps.
 func refuseGRPC(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor != 2 || !isGRPC(r.Header.Get("Content-Type")) {

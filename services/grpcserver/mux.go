@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// mux accepts connections on one listener and routes each to the branch of the gRPC server, http2, or
-// of the HTTP server, http1.
+// mux accepts connections on one listener and routes each by its protocol to the gRPC server (field http2) or
+// the HTTP server (field http1).
 type mux struct {
 	logger *slog.Logger
 	under  net.Listener

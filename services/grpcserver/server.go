@@ -103,7 +103,7 @@ func New(config Config, listeners ...net.Listener) *Server {
 		},
 	}
 	s.http.Protocols.SetHTTP1(true)
-	s.http.Protocols.SetUnencryptedHTTP2(true) // net/http sees adopted connections as plaintext
+	s.http.Protocols.SetUnencryptedHTTP2(true) // net/http cannot see the TLS of connections handed over by gRPC
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 	s.SetServing(false)
 	for _, l := range listeners {

@@ -95,7 +95,7 @@ func withTLSState(next http.Handler) http.Handler {
 	})
 }
 
-// rejectionsMax limits the warnings about failed handshakes per listener and warnEvery.
+// rejectionsMax limits the warnings about failed handshakes that one listener logs in each period of warnEvery.
 const rejectionsMax = 64
 
 // rejectionLog warns about failed handshakes, once per warnEvery for each host and cause.

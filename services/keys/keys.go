@@ -39,7 +39,8 @@ func First(method consensusv1.Method, request []byte) (key, end []byte) {
 	}
 }
 
-// The numbers are those of the fields of TxnRequest, Compare and RequestOp.
+// firstOfTxn returns the first range in an encoded transaction. The literals are protobuf field numbers of
+// TxnRequest, Compare and RequestOp.
 func firstOfTxn(txn []byte) (key, end []byte) {
 	for len(txn) > 0 { // once per level of nesting
 		if compare := field(txn, 1); compare != nil {

@@ -43,7 +43,8 @@ var (
 	ErrOther = ErrOtherGeneration
 )
 
-// Guard pins the first cluster generation that it sees. It is safe for concurrent use.
+// Guard restricts a service to the first cluster generation that it sees; each use of --force-new-cluster
+// starts a new generation. It is safe for concurrent use.
 type Guard struct {
 	log       *slog.Logger
 	recreated chan struct{} // capacity 1
@@ -68,10 +69,10 @@ func (g *Guard) Part() lifecycle.Part {
 	}}
 }
 
-// DialOptions returns the options for one connection to a node. They let the Guard check each
-// topology before the service receives it. After a topology is rejected, all calls except Join fail
-// with ErrOtherGeneration until one is accepted. A service in the same process as its node does not need
-// them, because it exits with the node.
+// DialOptions returns the options for one connection to a node. They let the Guard check each topology (the
+// node's report on the cluster) before the service receives it. After a topology is rejected, all calls
+// except Join fail with ErrOtherGeneration until one is accepted. A service in the same process as its node
+// does not need them, because it exits with the node.
 func (g *Guard) DialOptions() []grpc.DialOption {
 	c := &connection{guard: g}
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.call), grpc.WithChainStreamInterceptor(c.open)}

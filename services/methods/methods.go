@@ -30,7 +30,8 @@ type Method struct {
 	// LongRunning is set if the work can grow with the database, so a server's request timeout does not
 	// apply to it.
 	LongRunning bool
-	// Polled is set if tools call the method continually, so that the audit log has only its refusals.
+	// Polled is set if tools call the method continually, so the audit log records only the calls
+	// that are denied.
 	Polled bool
 	// Access says who may call the method while auth is enabled.
 	Access Access
@@ -40,7 +41,8 @@ type Method struct {
 type Access uint8
 
 const (
-	// RootOnly admits users with the root role. It is the default, so a new method starts closed.
+	// RootOnly admits users with the root role. It is the default, so a new method is restricted unless its
+	// row says otherwise.
 	RootOnly Access = iota
 	// ByRequest admits users whose permissions cover the request, such as the keys in it.
 	ByRequest

@@ -55,8 +55,8 @@ func (a *addressCheck) verify(ctx context.Context, state tls.ConnectionState, re
 		leaf.Subject, leaf.IPAddresses, leaf.DNSNames, ip, a.skipFlag), err)
 }
 
-// inDNS reports whether DNS links ip to one of names. The lookups run concurrently, because a dialer
-// gives up after two seconds and one of them may hang. The error is that of one failed lookup.
+// inDNS reports whether DNS links ip to one of names. The lookups run concurrently, because one of them may
+// hang and the connecting peer gives up after two seconds. The error is that of one failed lookup.
 func (a *addressCheck) inDNS(ctx context.Context, ip netip.Addr, names []string) (found bool, err error) {
 	if len(names) == 0 {
 		return false, nil

@@ -7,15 +7,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
-// openHops lists the inner hops of a process, other than its peer URLs, that do not authenticate.
+// openHops lists a process's inner hops (connections between services or to NATS), other than its peer URLs,
+// that do not authenticate.
 type openHops struct {
 	mu      sync.Mutex
 	names   []string
 	version access.Version // the highest seen
 }
 
-// NoteOpenHop records an inner hop that does not authenticate its other side, for the warning of SawAuth.
-// It ignores an empty name.
+// NoteOpenHop records a connection between services or to NATS that does not authenticate its other side, so
+// that SawAuth can warn about it. It ignores an empty name.
 func (n *Network) NoteOpenHop(name string) {
 	n.open.mu.Lock()
 	defer n.open.mu.Unlock()
@@ -24,8 +25,8 @@ func (n *Network) NoteOpenHop(name string) {
 	}
 }
 
-// SawAuth reports the cluster's auth version. Each time auth becomes enabled, it logs a warning for every
-// inner hop of this process that does not authenticate. It does nothing on a nil Network.
+// SawAuth records the cluster's auth version. Each time auth becomes enabled, it logs a warning for every
+// peer URL and NATS connection of this process that does not authenticate. It does nothing on a nil Network.
 func (n *Network) SawAuth(version access.Version) {
 	if n == nil {
 		return

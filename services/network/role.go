@@ -110,7 +110,7 @@ func (r *role) secure(l net.Listener, url string, urls *config.URLs, checkAddres
 	secure := &tlsListener{Listener: l, store: r.store, revocation: r.revocation(r.store)}
 	if checkAddress && !r.settings.SkipSANVerification && l.Addr().Network() == "tcp" {
 		secure.addressCheck = &addressCheck{resolver: net.DefaultResolver, skipFlag: "--peer-skip-client-san-verification"}
-		if r.name == "client" { // the health command calls from any local address
+		if r.name == "client" { // exempt our own certificate: the health command may call from any local address
 			secure.addressCheck.skipFlag = "--metrics-skip-client-san-verification"
 			secure.addressCheck.exempt = ownCertificate(r.store, cmp.Or(r.settings.ClientCertFile, r.settings.CertFile))
 		}

@@ -28,7 +28,7 @@ type Process struct {
 	Logger  *slog.Logger
 	Metrics *prometheus.Registry
 	Network *network.Network
-	// Stdout takes the ready line. Writes never block.
+	// Stdout is where the program prints that it is ready to serve. Writes never block.
 	Stdout io.Writer
 	// Audit is nil unless the program is Audited and --audit-log is set.
 	Audit *audit.Log

@@ -20,7 +20,8 @@ const (
 	keyBytesMax    = 256
 )
 
-// Log is the log of one kind of slow request. It is safe for concurrent use. A nil Log finds nothing slow.
+// Log is the log of one kind of slow request. It is safe for concurrent use. On a nil Log, Slow always
+// returns false.
 type Log struct {
 	logger    *slog.Logger
 	message   string
@@ -37,8 +38,8 @@ func New(logger *slog.Logger, message string, threshold time.Duration) *Log {
 // Slow reports whether a duration exceeds the threshold. The caller then logs the request with Write.
 func (l *Log) Slow(took time.Duration) bool { return l != nil && took > l.threshold }
 
-// Write logs a request. name is its method for the reader, and method says how to decode it. The next line
-// counts the requests that the rate limit skipped.
+// Write logs a request. name is the method name to print, and method says how to decode request. Requests
+// that the rate limit skips are counted in the next line that is logged.
 func (l *Log) Write(ctx context.Context, took time.Duration, name string, method consensusv1.Method, request []byte, attrs ...any) {
 	if !l.limiter.Allow() {
 		l.skipped.Add(1)

@@ -11,8 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// qualifiedMethods reports whether rpc.method has the value of the current semantic conventions. It is the
-// only attribute that both versions define, so its change needs OpenTelemetry's opt-in.
+// qualifiedMethods reports whether the attribute rpc.method is "service/method", as in OpenTelemetry's
+// current semantic conventions, instead of the bare method name of the older ones. It is the only attribute
+// that both define, so the new form requires OTEL_SEMCONV_STABILITY_OPT_IN.
 var qualifiedMethods = sync.OnceValue(func() bool {
 	return slices.ContainsFunc(strings.Split(os.Getenv("OTEL_SEMCONV_STABILITY_OPT_IN"), ","), func(category string) bool {
 		return strings.TrimSuffix(strings.TrimSpace(category), "/dup") == "rpc"

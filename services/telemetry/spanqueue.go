@@ -22,7 +22,7 @@ type spanQueue struct {
 
 func newSpanQueue(exporter sdk.SpanExporter, counts *spanCounts) spanQueue {
 	batcher := sdk.NewBatchSpanProcessor(countingExporter{exporter, counts},
-		sdk.WithMaxQueueSize(queueSpansMax+1), // Flush takes a slot
+		sdk.WithMaxQueueSize(queueSpansMax+1), // Flush queues a marker, which needs one more place
 		sdk.WithBatchTimeout(batchDelay))
 	return spanQueue{batcher, counts}
 }

@@ -89,7 +89,7 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 }
 
 func (t *Telemetry) newProvider(config Config) *sdk.TracerProvider {
-	attrs := append(attributes(config), resource.Environment().Attributes()...) // the last of a key wins
+	attrs := append(attributes(config), resource.Environment().Attributes()...) // for a repeated key, the last value wins
 	if config.FixedName {
 		attrs = append(attrs, attribute.String("service.name", config.ServiceName))
 	}

@@ -22,7 +22,8 @@ type timedWriter struct {
 }
 
 func (w timedWriter) Write(p []byte) (int, error) {
-	// net/http clears the deadline after the request. A writer without deadlines cannot block.
+	// net/http clears the deadline after the request. The error is ignored because only in-memory test
+	// writers, which never block, lack deadlines.
 	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout))
 	return w.ResponseWriter.Write(p)
 }

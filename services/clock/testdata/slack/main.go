@@ -1,4 +1,5 @@
-// Command slack calls Slacken, after it has chosen the slack that its argument names, and prints that of a thread which was there before.
+// Command slack sets the timer slack to its argument, calls Slacken, and prints the timer slack of a thread
+// that existed before the call.
 package main
 
 import (
