@@ -112,7 +112,7 @@ func Decode[M any, P interface {
 	if m.Value != nil {
 		value, ok := m.Value.(P)
 		if !ok {
-			return nil, fmt.Errorf("bus: a %T was published on %s", m.Value, m.Subject)
+			return nil, fmt.Errorf("bus: a value of the unexpected type %T was published on %s", m.Value, m.Subject)
 		}
 		return value, nil
 	}

@@ -69,7 +69,7 @@ func (s *State) Joined(address string, report *consensusv1.Topology) (*State, er
 	if s.ClusterID != 0 && report.GetClusterId() != s.ClusterID {
 		remedy := "check --consensus-endpoints"
 		if s.own != "" { // a standalone member has no such flag
-			remedy = "whichever of the two is new must be added, and started with an empty --data-dir and --initial-cluster-state existing"
+			remedy = "the new one of these two members must be added with etcdctl member add, and started with an empty --data-dir and --initial-cluster-state existing"
 		}
 		return s, fmt.Errorf("node belongs to cluster %016x, expected %016x: %s", report.GetClusterId(), s.ClusterID, remedy)
 	}

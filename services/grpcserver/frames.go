@@ -35,7 +35,7 @@ func readFrame(r io.Reader, limit int) (frame, error) {
 	}
 	length := f.size() - frameHeaderBytes
 	if length > limit {
-		return nil, errors.New("grpcserver: the frame is too large")
+		return nil, errors.New("grpcserver: the HTTP/2 frame is too large")
 	}
 	f = slices.Grow(f, length)[:frameHeaderBytes+length]
 	_, err := io.ReadFull(r, f[frameHeaderBytes:])

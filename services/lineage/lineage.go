@@ -124,7 +124,7 @@ func (j *joined) RecvMsg(m any) error {
 		return nil
 	}
 	if !j.refused.Swap(true) {
-		j.guard.log.Error("consensus endpoint refused", "endpoint", j.endpoint, "error", ErrOtherGeneration)
+		j.guard.log.Error("not using a consensus node of another cluster generation", "endpoint", j.endpoint, "error", ErrOtherGeneration)
 	}
 	return ErrOtherGeneration
 }
