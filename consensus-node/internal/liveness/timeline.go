@@ -24,6 +24,9 @@ const (
 //
 // The zero value is ready for use, by one goroutine at a time.
 type Timeline struct {
+	// HasLeases says whether the lease table that is passed to Observe next holds a lease.
+	HasLeases bool
+
 	samples []sample // in sequence order
 	view    *feedv1.View
 	// settled is the time after which no instance can still acknowledge keepalives under an earlier
@@ -76,7 +79,7 @@ func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View
 // away from an instance that can still acknowledge their keepalives.
 func (t *Timeline) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 	switch {
-	case sequence == view.GetEpoch():
+	case sequence == view.GetEpoch() && !t.HasLeases: // the end of an import skips an epoch, which hides one grant
 		return false // all changes so far were membership changes, so there has never been a lease
 	case t.view == nil || view.GetEpoch() != t.view.GetEpoch()+1:
 		return true

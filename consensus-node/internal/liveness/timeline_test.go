@@ -78,3 +78,11 @@ func TestTimelineSkipsOutages(t *testing.T) {
 	timeline.Observe(90*time.Second, 22, viewOf(5, 1), true)
 	require.Equal(t, 5*time.Second, timeline.Age(91*time.Second, 20, false), "no quorum")
 }
+
+// The end of an import skips an epoch. With one imported lease, epoch and sequence are then equal again.
+func TestTimelineWaitsForFormerOwnersOfOneImportedLease(t *testing.T) {
+	timeline := liveness.Timeline{HasLeases: true}
+	timeline.Observe(0, 4, viewOf(4, 1), true)
+	timeline.Observe(time.Minute, 5, viewOf(5, 2), true)
+	require.Equal(t, liveness.Removal, timeline.SettledIn(time.Minute))
+}

@@ -65,6 +65,7 @@ func (t *tracker) at(term uint64, f func(detector *liveness.Detector, now time.D
 func (t *tracker) observe(table *lease.View, hasLeader bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.timeline.HasLeases = table.Len() > 0
 	t.timeline.Observe(t.now(), table.Sequence(), table.Cluster(), hasLeader)
 }
 
