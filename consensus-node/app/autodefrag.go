@@ -25,7 +25,7 @@ func (c *autoDefragConfig) declare(set *config.Set) {
 			"Defragment when enough of the database file is free, one member at a time, and clear NOSPACE when there is space again.")
 		f.Int64Var(&c.threshold.Percent, "auto-defrag-free-percent", 50, "Minimum free share of the database file for --auto-defrag, from 1 to 99.")
 		f.Int64Var(&c.threshold.Bytes, "auto-defrag-free-bytes", 64<<20, "Minimum free bytes in the database file for --auto-defrag.")
-		f.DurationVar(&c.delay, "auto-defrag-delay", time.Minute, "How long that much of the file must stay free before --auto-defrag starts.")
+		f.DurationVar(&c.delay, "auto-defrag-delay", time.Minute, "How long the free space must stay above both thresholds before --auto-defrag starts.")
 	})
 }
 

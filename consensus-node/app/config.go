@@ -154,7 +154,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 // DeclareProcess declares the flags of a node that runs as its own process.
 func (c *Config) DeclareProcess(set *config.Set) {
 	set.Group("Services", func(f *pflag.FlagSet) {
-		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs that serve etcd's KV, Cluster, Maintenance and Auth for this one member.")
+		f.Var(c.ListenAdminURLs, "listen-admin-urls", "URLs at which operators address this member directly, without a proxy. They serve etcd's KV, Cluster, Maintenance and Auth services.")
 	})
 	c.processFlags().Declare(set)
 }

@@ -139,7 +139,7 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 		for range 2 {
 			_, err := Open(alone.cfg, discarding())
 			require.Equal(t, failure.ExitInput, failure.ExitCode(err), "%v", err)
-			require.ErrorContains(t, err, "would now leave one of 2 members: take the flag away")
+			require.ErrorContains(t, err, "would now leave one of 2 members: remove the flag")
 		}
 		again(grown)
 	}

@@ -278,7 +278,7 @@ func TestJoiningIsRefused(t *testing.T) {
 	change[pb.MemberAddResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_ADD, &pb.MemberAddRequest{PeerURLs: []string{url}}))
 	short := newcomer(t, members[:2], "n4")
 	short.cfg.InitialCluster = strings.ReplaceAll(short.cfg.InitialCluster, short.address, early.address)
-	require.Contains(t, refused(short, time.Minute), "--initial-cluster is not what the cluster consists of: set it to ")
+	require.Contains(t, refused(short, time.Minute), "--initial-cluster does not match the cluster's members: set it to ")
 
 	again := newcomer(t, members[1:], "n1")
 	again.cfg.InitialCluster = strings.ReplaceAll(again.cfg.InitialCluster, again.address, members[0].address)

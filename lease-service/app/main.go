@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,12 +33,9 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}
-	peerListeners, err := p.Network.ListenPeers(ctx, c.ListenPeerURLs)
-	if err != nil {
-		return err
-	}
-	metricsListeners, err := p.Network.ListenMetrics(ctx, c.ListenMetricsURLs)
-	if err != nil {
+	peerListeners, peerErr := p.Network.ListenPeers(ctx, c.ListenPeerURLs)
+	metricsListeners, metricsErr := p.Network.ListenMetrics(ctx, c.ListenMetricsURLs)
+	if err := cmp.Or(peerErr, metricsErr); err != nil {
 		return err
 	}
 	if deps.Bus, err = p.Bus(); err != nil {

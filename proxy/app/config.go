@@ -133,7 +133,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Interval between progress notifications for idle watches that request them.")
 		f.Uint8Var(&c.PrefixDepth, "load-prefix-depth", defaultPrefixDepth,
-			"Number of key segments by which holdfast top groups load; 2 gives /registry/pods/. 0 turns load attribution off.")
+			"Number of key segments by which holdfast top groups load; 2 gives /registry/pods/. 0 turns the load statistics off.")
 		f.StringVar(&c.TrustedForwarders, "trusted-forwarders", "",
 			"Comma-separated addresses or CIDR networks of load balancers. Their X-Forwarded-For header gives the client address for the audit log and holdfast top.")
 		c.keepalive.declare(f)

@@ -15,7 +15,7 @@
 // # Guarantees
 //
 // A call gets exactly one answer unless its stream ends. An answer has NotProposed set only if Raft
-// certainly never accepted the write. A linearizable answer includes everything acknowledged before the
+// certainly never accepted the write, or lost it for good. A linearizable answer includes everything acknowledged before the
 // call arrived. No request makes the node panic, and each stream's queues are bounded.
 //
 // A streamed response (Snapshot, RangeStream) is sent at its reader's pace, uses the memory of one

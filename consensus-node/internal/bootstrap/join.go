@@ -162,7 +162,7 @@ func (d discovery) findSelf(ctx context.Context, members []member.Member, cluste
 	case self.Started():
 		return 0, errRanBefore(self.ID, self.Name)
 	case len(matched) != len(members) || len(cluster) != len(members):
-		return 0, refuse("--initial-cluster is not what the cluster consists of: set it to %s", clusterFlag(members, self.ID, d.Name))
+		return 0, refuse("--initial-cluster does not match the cluster's members: set it to %s", clusterFlag(members, self.ID, d.Name))
 	}
 	return self.ID, nil
 }

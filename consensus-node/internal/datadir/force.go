@@ -137,7 +137,7 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 		return nil, d.dir.RemovedError(id)
 	case len(list.Members()) > 1 && d.dir.forcedBefore():
 		return nil, refuse("--force-new-cluster was also set at the last start, and would now leave one of %d "+
-			"members: take the flag away, or remove %s first if the majority is permanently lost", len(list.Members()), d.dir.ForcedPath())
+			"members: remove the flag, or remove %s first if the majority is permanently lost", len(list.Members()), d.dir.ForcedPath())
 	case !ok:
 		return nil, refuse("--force-new-cluster: member %x has not applied the entry that adds it to the cluster: use the data of another member", id)
 	}

@@ -101,7 +101,7 @@ func (s *Service) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "lease feed", Run: s.source.run},
 		{Name: "lease table", Run: s.runRepairs},
-		{Name: "keepalive proofs", Run: s.runExistenceChecks},
+		{Name: "lease existence checks", Run: s.runExistenceChecks},
 		{Name: "lease expiry", Run: s.runTicks},
 		{Name: "heartbeats", Run: s.runMembership, Stop: s.leave},
 	}

@@ -45,8 +45,8 @@ func (m *Monitor) Run(ctx context.Context) {
 		if m.follower.LeaderlessFor() < leaderlessElections*m.election {
 			continue
 		}
-		// New streams are refused while there is no leader. Those accepted later get the new
-		// channel.
+		// End the streams that require a leader, and those that wait for one. Later streams get the
+		// new channel.
 		m.mu.Lock()
 		close(m.lost)
 		m.lost = make(chan struct{})
