@@ -37,7 +37,7 @@ func (s *clientStream) CloseSend() error {
 	return nil
 }
 
-// SendMsg transfers ownership of m to the handler, blocking while bufferMessages are unread. It
+// SendMsg transfers ownership of m to the handler, blocking while the message buffer is full. It
 // returns io.EOF if the stream has ended; RecvMsg then returns the status.
 func (s *clientStream) SendMsg(m any) error {
 	select {

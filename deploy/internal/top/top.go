@@ -54,7 +54,7 @@ func (o *options) declare(f *pflag.FlagSet) {
 	f.StringVar(&o.sort, "sort", "time", "Order of clients and prefixes: calls, bytes or time.")
 	f.Uint32Var(&o.rows, "rows", 5, "Rows per table, at most 50.")
 	f.StringVar(&o.prefix, "storage-prefix", "", "Measure only the storage of keys with this prefix.")
-	f.Uint32Var(&o.depth, "storage-depth", 2, "Number of key segments after --storage-prefix by which storage is grouped, from 1 to 16.")
+	f.Uint32Var(&o.depth, "storage-depth", 2, "Number of key segments (ending in / or :) after --storage-prefix by which storage is grouped, from 1 to 16.")
 	f.BoolVar(&o.once, "once", false, "Print once and exit, also on a terminal.")
 	f.DurationVar(&o.timeout, "command-timeout", 30*time.Second, "Time to wait for a response.")
 }

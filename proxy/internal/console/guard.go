@@ -13,8 +13,8 @@ import (
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// guard keeps other web sites away from the console. The Host check stops one that points its own
-// name at the console's address, and the Origin check one that calls the console's name.
+// guard keeps other web sites away from the console. The Host check stops DNS rebinding, and the
+// Origin check stops cross-site requests.
 func guard(hosts []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range map[string]string{
