@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -164,6 +166,9 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
 		target: target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
+	}
+	if slices.Contains(s.against, s.bin) { // keeps its profiles apart from those of the current build
+		st.title += "@" + filepath.Base(s.bin)
 	}
 	if r.freshPeak {
 		st.fresh = sys.forgetPeaks
