@@ -145,9 +145,7 @@ func readRevision(tx *bbolt.Tx, state *State) error {
 		if event.GetKv().GetModRevision() < state.Revision {
 			break
 		}
-		if state.Revision = event.GetKv().GetModRevision(); event.GetType() == mvccpb.Event_PUT {
-			events = append(events, event)
-		}
+		state.Revision, events = event.GetKv().GetModRevision(), append(events, event)
 	}
 	slices.Reverse(events)
 	state.Digest = Digest(events)

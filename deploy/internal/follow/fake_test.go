@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -55,11 +56,14 @@ func (s *fakeSource) put(lease int64, keys ...string) {
 	})
 }
 
-func (s *fakeSource) Range(context.Context, *pb.RangeRequest) (response *pb.RangeResponse, _ error) {
+func (s *fakeSource) Range(_ context.Context, r *pb.RangeRequest) (response *pb.RangeResponse, err error) {
 	s.change(func() {
+		if r.GetRevision() != 0 && r.GetRevision() < s.compacted {
+			err = rpctypes.ErrGRPCCompacted
+		}
 		response = &pb.RangeResponse{Header: &pb.ResponseHeader{ClusterId: s.clusterID, Revision: int64(len(s.history) + 1)}}
 	})
-	return response, nil
+	return response, err
 }
 
 func (s *fakeSource) LeaseLeases(context.Context, *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {

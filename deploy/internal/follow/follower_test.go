@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 )
@@ -120,6 +121,48 @@ func TestEndsWhenHistoryCannotContinue(t *testing.T) {
 			err := start(t, source, c.from).end(t)
 			require.ErrorIs(t, err, c.want)
 			require.ErrorContains(t, err, c.text)
+		})
+	}
+}
+
+// revision2 returns an event for each key: a deletion if it begins with a minus sign, and otherwise a put.
+func revision2(keys ...string) (events []*mvccpb.Event) {
+	for _, key := range keys {
+		event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte(key), ModRevision: 2}}
+		if key[0] == '-' {
+			event.Type = mvccpb.Event_DELETE
+		}
+		events = append(events, event)
+	}
+	return events
+}
+
+func TestDeletionsCountUnlessCompacted(t *testing.T) {
+	for name, c := range map[string]struct {
+		copied, source []*mvccpb.Event
+		compacted      int64
+		want           error
+	}{
+		"same":                 {revision2("-a", "b"), revision2("-a", "b"), 0, nil},
+		"other deletion":       {revision2("-a"), revision2("-b"), 0, follow.ErrDiverged},
+		"missing deletion":     {revision2("-a", "b"), revision2("b"), 0, follow.ErrDiverged},
+		"compacted deletion":   {revision2("-a", "b"), revision2("b"), 2, nil},
+		"compacted revision":   {revision2("-a"), nil, 2, nil},
+		"compacted, other put": {revision2("-a", "b"), revision2("c"), 2, follow.ErrDiverged},
+	} {
+		t.Run(name, func(t *testing.T) {
+			source := &fakeSource{clusterID: 1, compacted: c.compacted, history: [][]*mvccpb.Event{c.source}}
+			from := follow.State{ClusterID: 1, Revision: 2, Digest: follow.Digest(c.copied)}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_, err := source.serve(t).Check(ctx, from)
+			require.ErrorIs(t, err, c.want)
+			source.put(0, "next")
+			if f := start(t, source, from); c.want == nil {
+				f.expect(t, "revision 3 next")
+			} else {
+				require.ErrorIs(t, f.end(t), c.want)
+			}
 		})
 	}
 }

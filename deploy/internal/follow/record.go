@@ -60,7 +60,7 @@ type State struct {
 	ClusterID uint64
 	Revision  int64
 	// Digest is the [Digest] of Revision. If it is 0, a follower does not compare it with the source.
-	Digest uint32
+	Digest uint64
 	// Index is a Raft index up to which Leases and Auth include every change, or 0.
 	Index uint64
 	// Leases maps the ID of each lease to its granted TTL in seconds.
@@ -96,23 +96,30 @@ func (s *State) Apply(r Record) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Digest returns a checksum of a revision's puts, which is never 0. It omits deletions, because a
-// compaction at that revision may remove them.
-func Digest(events []*mvccpb.Event) uint32 {
-	var sum uint32
+// noPuts is the lower half of the digest of a revision without puts.
+const noPuts = 1
+
+// Digest returns a checksum of a revision, which is never 0. The lower 32 bits cover the puts and the upper
+// 32 the deletions, which a compaction at that revision may remove.
+func Digest(events []*mvccpb.Event) uint64 {
+	var puts, deletions uint32
 	var numbers []byte
 	for _, e := range events {
 		kv := e.GetKv()
-		if e.GetType() != mvccpb.Event_PUT || len(kv.GetKey()) == 0 {
+		if len(kv.GetKey()) == 0 {
 			continue
 		}
-		numbers = numbers[:0]
-		for _, n := range [...]int64{int64(len(kv.GetKey())), kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()} {
+		numbers = binary.AppendVarint(numbers[:0], int64(len(kv.GetKey())))
+		if e.GetType() == mvccpb.Event_DELETE {
+			deletions = crc32.Update(crc32.Update(deletions, castagnoli, numbers), castagnoli, kv.GetKey())
+			continue
+		}
+		for _, n := range [...]int64{kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()} {
 			numbers = binary.AppendVarint(numbers, n)
 		}
 		for _, part := range [...][]byte{numbers, kv.GetKey(), kv.GetValue()} {
-			sum = crc32.Update(sum, castagnoli, part)
+			puts = crc32.Update(puts, castagnoli, part)
 		}
 	}
-	return max(sum, 1)
+	return uint64(deletions)<<32 | uint64(max(puts, noPuts))
 }

@@ -2,6 +2,7 @@ package follow
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -50,7 +52,7 @@ type Snapshot struct {
 func (s *Source) Download(ctx context.Context, path string, reporter *progress.Reporter) (_ *Snapshot, err error) {
 	var file *os.File
 	if path == "" {
-		file, err = os.CreateTemp(s.TempDir, "holdfast-snapshot-*.tmp")
+		file, err = os.CreateTemp(s.TempDir, TempPattern)
 	} else {
 		file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	}
@@ -86,6 +88,24 @@ func (s *Source) Download(ctx context.Context, path string, reporter *progress.R
 	snapshot.State, err = ReadState(snapshot.Path)
 	snapshot.ClusterID = clusterID
 	return snapshot, err
+}
+
+// TempPattern is the pattern of the names of downloads in TempDir.
+const TempPattern = "holdfast-snapshot-*.tmp"
+
+// RemoveDownloads removes the downloads in TempDir that last changed before cutoff. It ignores errors,
+// because the directory may be shared with other users.
+func (s *Source) RemoveDownloads(cutoff time.Time) {
+	dir := cmp.Or(s.TempDir, os.TempDir())
+	entries, _ := os.ReadDir(dir)
+	for _, entry := range entries {
+		if ours, _ := filepath.Match(TempPattern, entry.Name()); !ours {
+			continue
+		}
+		if info, err := entry.Info(); err == nil && info.ModTime().Before(cutoff) {
+			_ = os.Remove(filepath.Join(dir, entry.Name()))
+		}
+	}
 }
 
 // silenceMax is how long a stream may send nothing although data is due.

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,9 @@ type watcher struct {
 	follower *Follower
 	// revision is the last one assembled, and digest its Digest.
 	revision int64
-	digest   uint32
+	digest   uint64
+	// checkOnly ends the watch with errMatched, or another error, at the first revision.
+	checkOnly bool
 	// partial holds the events of a revision that the next fragment may continue.
 	partial []*mvccpb.Event
 	// idleSince is when the watcher began to wait for a response, in Unix nanoseconds, or 0.
@@ -111,7 +114,7 @@ func (w *watcher) handle(ctx context.Context, response *pb.WatchResponse) error 
 		w.follower.source.Client.Reset()
 		return status.Errorf(codes.Unavailable, "the source cancelled the watch: %s", reason)
 	}
-	batch, err := w.assemble(response, time.Now())
+	batch, err := w.assemble(ctx, response, time.Now())
 	if err != nil || len(batch) == 0 {
 		return err
 	}
@@ -136,26 +139,28 @@ func (w *watcher) refused(ctx context.Context) error {
 }
 
 // assemble returns the revisions that the response completes.
-func (w *watcher) assemble(response *pb.WatchResponse, now time.Time) (batch []Record, err error) {
+func (w *watcher) assemble(ctx context.Context, response *pb.WatchResponse, now time.Time) (batch []Record, err error) {
 	for _, event := range response.GetEvents() {
 		if len(w.partial) > 0 && event.GetKv().GetModRevision() != w.partial[0].GetKv().GetModRevision() {
-			if batch, err = w.complete(batch, now); err != nil {
+			if batch, err = w.complete(ctx, batch, now); err != nil {
 				return nil, err
 			}
 		}
 		w.partial = append(w.partial, event)
 	}
 	if len(response.GetEvents()) > 0 && !response.GetFragment() {
-		return w.complete(batch, now)
+		return w.complete(ctx, batch, now)
 	}
 	return batch, nil
 }
 
 // complete appends the revision in w.partial to batch, unless it is the one at which the watch began.
-func (w *watcher) complete(batch []Record, now time.Time) ([]Record, error) {
+func (w *watcher) complete(ctx context.Context, batch []Record, now time.Time) ([]Record, error) {
 	events := w.partial
 	w.partial = nil
 	switch revision, digest := events[0].GetKv().GetModRevision(), Digest(events); {
+	case revision == w.revision+1 && w.checkOnly:
+		return nil, fmt.Errorf("%w: revision %d is empty", ErrDiverged, w.revision)
 	case revision == w.revision+1:
 		w.revision, w.digest = revision, digest
 		return append(batch, Record{Kind: KindRevision, Revision: revision, Time: now, Events: events}), nil
@@ -163,8 +168,9 @@ func (w *watcher) complete(batch []Record, now time.Time) ([]Record, error) {
 		return nil, fmt.Errorf("%w: revision %d follows revision %d", ErrCompacted, revision, w.revision)
 	case revision < w.revision:
 		return nil, fmt.Errorf("%w: revision %d follows revision %d", ErrDiverged, revision, w.revision)
-	case w.digest != 0 && digest != w.digest:
-		return nil, fmt.Errorf("%w: revision %d has other contents", ErrDiverged, revision)
+	case w.checkOnly:
+		return nil, cmp.Or(w.follower.source.compare(ctx, revision, w.digest, digest), errMatched)
+	default:
+		return batch, w.follower.source.compare(ctx, revision, w.digest, digest)
 	}
-	return batch, nil
 }

@@ -136,7 +136,7 @@ func (r *reader) key() []byte {
 func (s *Segment) parseBody(body []byte) error {
 	r := &reader{rest: body}
 	if s.StateSequence == s.Sequence {
-		s.State = &follow.State{ClusterID: s.ClusterID, Revision: s.AfterRevision, Digest: uint32(r.number()), Leases: map[int64]int64{}}
+		s.State = &follow.State{ClusterID: s.ClusterID, Revision: s.AfterRevision, Digest: uint64(r.number()), Leases: map[int64]int64{}}
 		for n := r.count(); n > 0 && !r.failed; n-- {
 			id := r.number()
 			s.State.Leases[id] = r.number()
