@@ -99,7 +99,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c console, replayer *replay.
 	if r.deleteExtra {
 		extra = "deleted"
 	}
-	_, err = fmt.Fprintf(c.stdout, "%s prefix %q from %s: %d keys written, %d unchanged, %d extra keys %s.\n",
-		verb, r.prefix, describe(result), counts.Written, counts.Unchanged, counts.Extra, extra)
+	_, err = fmt.Fprintf(c.stdout, "%s prefix %q from %s: %d keys written, %d unchanged, %d extra keys %s, %d keys skipped because they have a new lease.\n",
+		verb, r.prefix, describe(result), counts.Written, counts.Unchanged, counts.Extra, extra, counts.Skipped)
 	return err
 }

@@ -103,10 +103,12 @@ func (a *Archive) Snapshots(ctx context.Context) (all []Snapshot, _ error) {
 			all = append(all, s)
 		}
 	}
-	slices.SortFunc(all, func(a, b Snapshot) int {
-		return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
-	})
+	slices.SortFunc(all, compareSnapshots)
 	return all, nil
+}
+
+func compareSnapshots(a, b Snapshot) int {
+	return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
 }
 
 // Timeline is a part of an archive whose segments have no gap in the cluster's history.

@@ -7,11 +7,13 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 )
 
 // ErrMissing is the cause of a Fault for an object that does not exist.
@@ -71,6 +73,29 @@ func (a *Archive) Header(ctx context.Context, sequence uint64) (segment.Header, 
 		return segment.Header{}, segment.Sum{}, err
 	}
 	return parseHeader(sequence, data)
+}
+
+// Digest returns the follow.Digest of the last revision up to the end of a segment. It reads backwards to
+// a segment that has a revision or a state.
+func (a *Archive) Digest(ctx context.Context, sequence uint64) (uint64, error) {
+	for ; ; sequence-- {
+		data, err := a.read(ctx, sequence)
+		if err != nil {
+			return 0, err
+		}
+		s, err := segment.Decode(data, a.Keys)
+		if err != nil {
+			return 0, classify(SegmentName(sequence), err)
+		}
+		for _, record := range slices.Backward(s.Records) {
+			if record.Kind == follow.KindRevision {
+				return follow.Digest(record.Events), nil
+			}
+		}
+		if s.State != nil {
+			return s.State.Digest, nil
+		}
+	}
 }
 
 func parseHeader(sequence uint64, data []byte) (segment.Header, segment.Sum, error) {

@@ -2,8 +2,12 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/bucket"
 )
 
 // deleteBatch is S3's limit on the objects in one request.
@@ -56,4 +60,35 @@ func (a *Archive) segmentsBefore(ctx context.Context, limit uint64) (names []str
 		names = append(names, SegmentName(sequence))
 	}
 	return names, nil
+}
+
+// Sweep deletes the unfinished uploads and probes that last changed before cutoff.
+func (a *Archive) Sweep(ctx context.Context, cutoff time.Time) error {
+	for object, err := range a.Bucket.List(ctx, bucket.Unfinished, "") {
+		ours := strings.HasPrefix(object.Name, probePrefix) || strings.HasPrefix(object.Name, bucket.Unfinished+"/"+bucket.UploadPrefix)
+		if err == nil && ours && object.Modified.Before(cutoff) {
+			err = a.Bucket.Delete(ctx, object.Name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Pruned reports whether err is about a missing object that Prune has deleted: one that precedes the oldest
+// snapshot that is left. listed holds the snapshots that the caller knows of.
+func (a *Archive) Pruned(ctx context.Context, err error, listed []Snapshot) (bool, error) {
+	fault, ok := errors.AsType[*Fault](err)
+	if !ok || !errors.Is(fault, ErrMissing) {
+		return false, nil
+	}
+	left, err := a.Snapshots(ctx)
+	if err != nil || len(left) == 0 {
+		return false, err
+	}
+	if i := slices.IndexFunc(listed, func(s Snapshot) bool { return s.Name() == fault.Name }); i >= 0 {
+		return compareSnapshots(listed[i], left[0]) < 0, nil
+	}
+	return fault.Name < SegmentName(left[0].Sequence), nil
 }

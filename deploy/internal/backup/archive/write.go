@@ -27,10 +27,12 @@ func (a *Archive) Append(ctx context.Context, sequence uint64, data []byte) erro
 	return err
 }
 
+const probePrefix = bucket.Unfinished + "/probe-"
+
 // CheckExclusive returns an error unless the bucket accepts writes and refuses to overwrite an object.
 // Some S3-compatible services ignore the condition, and two writers would then corrupt the log.
 func (a *Archive) CheckExclusive(ctx context.Context) error {
-	name := bucket.Unfinished + "/probe-" + rand.Text()
+	name := probePrefix + rand.Text()
 	if err := a.Bucket.Create(ctx, name, []byte("first")); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"time"
 )
 
 // ErrRefused is returned, wrapped, if the settings of a bucket are wrong, so that retrying cannot help.
@@ -33,8 +34,9 @@ type Bucket interface {
 
 // Object is an entry of a listing. Size is in bytes.
 type Object struct {
-	Name string
-	Size int64
+	Name     string
+	Size     int64
+	Modified time.Time
 }
 
 // Open returns the bucket at a location: a directory's path, file:///PATH or s3://BUCKET/PREFIX. It

@@ -22,6 +22,9 @@ type directory string
 // Unfinished is the directory of the temporary files. A crash can leave one behind.
 const Unfinished = "unfinished"
 
+// UploadPrefix begins the names of a directory bucket's files in Unfinished.
+const UploadPrefix = "upload-"
+
 func (d directory) path(name string) string {
 	return filepath.Join(string(d), filepath.FromSlash(name))
 }
@@ -44,7 +47,7 @@ func (d directory) store(name string, data io.Reader, publish func(from, to stri
 	if err := makeDir(d.path(Unfinished)); err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(d.path(Unfinished), "")
+	file, err := os.CreateTemp(d.path(Unfinished), UploadPrefix)
 	if err != nil {
 		return err
 	}
@@ -55,7 +58,7 @@ func (d directory) store(name string, data io.Reader, publish func(from, to stri
 	}
 	// An existing object is synced too: it may come from an attempt whose sync failed.
 	published := publish(file.Name(), d.path(name))
-	if err := syncDir(parent); err != nil {
+	if err := SyncDir(parent); err != nil {
 		return err
 	}
 	return published
@@ -72,10 +75,11 @@ func makeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncDir(filepath.Dir(dir))
+	return SyncDir(filepath.Dir(dir))
 }
 
-func syncDir(dir string) error {
+// SyncDir makes the entries of a directory durable.
+func SyncDir(dir string) error {
 	file, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -103,7 +107,7 @@ func (d directory) List(ctx context.Context, dir, after string) iter.Seq2[Object
 				return err
 			case entry.IsDir() && name < after && !strings.HasPrefix(after, name):
 				return fs.SkipDir
-			case info != nil && !yield(Object{name, info.Size()}, nil):
+			case info != nil && !yield(Object{name, info.Size(), info.ModTime()}, nil):
 				return fs.SkipAll
 			}
 			return ctx.Err()

@@ -139,7 +139,7 @@ func (s *s3) List(ctx context.Context, dir, after string) iter.Seq2[Object, erro
 			options.StartAfter = s.prefix + after
 		}
 		for object := range s.client.ListObjectsIter(ctx, s.bucket, options) {
-			if !yield(Object{strings.TrimPrefix(object.Key, s.prefix), object.Size}, translate(dir, object.Err)) || object.Err != nil {
+			if !yield(Object{strings.TrimPrefix(object.Key, s.prefix), object.Size, object.LastModified}, translate(dir, object.Err)) || object.Err != nil {
 				return
 			}
 		}

@@ -38,6 +38,8 @@ type Counts struct {
 	// Written counts the keys that were missing or different in the cluster, and Extra those in the cluster
 	// that did not exist at the restored revision.
 	Written, Unchanged, Extra int
+	// Skipped had a lease at the target and have another one now.
+	Skipped int
 }
 
 // PutBack writes the keys that a prefix had at the target, with their values and leases, as new
@@ -116,11 +118,18 @@ func (w *prefixWriter) run(ctx context.Context, task *progress.Task) error {
 			return nil
 		}
 		kv, err := w.stored(key)
-		if bytes.Equal(kv.GetValue(), live.GetValue()) && kv.GetLease() == live.GetLease() {
-			delete(w.wanted, key)
+		switch {
+		case kv.GetLease() != 0 && live.GetLease() != 0 && kv.GetLease() != live.GetLease():
+			// A client has registered the key again and no longer renews the old lease. That lease may
+			// still exist: it has not expired yet, or an earlier run has granted it again.
+			w.counts.Skipped++
+		case bytes.Equal(kv.GetValue(), live.GetValue()) && kv.GetLease() == live.GetLease():
 			w.counts.Unchanged++
-			task.Add(1)
+		default:
+			return err
 		}
+		delete(w.wanted, key)
+		task.Add(1)
 		return err
 	})
 	if w.counts.Written, w.counts.Extra = len(w.wanted), len(extra); err != nil || w.plan.DryRun {

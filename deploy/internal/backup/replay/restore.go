@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 )
@@ -29,13 +30,13 @@ type Result struct {
 // Memory depends on the size of segments and the number of leases, but not on the length of the backup.
 func (r *Replayer) Restore(ctx context.Context, t Target, path string) (Result, error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		return Result{}, fmt.Errorf("%s already exists or cannot be used: choose another --output", path)
+		return Result{}, unusable(path)
 	}
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part")
 	if err != nil {
 		return Result{}, err
 	}
-	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // synced and renamed, or useless
+	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // published, or useless
 	result, err := r.build(ctx, t, file)
 	if err != nil {
 		return Result{}, err
@@ -43,7 +44,28 @@ func (r *Replayer) Restore(ctx context.Context, t Target, path string) (Result, 
 	if err := appendHash(file); err != nil {
 		return Result{}, err
 	}
-	return result, os.Rename(file.Name(), path)
+	return result, publish(file.Name(), path)
+}
+
+func unusable(path string) error {
+	return fmt.Errorf("%s already exists or cannot be used: choose another --output", path)
+}
+
+// publish durably gives a file a name, unless the name is taken.
+func publish(from, to string) error {
+	err := os.Link(from, to)
+	if err != nil && !errors.Is(err, fs.ErrExist) { // without hard links, an empty file reserves the name
+		var reserved *os.File
+		if reserved, err = os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err == nil {
+			err = errors.Join(reserved.Close(), os.Rename(from, to))
+		}
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return unusable(to)
+	} else if err != nil {
+		return err
+	}
+	return bucket.SyncDir(filepath.Dir(to))
 }
 
 // build fills file with the target's database. If a snapshot is damaged it tries the one before.

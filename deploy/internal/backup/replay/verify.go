@@ -1,7 +1,9 @@
 package replay
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -39,7 +41,19 @@ type Report struct {
 // Verify reads every object that a restore could need. It replays each timeline, and compares the hash
 // of the key space with each snapshot on the way. After a problem it continues from the next snapshot.
 // Its memory grows with the number of keys, and it needs room for one snapshot in tempDir.
+// It starts again if retention deletes an object that it has yet to read.
 func (r *Replayer) Verify(ctx context.Context, tempDir string) (Report, error) {
+	for {
+		if report, err := r.verify(ctx, tempDir); !errors.Is(err, errPruned) {
+			return report, err
+		}
+		r.Logger.InfoContext(ctx, "retention has deleted the oldest objects; starting again")
+	}
+}
+
+var errPruned = errors.New("retention has deleted the object")
+
+func (r *Replayer) verify(ctx context.Context, tempDir string) (Report, error) {
 	timelines, err := r.Archive.Timelines(ctx)
 	if err == nil && len(timelines) == 0 {
 		err = ErrEmpty
@@ -87,13 +101,21 @@ func (v *verifier) note(problem error) {
 	}
 }
 
+// noteFault records a missing or damaged object, or returns errPruned if retention has deleted it.
+func (v *verifier) noteFault(ctx context.Context, fault error) error {
+	if pruned, err := v.Archive.Pruned(ctx, fault, v.timeline.Snapshots); pruned || err != nil {
+		return cmp.Or(err, errPruned)
+	}
+	v.note(fault)
+	return nil
+}
+
 // nextSnapshot reads the next snapshot. It returns nil if that has a problem, which it records.
 func (v *verifier) nextSnapshot(ctx context.Context) (*keyspace, error) {
 	s := v.ahead[0]
 	v.ahead = v.ahead[1:]
 	if _, err := v.fetch(ctx, s, v.file); archive.IsFault(err) {
-		v.note(err)
-		return nil, nil
+		return nil, v.noteFault(ctx, err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -107,8 +129,7 @@ func (v *verifier) verifyRange(ctx context.Context) (err error) {
 	}
 	v.current, v.state = Verified{Timeline: base.Timeline, FirstRevision: base.Revision, LastRevision: base.Revision}, nil
 	if err = v.replay(ctx, base); archive.IsFault(err) {
-		v.note(&cutShort{err, v.current.LastRevision})
-		err = nil
+		err = v.noteFault(ctx, &cutShort{err, v.current.LastRevision})
 	}
 	v.current.Keys, v.current.Hash = len(v.keys.keys), v.keys.hash
 	v.report.Ranges = append(v.report.Ranges, v.current)
