@@ -83,7 +83,7 @@ func TestDamageIsNamed(t *testing.T) {
 	t.Run("the backup continues after a damaged end", func(t *testing.T) {
 		bucket := copyOf(t)
 		require.NoError(t, flipBit(slices.Max(segments(t, bucket))))
-		startBackup(t, c, bucket).stop(t)
+		startBackup(t, c, bucket, "--takeover-timeout=200ms").stop(t)
 		ranges := list(t, bucket)
 		require.Len(t, ranges, 2)
 		require.Contains(t, ranges[0].Problem, "is damaged")

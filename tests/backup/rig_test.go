@@ -100,6 +100,8 @@ type s3Server struct {
 	// If-None-Match.
 	down, forgetful, careless atomic.Bool
 	failed                    atomic.Int64
+	// full rejects the uploads whose path contains it, until a snapshot is deleted.
+	full atomic.Pointer[string]
 }
 
 func newS3(t *testing.T) *s3Server {
@@ -111,7 +113,15 @@ func newS3(t *testing.T) *s3Server {
 		if s.careless.Load() {
 			r.Header.Del("If-None-Match")
 		}
-		switch {
+		if r.URL.Query().Has("delete") {
+			body, _ := io.ReadAll(r.Body)
+			if r.Body = io.NopCloser(bytes.NewReader(body)); bytes.Contains(body, []byte("/snapshots/")) {
+				s.full.Store(nil)
+			}
+		}
+		switch full := s.full.Load(); {
+		case r.Method == http.MethodPut && full != nil && strings.Contains(r.URL.Path, *full):
+			w.WriteHeader(http.StatusInsufficientStorage)
 		case !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/"):
 			w.WriteHeader(http.StatusForbidden)
 		case r.Method == http.MethodPut && s.forgetful.CompareAndSwap(true, false):

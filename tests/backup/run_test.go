@@ -28,7 +28,7 @@ func TestCompactionLeavesARecordedGap(t *testing.T) {
 		put(t, client, "a", "3 to 5")
 	}
 	ok(client.Compact(bounded(t), 5))(t)
-	backup := startBackup(t, c, bucket)
+	backup := startBackup(t, c, bucket, "--takeover-timeout=200ms")
 	backup.catchUp(t)
 	require.Positive(t, backup.metric("last_gap_timestamp_seconds"))
 	put(t, client, "a", "6")
@@ -62,7 +62,7 @@ func TestRestoredClusterGetsANewTimeline(t *testing.T) {
 	c.Start(t, "s1")
 	client = c.Client(t)
 	put(t, client, "a", "new history")
-	backup = startBackup(t, c, bucket)
+	backup = startBackup(t, c, bucket, "--takeover-timeout=200ms")
 	backup.awaitLog(t, "revision 3 has other contents")
 	backup.stop(t)
 

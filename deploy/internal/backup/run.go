@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -58,26 +57,17 @@ func (r *runFlags) check() error {
 	case r.TakeoverTimeout/flushesPerTimeoutMin < r.FlushInterval:
 		return badInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
 	}
-	if err := prepareTempDir(*r.tempDir); err != nil {
+	if err := checkTempDir(*r.tempDir); err != nil {
 		return badInput("--temp-dir: %v", err)
 	}
 	return nil
 }
 
-// prepareTempDir checks that dir is writable, and removes the downloads that crashes have left there.
-func prepareTempDir(dir string) error {
-	const pattern, abandonedAfter = "holdfast-snapshot-*.tmp", time.Hour
-	probe, err := os.CreateTemp(dir, pattern)
+// checkTempDir checks that dir is writable.
+func checkTempDir(dir string) error {
+	probe, err := os.CreateTemp(dir, follow.TempPattern)
 	if err != nil {
 		return err
-	}
-	dir = filepath.Dir(probe.Name())
-	entries, _ := os.ReadDir(dir) // cleaning up is optional
-	for _, entry := range entries {
-		ours, _ := filepath.Match(pattern, entry.Name())
-		if info, err := entry.Info(); ours && err == nil && time.Since(info.ModTime()) > abandonedAfter {
-			_ = os.Remove(filepath.Join(dir, entry.Name()))
-		}
 	}
 	return errors.Join(probe.Close(), os.Remove(probe.Name()))
 }

@@ -44,105 +44,79 @@ type Exporter struct {
 // Run exports until ctx ends, then stores the remaining changes and returns nil. It outlasts outages of
 // the source and of the bucket. It returns an error if the settings or credentials are wrong.
 func (e *Exporter) Run(ctx context.Context) error {
-	err := e.retry(ctx, "write to the bucket", true, e.Archive.CheckExclusive)
-	for writer := rand.Uint64(); err == nil; {
-		if err = e.lead(ctx, writer); errors.Is(err, archive.ErrTaken) {
+	defer e.keepCleaning(ctx, e.sweep)()
+	err := e.retry(ctx, "write to the bucket", true, e.probe)
+	for writer, quiet := rand.Uint64(), uint64(0); err == nil; {
+		switch err = e.lead(ctx, writer, quiet); {
+		case errors.Is(err, archive.ErrTaken):
 			e.Logger.InfoContext(ctx, "another instance is writing to the bucket; standing by")
-			err = e.standBy(ctx)
+			fallthrough
+		case errors.Is(err, errMustWait):
+			quiet, err = e.standBy(ctx)
 		}
 	}
 	if ctx.Err() != nil {
-		return nil //nolint:nilerr // the session has logged any changes that it could not store
+		return nil // the session has logged any changes that it could not store
 	}
 	return err
 }
 
-// lead appends segments as the active instance until an error occurs. It starts a new timeline whenever the
-// source's history no longer continues the stored one.
-func (e *Exporter) lead(ctx context.Context, writer uint64) error {
+// errMustWait is returned by lead instead of starting a timeline in a log that may be growing.
+var errMustWait = errors.New("another instance may be writing to the bucket")
+
+// lead appends segments as the active instance until an error occurs. It starts a new timeline when the
+// source's history no longer continues the stored one, but only after a segment of its own or after segment
+// number quiet, at which the log has stopped growing. A clone or a mistyped bucket therefore does not
+// displace a running backup.
+func (e *Exporter) lead(ctx context.Context, writer, quiet uint64) error {
 	head, err := e.Source.Head(ctx)
 	if err != nil {
 		return err
 	}
-	e.Metrics.clusterID.Store(head.GetClusterId())
 	at, err := e.locate(ctx)
 	if err != nil {
 		return err
 	}
-	if at.broken == 0 && head.GetClusterId() != at.header.ClusterID {
-		// A mistyped bucket must not displace the backup of another cluster.
-		e.Logger.WarnContext(ctx, "the bucket holds the backup of another cluster; waiting until no instance writes to it")
-		if err := e.standBy(ctx); err != nil {
-			return err
+	located, problem := at.header.Sequence, "the backup cannot continue its timeline"
+	if at.broken == 0 {
+		if head.GetClusterId() != at.header.ClusterID {
+			problem = "the bucket holds the backup of another cluster"
 		}
-		if at, err = e.locate(ctx); err != nil {
-			return err
-		}
+		// A follower may deliver lease changes and progress before it has compared the last revision. Other
+		// errors of the check are left to the session.
+		_, err = e.check(ctx, at.state)
+		at.broken = reasonOf(err)
 	}
 	for {
+		if at.broken != 0 && at.broken != segment.First {
+			logger := e.Logger.With("timeline", at.header.Timeline, "last_revision", at.header.LastRevision, "reason", at.broken.String(), "error", err)
+			if at.header.Sequence == located && located != quiet {
+				logger.WarnContext(ctx, problem+"; waiting until no instance writes to the bucket")
+				return errMustWait
+			}
+			logger.WarnContext(ctx, "the backup cannot continue its timeline and starts another")
+		}
 		at.header.Writer = writer
 		s := newSession(e, at)
-		err := s.run(ctx)
-		switch at = s.log.at; {
-		case ctx.Err() != nil:
+		if err = s.run(ctx); ctx.Err() != nil {
 			return ctx.Err()
-		case errors.Is(err, follow.ErrCompacted):
-			at.broken = segment.Compacted
-		case errors.Is(err, follow.ErrDiverged):
-			at.broken = segment.Diverged
-		default:
+		}
+		at = s.log.at
+		if at.broken = reasonOf(err); at.broken == 0 {
 			return err
 		}
-		e.Logger.WarnContext(ctx, "the backup cannot continue its timeline and starts another",
-			"timeline", at.header.Timeline, "last_revision", at.header.LastRevision, "error", err)
 	}
 }
 
-// standBy returns once the log has not grown for the takeover timeout.
-func (e *Exporter) standBy(ctx context.Context) error {
-	const checksPerTimeout = 10
-	e.Metrics.active.Set(0)
-	var last uint64
-	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout; {
-		if err := clock.Pause(ctx, e.TakeoverTimeout/checksPerTimeout); err != nil {
-			return err
-		}
-		err := e.retry(ctx, "read the bucket", false, func(ctx context.Context) error {
-			latest, err := e.observe(ctx, last)
-			if err != nil || latest > last {
-				last, changed = max(last, latest), time.Now()
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
+// reasonOf returns the reason for a new timeline that err gives, or 0.
+func reasonOf(err error) segment.Reason {
+	switch {
+	case errors.Is(err, follow.ErrCompacted):
+		return segment.Compacted
+	case errors.Is(err, follow.ErrDiverged):
+		return segment.Diverged
 	}
-	e.Logger.InfoContext(ctx, "no other instance is writing to the bucket; taking over")
-	return nil
-}
-
-// observe returns the number of the last segment, searching from segment number known on. If another instance
-// is backing up this source, its progress counts in the metrics.
-func (e *Exporter) observe(ctx context.Context, known uint64) (uint64, error) {
-	snapshots, err := e.Archive.Snapshots(ctx)
-	if err != nil {
-		return 0, err
-	}
-	newest := newestOf(snapshots)
-	last, err := e.Archive.Last(ctx, max(known, newest.Sequence))
-	if err != nil || last <= known {
-		return last, err
-	}
-	header, _, err := e.Archive.Header(ctx, last)
-	if err == nil && header.ClusterID == e.Metrics.clusterID.Load() && header.Timeline == newest.Timeline {
-		e.Metrics.snapshotStored(newest.Time)
-		e.Metrics.covered(header.LastRevision, time.Unix(0, header.Time))
-	}
-	if archive.IsFault(err) {
-		err = nil
-	}
-	return last, err
+	return 0
 }
 
 func newestOf(snapshots []archive.Snapshot) archive.Snapshot {

@@ -3,11 +3,13 @@ package export
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // A full copy of the leases and users is stored again after this many segments or bytes of changes. That
@@ -17,13 +19,16 @@ const (
 	stateEveryBytes    = 64 << 20
 )
 
-// segmentLog appends segments. One goroutine appends; others may call end and snapshotStored.
+// segmentLog appends segments. One goroutine appends; others may call end, snapshotStored and
+// awaitState.
 type segmentLog struct {
 	*Exporter
 	// appended is when the last segment was stored, without a monotonic clock reading, so that the time since
 	// then includes any suspension of the machine.
 	appended   time.Time
 	sinceState int
+	// stateDue asks for a segment with a state, even if nothing has changed.
+	stateDue atomic.Bool
 
 	// mu guards at.snapshot, sinceSnapshot, and changes of at.header.
 	mu sync.Mutex
@@ -46,6 +51,20 @@ func (l *segmentLog) snapshotStored(s archive.Snapshot) {
 	l.Metrics.snapshotStored(s.Time)
 }
 
+// awaitState returns the last header once a new segment with a state has been stored.
+func (l *segmentLog) awaitState(ctx context.Context) (segment.Header, error) {
+	before, _, _ := l.end()
+	l.stateDue.Store(true)
+	for {
+		if err := clock.Pause(ctx, l.FlushInterval/4); err != nil {
+			return segment.Header{}, err
+		}
+		if header, _, _ := l.end(); header.StateSequence > before.Sequence {
+			return header, nil
+		}
+	}
+}
+
 // begin stores the first segment of a timeline, which holds the snapshot's leases and users.
 func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot) error {
 	last := l.at.header
@@ -61,7 +80,7 @@ func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot) error {
 func (l *segmentLog) append(ctx context.Context, c changes) error {
 	s := &segment.Segment{Header: l.at.header, Records: c.records}
 	s.Sequence, s.Previous, s.AfterRevision = s.Sequence+1, l.at.sum, s.LastRevision
-	if s.Sequence-s.StateSequence >= stateEverySegments || l.sinceState >= stateEveryBytes {
+	if l.stateDue.Swap(false) || s.Sequence-s.StateSequence >= stateEverySegments || l.sinceState >= stateEveryBytes {
 		s.StateSequence, s.State, l.sinceState = s.Sequence, &l.at.state, 0
 	}
 	if c.progress.Kind == follow.KindProgress {

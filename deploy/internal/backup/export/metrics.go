@@ -15,9 +15,8 @@ type Metrics struct {
 	active, lastSnapshot, lastGap prometheus.Gauge
 	errors, storedBytes           prometheus.Counter
 
-	started   time.Time
-	follower  atomic.Pointer[follow.Follower]
-	clusterID atomic.Uint64
+	started  time.Time
+	follower atomic.Pointer[follow.Follower]
 	// Every write up to revision, and every write before complete (in Unix nanoseconds), is restorable.
 	revision, complete atomic.Int64
 }

@@ -35,7 +35,7 @@ func (e *Exporter) locate(ctx context.Context) (at position, err error) {
 		}
 		at.broken = 0
 		if err = e.readTail(ctx, last, &at); archive.IsFault(err) {
-			e.Logger.ErrorContext(ctx, "the end of the backup cannot be read; starting another timeline", "error", err)
+			e.Logger.ErrorContext(ctx, "the end of the backup cannot be read", "error", err)
 			at.broken, at.header.Sequence, at.header.Timeline = segment.Damaged, last, max(at.header.Timeline, at.snapshot.Timeline)
 			return nil
 		}

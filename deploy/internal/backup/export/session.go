@@ -33,6 +33,7 @@ func newSession(e *Exporter, at position) *session {
 // run follows the source until ctx ends or an error occurs. It stores what it has received in either
 // case.
 func (s *session) run(ctx context.Context) error {
+	defer s.keepCleaning(ctx, func(ctx context.Context) { s.prune(ctx) })()
 	first, err := s.open(ctx)
 	if err != nil {
 		return err
@@ -93,7 +94,6 @@ func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
 	if err := s.log.begin(ctx, first); err != nil {
 		return nil, errors.Join(err, os.Remove(first.Path))
 	}
-	s.Metrics.clusterID.Store(first.ClusterID)
 	if reason != segment.First {
 		s.Metrics.lastGap.SetToCurrentTime()
 	}
@@ -125,7 +125,7 @@ func (s *session) flush(ctx context.Context, last bool) error {
 	// An empty segment shows that this instance is alive and that nothing changed until its time. It needs
 	// a fresh progress record, so an instance that has lost the source lets a standby take over.
 	heartbeat := c.progress.Time.After(time.Unix(0, s.log.at.header.Time)) &&
-		(last || time.Since(s.log.appended) >= s.TakeoverTimeout/heartbeatsPerTimeout)
+		(last || s.log.stateDue.Load() || time.Since(s.log.appended) >= s.TakeoverTimeout/heartbeatsPerTimeout)
 	if len(c.records) > 0 || heartbeat {
 		if err := s.log.append(ctx, c); err != nil {
 			return err

@@ -19,52 +19,38 @@ const (
 	// snapshotAfterBytes is the amount of changes that makes a snapshot due early, unless the last
 	// snapshot was larger. It limits the time of a restore and the size of its file.
 	snapshotAfterBytes = 512 << 20
-	// retryAfter is the pause after a failed snapshot, and pruneEvery the longest time between prunes.
+	// retryAfter is the pause after a failed snapshot.
 	retryAfter = 30 * time.Second
-	pruneEvery = 10 * time.Minute
 )
 
-// maintain takes snapshots and applies the retention until ctx ends.
+// maintain takes snapshots until ctx ends.
 func (s *session) maintain(ctx context.Context) {
-	var pruned time.Time
 	for pause := time.Duration(0); clock.Pause(ctx, pause) == nil; {
 		pause = min(s.FlushInterval, s.SnapshotInterval)
 		header, newest, changedBytes := s.log.end()
 		if newest.Timeline != header.Timeline || time.Since(newest.Time) >= s.SnapshotInterval || changedBytes >= max(snapshotAfterBytes, newest.Size) {
-			if !s.report(ctx, "store a snapshot", s.takeSnapshot(ctx, header)) {
+			if !s.report(ctx, "store a snapshot", s.takeSnapshot(ctx)) {
 				pause = min(retryAfter, s.SnapshotInterval)
 			}
-			pruned = time.Time{}
-		}
-		if s.Retention > 0 && time.Since(pruned) >= min(pruneEvery, s.Retention) {
-			s.report(ctx, "delete expired objects", s.prune(ctx))
-			pruned = time.Now()
 		}
 	}
 }
 
 // report logs and counts the failure of a task that will be repeated. It returns whether err is nil.
-func (s *session) report(ctx context.Context, action string, err error) bool {
+func (e *Exporter) report(ctx context.Context, action string, err error) bool {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, follow.ErrStopped) {
-		s.Metrics.errors.Inc()
-		s.Logger.ErrorContext(ctx, "cannot "+action, "error", err)
+		e.Metrics.errors.Inc()
+		e.Logger.ErrorContext(ctx, "cannot "+action, "error", err)
 	}
 	return err == nil
 }
 
-func (s *session) prune(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, pruneEvery) // the next prune deletes what is left
-	defer cancel()
-	deleted, err := s.Archive.Prune(ctx, time.Now().Add(-s.Retention))
-	if deleted > 0 {
-		s.Logger.InfoContext(ctx, "deleted expired objects", "objects", deleted)
+// takeSnapshot stores a segment with a state and then a snapshot, whose replay needs no earlier segment.
+func (s *session) takeSnapshot(ctx context.Context) error {
+	before, err := s.log.awaitState(ctx)
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// takeSnapshot downloads and stores a snapshot. before is the header of the last segment stored before the
-// download; the snapshot must not be older.
-func (s *session) takeSnapshot(ctx context.Context, before segment.Header) error {
 	snapshot, err := s.Source.Download(ctx, "", s.Reporter)
 	if err != nil {
 		return err
@@ -134,7 +120,7 @@ func (s *session) encodeSnapshot(snapshot *follow.Snapshot) (*os.File, error) {
 	if err := os.Remove(snapshot.Path); err != nil {
 		return nil, err
 	}
-	encoded, err := os.CreateTemp(s.Source.TempDir, "holdfast-snapshot-*.tmp")
+	encoded, err := os.CreateTemp(s.Source.TempDir, follow.TempPattern)
 	if err != nil {
 		return nil, err
 	}

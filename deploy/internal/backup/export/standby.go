@@ -1,0 +1,108 @@
+package export
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// standby observes a log that another instance may be extending.
+type standby struct {
+	*Exporter
+	// end has the cluster ID, revision and digest that were last read from the log, in timeline.
+	end      follow.State
+	timeline uint32
+	// due is the source's revision when progress last counted. The log must reach it to count again, so
+	// that the empty segments of an idle clone do not pass for progress.
+	due    int64
+	warned bool
+}
+
+// standBy returns the last segment once the log has not grown for the takeover timeout.
+func (e *Exporter) standBy(ctx context.Context) (last uint64, _ error) {
+	const checksPerTimeout = 10
+	e.Metrics.active.Set(0)
+	s := &standby{Exporter: e}
+	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout; {
+		if err := clock.Pause(ctx, e.TakeoverTimeout/checksPerTimeout); err != nil {
+			return 0, err
+		}
+		err := e.retry(ctx, "read the bucket", false, func(ctx context.Context) error {
+			latest, err := s.observe(ctx, last)
+			if err != nil || latest > last {
+				last, changed = max(last, latest), time.Now()
+			}
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	e.Logger.InfoContext(ctx, "no other instance is writing to the bucket; taking over")
+	return last, nil
+}
+
+// observe returns the number of the last segment, searching from segment number known on. If another instance
+// is backing up this source, its progress counts in the metrics.
+func (s *standby) observe(ctx context.Context, known uint64) (uint64, error) {
+	snapshots, err := s.Archive.Snapshots(ctx)
+	if err != nil {
+		return 0, err
+	}
+	newest := newestOf(snapshots)
+	last, err := s.Archive.Last(ctx, max(known, newest.Sequence))
+	if last = max(last, newest.Sequence); err != nil || last <= known {
+		return last, err
+	}
+	header, _, err := s.Archive.Header(ctx, last)
+	if err == nil {
+		err = s.readEnd(ctx, header)
+	}
+	if err == nil && header.Timeline == newest.Timeline && s.matchesSource(ctx) {
+		s.Metrics.snapshotStored(newest.Time)
+		s.Metrics.covered(header.LastRevision, time.Unix(0, header.Time))
+	}
+	if archive.IsFault(err) {
+		err = nil
+	}
+	return last, err
+}
+
+// readEnd advances s.end to the segment. The digest is not in the header, which is never encrypted.
+func (s *standby) readEnd(ctx context.Context, header segment.Header) error {
+	if s.timeline == header.Timeline && s.end.Revision == header.LastRevision {
+		return nil
+	}
+	digest, err := s.Archive.Digest(ctx, header.Sequence)
+	if err == nil {
+		s.timeline, s.end = header.Timeline, follow.State{ClusterID: header.ClusterID, Revision: header.LastRevision, Digest: digest}
+	}
+	return err
+}
+
+// matchesSource reports whether the log has the source's history and is keeping up with it.
+func (s *standby) matchesSource(ctx context.Context) bool {
+	if s.end.Revision < s.due {
+		return false
+	}
+	head, err := s.check(ctx, s.end)
+	if err == nil {
+		s.due = head
+	} else if !s.warned && ctx.Err() == nil {
+		s.Logger.WarnContext(ctx, "not counting the progress in the bucket, which cannot be matched with this cluster", "error", err)
+	}
+	s.warned = err != nil
+	return err == nil
+}
+
+// check is Source.Check with a timeout.
+func (e *Exporter) check(ctx context.Context, state follow.State) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	defer cancel()
+	return e.Source.Check(ctx, state)
+}
