@@ -28,7 +28,8 @@ func (c *Core) KeepAlive(now time.Duration, id int64) (Verdict, int64) {
 	if verdict != Known {
 		return verdict, 0
 	}
-	if lease.State != expiry.Live {
+	// During an import the source decides when a lease ends, so a renewal here would protect nothing.
+	if lease.State != expiry.Live || c.View().GetExpiryPaused() {
 		return Wait, 0
 	}
 	if held := c.handover.awaitsJoiner(now, id); held || lease.RemainingS > 0 || lease.Recording {
