@@ -35,6 +35,27 @@ func (v *View) ImportStatus() *migrationv1.ImportResponse {
 	}
 }
 
+// CheckFirstImportStep returns the error with which apply would refuse the step, if there has been no import.
+func (v *View) CheckFirstImportStep(r *migrationv1.ImportRequest) error {
+	if v.Import != nil {
+		return nil
+	}
+	if _, err := new(migration.Import).Check(r); err != nil {
+		return err
+	}
+	return checkEmpty(v.KV.Revision(), v.Leases.Len(), v.Auth)
+}
+
+func checkEmpty(revision int64, leases int, users *auth.View) error {
+	others := slices.DeleteFunc(slices.Concat(users.UserNames(), users.RoleNames()), func(name string) bool { return name == auth.Root })
+	if revision > 1 || leases > 0 || len(others) > 0 {
+		return status.Errorf(codes.FailedPrecondition,
+			"holdfast: the cluster is not empty (revision %d, %d leases, %d users and roles other than root): migrate into a new cluster",
+			revision, leases, len(others))
+	}
+	return nil
+}
+
 func (s *step) importStep(r *migrationv1.ImportRequest) (answer, error) {
 	if err := s.caller.Root(); err != nil {
 		return refused(err), nil
@@ -74,11 +95,8 @@ func (s *step) takeImport() error {
 	leases, _ := m.leases.Page(0, m.leases.Len())
 	users, finished := m.auth.View(), m.imports.State().GetFinished()
 	if finished == nil {
-		others := slices.DeleteFunc(slices.Concat(users.UserNames(), users.RoleNames()), func(name string) bool { return name == auth.Root })
-		if m.kv.Revision() > 1 || len(leases) > 0 || len(others) > 0 {
-			return status.Errorf(codes.FailedPrecondition,
-				"holdfast: the cluster is not empty (revision %d, %d leases, %d users and roles other than root): migrate into a new cluster",
-				m.kv.Revision(), len(leases), len(others))
+		if err := checkEmpty(m.kv.Revision(), len(leases), users); err != nil {
+			return err
 		}
 	} else if m.kv.Revision() != finished.GetRevision() || uint64(users.Version()) != finished.GetAuthVersion() ||
 		slices.ContainsFunc(leases, func(l lease.Lease) bool { return l.GrantedSequence > finished.GetLeaseSequence() }) {

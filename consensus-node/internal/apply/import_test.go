@@ -160,6 +160,7 @@ func TestInvalidImportStepsChangeNothing(t *testing.T) {
 		"empty revision":   revisions(&migrationv1.Revision{Revision: 3}),
 		"no key":           change(&migrationv1.KeyChange{CreateRevision: 4, Version: 1}),
 		"no version":       change(&migrationv1.KeyChange{Key: key, CreateRevision: 4}),
+		"huge version":     change(&migrationv1.KeyChange{Key: key, CreateRevision: 4, Version: 1<<63 - 1}),
 		"created later":    change(&migrationv1.KeyChange{Key: key, CreateRevision: 5, Version: 1}),
 		"sub revision":     change(&migrationv1.KeyChange{Key: key, SubRevision: 1, Deleted: true}),
 		"incomplete base":  {BaseRevision: 9, Revisions: []*migrationv1.Revision{putAt(10)}},

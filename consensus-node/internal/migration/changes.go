@@ -12,7 +12,7 @@ import (
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
-// revisionMax leaves headroom for future revisions.
+// revisionMax leaves headroom for future revisions, and for future versions of a key.
 const revisionMax = math.MaxInt64 / 2
 
 // Changes is a validated migrationv1.Changes message. Applying it cannot fail.
@@ -117,7 +117,7 @@ func parseRevision(r *migrationv1.Revision, sparse bool) ([]mvcc.Write, error) {
 				CreateRevision: change.GetCreateRevision(), ModRevision: r.GetRevision(), Version: change.GetVersion(),
 			}
 		}
-		if mvcc.CheckStored(last, w.Rev, w.Tombstone, w.KeyValue()) != nil || !w.Tombstone && w.KV.CreateRevision < 1 {
+		if mvcc.CheckStored(last, w.Rev, w.Tombstone, w.KeyValue()) != nil || !w.Tombstone && (w.KV.CreateRevision < 1 || w.KV.Version > revisionMax) {
 			return nil, Invalid("change %d of revision %d is out of order, or has an impossible version or create revision", i, r.GetRevision())
 		}
 		last = w.Rev

@@ -30,6 +30,9 @@ func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportR
 		if !b.Leads() {
 			return b.Redirect(ctx, call, b.Raft.Status().Leader)
 		}
+		if err := p.checkFirstImportStep(ctx, request); err != nil {
+			return b.Failed(ctx, call, err)
+		}
 		if request.GetClaim().GetPurpose() != migrationv1.Purpose_PURPOSE_UNSPECIFIED && request.GetTake() != nil {
 			if err := p.auth.CheckProxies(); err != nil { // the import may enable auth
 				return b.Failed(ctx, call, err)
@@ -37,6 +40,20 @@ func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportR
 		}
 		return p.auth.Propose(ctx, call, id, &journalv1.Command{Command: &journalv1.Command_ImportStep{ImportStep: call.GetRequest()}})
 	}}, nil
+}
+
+// checkFirstImportStep keeps a step that cannot begin an import out of the log, where it would raise the
+// feature level for good even though apply refuses it.
+func (p *parser) checkFirstImportStep(ctx context.Context, request *migrationv1.ImportRequest) error {
+	if p.backend.Node.State().Import != nil {
+		return nil
+	}
+	view, err := p.backend.LinearView(ctx) // a new leader may not have applied the first claim yet
+	if err != nil {
+		return err
+	}
+	defer view.Release()
+	return view.CheckFirstImportStep(request)
 }
 
 func importStatus(*consensusv1.Call, *migrationv1.ImportStatusRequest) (work, error) {
