@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"errors"
+	"regexp"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -36,7 +37,16 @@ func importStep(p passage) *migrationv1.ImportRequest {
 	return decode(p.request, &migrationv1.ImportRequest{})
 }
 
+// pageLimit returns the limit of a Range call, and 0 for any other.
+func pageLimit(p passage) int64 {
+	if p.method != "Range" {
+		return 0
+	}
+	return decode(p.request, &pb.RangeRequest{}).GetLimit()
+}
+
 var (
+	comparison   = step{name: "at the full comparison", at: func(p passage) bool { return pageLimit(p) > 0 }}
 	beforeFence  = step{name: "before the fence", at: raisesFence}
 	afterFence   = step{name: "after the fence", fenced: true, at: func(p passage) bool { return raisesFence(p) && p.response != nil }}
 	beforeFinish = step{name: "before the target opens", fenced: true, at: func(p passage) bool { return importStep(p).GetFinish() != nil }}
@@ -44,9 +54,7 @@ var (
 
 	steps = []step{
 		{name: "after the claim", at: func(p passage) bool { return importStep(p).GetTake() != nil && p.response != nil }},
-		{name: "at the full comparison", at: func(p passage) bool {
-			return p.method == "Range" && decode(p.request, &pb.RangeRequest{}).GetLimit() > 0
-		}},
+		comparison,
 		beforeFence,
 		afterFence,
 		{name: "at the last lease lookup", fenced: true, at: func(p passage) bool { return p.method == "LeaseTimeToLive" }},
@@ -122,12 +130,15 @@ func TestCutoverIsKilledAtEachStep(t *testing.T) {
 		m.start(t, "abort").succeeds(t)
 		m.recovered(t)
 	}
-	// The fence survives a restart, and a second cutover completes the first.
+	// The fence survives a restart, and a second cutover lifts it while it compares.
 	m.cutoverUntil(t, beforeFinish).kill()
 	m.source.Kill(t, "s1", syscall.SIGKILL)
 	m.source.Start(t, "s1")
 	m.start(t, "status").fails(t, "neither side accepts writes", "holdfast migrate abort")
-	m.start(t, "cutover").succeeds(t)
+	c := m.cutoverUntil(t, comparison)
+	m.recovered(t)
+	c.resume <- nil
+	c.succeeds(t)
 	m.requireWritable(t, false, true)
 	m.requireEqual(t)
 }
@@ -208,12 +219,60 @@ func TestCutoverIsOvertaken(t *testing.T) {
 	c.fails(t, "the fence on the source was lifted")
 	m.recovered(t)
 
+	// A cutover to another target fences the source after this one has begun.
+	c = m.cutoverUntil(t, afterFence)
+	const importBit = 1 << 20
+	own := call(t, m.source, m.source.Alarm, &pb.AlarmRequest{}).GetAlarms()[0]
+	other := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: own.GetMemberID() ^ importBit, Alarm: own.GetAlarm()}
+	call(t, m.source, m.source.Alarm, other)
+	c.resume <- nil
+	c.fails(t, "a cutover to another target")
+	other.Action = pb.AlarmRequest_DEACTIVATE
+	call(t, m.source, m.source.Alarm, other)
+	m.recovered(t)
+
 	// A running migrator cancels a cutover that has died, and follows again.
 	run := m.follow(t)
 	m.cutoverUntil(t, afterFence).kill()
 	run.awaitOutput(t, "lifted a fence")
 	m.recovered(t)
 	m.awaitRevision(t)
+}
+
+func TestComparisonLimitsItsPages(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	m.source.fill(t, "k/", 1200, 1)
+	var first atomic.Int64
+	from := relay(t, m.source, func(_ context.Context, p passage) error {
+		switch limit := pageLimit(p); {
+		case limit == 0 || p.response != nil:
+		case first.CompareAndSwap(0, limit):
+			return status.Error(codes.DeadlineExceeded, "injected timeout")
+		case limit > 500, limit >= first.Load() && len(decode(p.request, &pb.RangeRequest{}).GetKey()) == 1:
+			return status.Errorf(codes.InvalidArgument, "a page of %d keys is too large", limit)
+		}
+		return nil
+	})
+	m.through(from, m.target.Endpoints()[0]).start(t, "cutover").succeeds(t)
+}
+
+// etcd before 3.6 can list an alarm that it does not enforce. The relay makes any release look like that.
+func TestFenceWithoutEffect(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	m.start(t, "cutover").succeeds(t)
+	alarms, err := proto.Marshal(call(t, m.source, m.source.Alarm, &pb.AlarmRequest{}))
+	require.NoError(t, err)
+	m.start(t, "abort", "--force").succeeds(t)
+	m = m.through(relay(t, m.source, func(_ context.Context, p passage) error {
+		if p.method == "Alarm" && p.response != nil {
+			p.response.ProtoReflect().SetUnknown(alarms)
+		}
+		return nil
+	}), m.target.Endpoints()[0])
+	m.start(t, "status").fails(t, "both sides accept writes")
+	m.start(t, "cutover").fails(t, "both sides accept writes")
 }
 
 func TestCutoverFindsADifference(t *testing.T) {
@@ -262,6 +321,10 @@ func TestRefusals(t *testing.T) {
 
 	call(t, target, target.RoleAdd, &pb.AuthRoleAddRequest{Name: "precious"})
 	m.start(t, "run").fails(t, "the cluster is not empty")
+	_, err := migrationv1.NewMigrationClient(target.conn).Import(target.ctx(t), &migrationv1.ImportRequest{})
+	require.Equal(t, codes.InvalidArgument, status.Code(err))
+	_, metrics := framework.Get(t, target.ClientURL("s1")+"/metrics")
+	require.Equal(t, "holdfast_feature_level 2", regexp.MustCompile(`(?m)^holdfast_feature_level .*`).FindString(metrics), "a refused import leaves the level alone")
 	call(t, target, target.RoleDelete, &pb.AuthRoleDeleteRequest{Role: "precious"})
 	target.grant(t, 1, 600)
 	m.start(t, "run").fails(t, "the target is not empty")

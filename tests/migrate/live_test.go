@@ -19,6 +19,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
@@ -231,16 +234,55 @@ func TestRunEndsWithTheSource(t *testing.T) {
 	m := prepared(t)
 	run := m.start(t, "run", "--command-timeout=5s")
 	run.awaitOutput(t, "following the source")
-	m.start(t, "cutover").succeeds(t)
+	require.Contains(t, m.start(t, "cutover").succeeds(t), `only while "holdfast migrate run" is running`)
 	run.awaitOutput(t, "the cutover has finished")
 	m.start(t, "abort").succeeds(t)
 	m.recovered(t)
 	m.awaitRevision(t)
 
 	m.start(t, "cutover").succeeds(t)
+	refusing := relay(t, m.source, func(_ context.Context, p passage) error {
+		if p.method == "LeaseTimeToLive" {
+			return rpctypes.ErrGRPCPermissionDenied
+		}
+		return nil
+	})
+	m.through(refusing, m.target.Endpoints()[0]).start(t, "run").fails(t, "permission denied", "no longer renewed")
 	m.source.Stop(t)
-	require.Contains(t, run.succeeds(t), "the migration is complete")
+	require.Contains(t, run.succeeds(t), "the source does not respond")
+	require.NotContains(t, run.text(), "the migration is complete")
 	require.Equal(t, map[int64]int64{1: 600}, m.target.leases(t))
+}
+
+// A client that has moved renews its lease only on the target.
+func TestAbortKeepsLiveLeases(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	source, target := m.source, m.target
+	m.start(t, "cutover").succeeds(t)
+	var renewed, overdue atomic.Bool
+	relayed := m.through(relay(t, source, func(_ context.Context, p passage) error {
+		switch {
+		case p.response == nil:
+			if p.method == "Alarm" && decode(p.request, &pb.AlarmRequest{}).GetAction() == pb.AlarmRequest_DEACTIVATE && !renewed.Load() {
+				return status.Error(codes.InvalidArgument, "the fence is lifted before the lease is renewed")
+			}
+		case p.method == "LeaseKeepAlive":
+			renewed.Store(true)
+		case p.method == "LeaseTimeToLive" && overdue.Load(): // as after 603 s without a keepalive
+			data, err := proto.Marshal(&pb.LeaseTimeToLiveResponse{ID: 1, TTL: -3, GrantedTTL: 600})
+			p.response.ProtoReflect().SetUnknown(data)
+			return err
+		}
+		return nil
+	}), target.Endpoints()[0])
+
+	overdue.Store(true)
+	relayed.start(t, "abort").fails(t, "lease 1 is live on the target but has run out on the source", "no fence was lifted")
+	m.requireWritable(t, false, true)
+	overdue.Store(false)
+	relayed.start(t, "abort").succeeds(t)
+	m.recovered(t)
 }
 
 func (s *side) addUser(t *testing.T, name, password, role string) {

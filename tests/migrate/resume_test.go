@@ -42,6 +42,7 @@ func TestResumeDuringTheCopy(t *testing.T) {
 	t.Parallel()
 	m := simple(t)
 	source, target := m.source, m.target
+	source.grant(t, 1, 600)
 	source.compact(t, source.fill(t, "k/", 2000, 1000))
 	var parts atomic.Int32
 	held := make(chan struct{})
@@ -59,6 +60,7 @@ func TestResumeDuringTheCopy(t *testing.T) {
 	r, _ := m.status(t)
 	require.Equal(t, "copying", r.Phase)
 	require.True(t, target.has(t, "k/00000") && !target.has(t, "k/01999"))
+	require.Equal(t, source.leases(t), target.leases(t), "the leases arrive before the keys")
 	launch(t, "holdfast", "snapshot", "restore", target.save(t), "--data-dir", filepath.Join(t.TempDir(), "data")).fails(t, "still copying keys")
 
 	target.Kill(t, "s1", syscall.SIGKILL)

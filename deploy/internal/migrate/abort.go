@@ -5,6 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -38,10 +42,56 @@ func (m *migrator) abort(ctx context.Context) error {
 
 // closeTarget cancels any cutover in progress, and undoes a finished one if the target allows that.
 func (m *migrator) closeTarget(ctx context.Context) (*claim, error) {
-	if _, _, err := m.contact(ctx); err != nil {
+	_, target, err := m.contact(ctx)
+	if err != nil {
 		return nil, err
 	}
-	return within(ctx, m, "target", func(ctx context.Context) (*claim, error) {
+	finished := target.GetState().GetFinished() != nil
+	if finished { // before the claim, because "migrate run" lifts the fence as soon as it sees that
+		if err := m.returnLeases(ctx); err != nil {
+			return nil, err
+		}
+	}
+	claim, err := within(ctx, m, "target", func(ctx context.Context) (*claim, error) {
 		return m.target.seize(ctx, migrationv1.Purpose_PURPOSE_UNSPECIFIED, true)
 	})
+	if err == nil && finished { // again, to cover the keepalives that the target acknowledged meanwhile
+		err = m.returnLeases(ctx)
+	}
+	return claim, err
+}
+
+// returnLeases renews the target's leases on the source, which has not seen the keepalives of the clients
+// that have moved.
+func (m *migrator) returnLeases(ctx context.Context) error {
+	list, err := within(ctx, m, "target", m.targetLeases)
+	if err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(concurrentLeases)
+	for _, lease := range list.GetLeases() {
+		group.Go(func() error { return m.returnLease(ctx, lease.GetID()) })
+	}
+	return group.Wait()
+}
+
+// returnLease fails if the lease is overdue on the source. etcd does not renew such a lease, and revokes
+// it once the fence is lifted.
+func (m *migrator) returnLease(ctx context.Context, id int64) error {
+	leases := pb.NewLeaseClient(m.source.Client)
+	source, err := within(ctx, m, "source", func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
+		return connect.Call(ctx, m.log, "look up a lease on the source", leases.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
+	})
+	switch {
+	case err != nil || source.GetGrantedTTL() == 0: // the target refuses the claim if it granted the lease itself
+		return err
+	case source.GetTTL() <= 0: // rounded towards 0
+		return fmt.Errorf("lease %x is live on the target but has run out on the source, which would revoke it: "+
+			"restart the source's leader, which restarts all leases, and run this command again at once", id)
+	}
+	_, err = within(ctx, m, "source", func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, connect.Retry(ctx, m.log, "renew a lease on the source", func() error { return keepAlive(ctx, leases, id) })
+	})
+	return err
 }

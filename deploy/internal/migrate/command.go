@@ -39,7 +39,7 @@ func commands() []command {
 		name: "run", summary: "Copy a running etcd into an empty Holdfast cluster and follow its changes.",
 		help: "The target refuses client writes until the cutover. The command can be stopped and run\n" +
 			"again. After the cutover it renews the leases that clients still renew on the source,\n" +
-			"and exits when none is left or the source has been stopped.",
+			"and exits when none is left or the source no longer responds.",
 		flags: declareTempDir, run: (*migrator).run,
 	}, {
 		name: "status", summary: "Show the progress of a live migration and which side accepts writes.",
@@ -50,8 +50,8 @@ func commands() []command {
 		run: (*migrator).status,
 	}, {
 		name: "cutover", summary: "Fence the source, copy its last changes, compare both sides and open the target.",
-		help: "It works with or without a running \"migrate run\". If it fails, it lifts the fence, or says\n" +
-			"which command makes one side writable.",
+		help: "It works with or without a running \"migrate run\", but only that renews the leases of clients\n" +
+			"that have not moved yet. If it fails, it lifts the fence, or says which command makes one side writable.",
 		flags: func(f *pflag.FlagSet, o *options) {
 			declareTempDir(f, o)
 			f.BoolVarP(&o.yes, "yes", "y", false, "Do not ask for confirmation.")
@@ -60,7 +60,8 @@ func commands() []command {
 		run: (*migrator).cutover,
 	}, {
 		name: "abort", summary: "Lift the fence, so that the source accepts writes and the target does not.",
-		help: "It also undoes a finished cutover if no client has written to the target yet.",
+		help: "It also undoes a finished cutover if no client has written to the target yet, and none of\n" +
+			"the target's leases has run out on the source.",
 		flags: func(f *pflag.FlagSet, o *options) {
 			f.BoolVar(&o.force, "force", false, "Lift the fence without asking the target. Stop the target first, or both may accept writes.")
 		},

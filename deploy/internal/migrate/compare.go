@@ -10,6 +10,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
@@ -20,10 +23,11 @@ import (
 // of etcd keep differently. Reading all keys takes too long for the cutover's write pause. It happens before
 // the source is fenced (made read-only), and afterwards only the keys that have changed since are read again.
 
-// A page of keys grows or shrinks to about pageBytes.
+// A page of keys grows or shrinks to about pageBytes. Its values may be far larger than those of
+// the last page, so pageKeysMax is what bounds the source's memory.
 const (
 	pageKeysFirst = 16
-	pageKeysMax   = 10_000
+	pageKeysMax   = 500
 	pageBytes     = 4 << 20
 )
 
@@ -38,6 +42,9 @@ const (
 // errDiffers is returned, wrapped, if the key spaces are not equal.
 var errDiffers = errors.New("the target differs from the source, so migrate into a new cluster")
 
+// errPageTimeout is returned for a page of several keys that did not arrive in time.
+var errPageTimeout = errors.New("reading a page of keys timed out")
+
 // keyAfter returns the lowest key above those of a page, which must not be empty.
 func keyAfter(page *pb.RangeResponse) []byte {
 	last := page.GetKvs()[len(page.GetKvs())-1].GetKey()
@@ -47,7 +54,14 @@ func keyAfter(page *pb.RangeResponse) []byte {
 // read reads ranges from one side, in a transaction if there are several.
 func (c *copier) read(ctx context.Context, side string, kv pb.KVClient, ranges []*pb.RangeRequest) (all []*pb.RangeResponse, _ error) {
 	if len(ranges) == 1 {
-		response, err := connect.Call(ctx, c.log, "read the "+side, kv.Range, ranges[0])
+		once := func(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
+			response, err := kv.Range(ctx, r)
+			if r.GetLimit() > 1 && (status.Code(err) == codes.DeadlineExceeded || err != nil && ctx.Err() != nil) {
+				return nil, errPageTimeout // which Call does not retry
+			}
+			return response, err
+		}
+		response, err := connect.Call(ctx, c.log, "read the "+side, once, ranges[0])
 		return append(all, response), err
 	}
 	request := &pb.TxnRequest{}
@@ -138,6 +152,11 @@ func (c *copier) compareAll(ctx context.Context) error {
 	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, Limit: pageKeysFirst}
 	for {
 		page, err := c.compare(ctx, request)
+		if errors.Is(err, errPageTimeout) {
+			request.Limit /= 2
+			c.log.Warn("reading a page of keys timed out; retrying with fewer", "keys", request.GetLimit())
+			continue
+		}
 		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
 			if request.Revision, err = c.sync(ctx); err == nil {
 				continue

@@ -27,6 +27,10 @@ const (
 	neitherWritable = `run "holdfast migrate cutover" to open the target, or "holdfast migrate abort" to lift the fence`
 )
 
+// relayNotice is printed before and after a cutover with leases.
+const relayNotice = `Keepalives sent to the source reach the target only while "holdfast migrate run" is running. ` +
+	"Without it, move each client within its lease's TTL.\n"
+
 // cutover is "migrate cutover".
 func (m *migrator) cutover(ctx context.Context) error {
 	source, target, err := m.contact(ctx)
@@ -39,14 +43,14 @@ func (m *migrator) cutover(ctx context.Context) error {
 		return fmt.Errorf("%w; nothing was changed", err)
 	case state == nil:
 		return errors.New(`the target has no record of a migration: start "holdfast migrate run" first`)
-	case state.GetFinished() != nil && len(fences) == 0:
-		return errors.New(bothWritable)
 	case state.GetFinished() != nil:
-		_, err := fmt.Fprintf(m.stdout, "The cutover has already finished at revision %d.\n", state.GetFinished().GetRevision())
-		return err
+		return m.reportFinished(ctx, state.GetFinished())
 	}
 	if err := foreignAlarm(fences, target.GetState()); err != nil {
 		return err
+	}
+	if target.GetLeases() > 0 && !m.yes {
+		fmt.Fprint(m.stderr, relayNotice)
 	}
 	if err := m.confirm(ctx, source.GetClusterId()); err != nil {
 		return err
@@ -66,6 +70,21 @@ func (m *migrator) cutover(ctx context.Context) error {
 	_, err = fmt.Fprintf(m.stdout, "The cutover finished at revision %d with %d keys and %d leases. Writes were paused for %v.\n"+
 		"The target accepts writes and the source is fenced. Move the clients to the target, then stop the source.\n",
 		a.revision, a.writer.state().GetKeys(), a.writer.state().GetLeases(), a.opened.Sub(a.fenced).Round(time.Millisecond))
+	if err == nil && a.writer.state().GetLeases() > 0 {
+		_, err = fmt.Fprint(m.stdout, relayNotice)
+	}
+	return err
+}
+
+// reportFinished is the result of a cutover that finds the target open.
+func (m *migrator) reportFinished(ctx context.Context, finished *migrationv1.Finished) error {
+	switch fenced, err := within(ctx, m, "source", m.sourceFenced); {
+	case err != nil:
+		return fmt.Errorf("%w; nothing was changed", err)
+	case !fenced:
+		return errors.New(bothWritable)
+	}
+	_, err := fmt.Fprintf(m.stdout, "The cutover has already finished at revision %d.\n", finished.GetRevision())
 	return err
 }
 
@@ -136,6 +155,10 @@ func (a *attempt) run(ctx context.Context) error {
 
 // prepare does all the work that is possible while the source accepts writes.
 func (a *attempt) prepare(ctx context.Context) error {
+	// An earlier cutover's fence would stop writes for the whole comparison.
+	if _, err := a.lift(ctx, func(f fence) bool { return f.before(a.fence) }); err != nil {
+		return err
+	}
 	if err := a.compareAll(ctx); err != nil {
 		return err
 	}
@@ -174,7 +197,7 @@ func (a *attempt) switchOver(ctx context.Context) (err error) {
 	if err := a.writer.flush(ctx); err != nil {
 		return err
 	}
-	if err := a.checkFence(ctx, a.fence); err != nil {
+	if err := a.checkFence(ctx, a.fence, a.claimed); err != nil {
 		return err
 	}
 	source, err := a.source.Head(ctx)

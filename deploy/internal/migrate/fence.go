@@ -85,21 +85,41 @@ func (m *migrator) lift(ctx context.Context, matches func(fence) bool) ([]fence,
 	return slices.DeleteFunc(all, matches), nil
 }
 
-// checkFence returns an error unless f is raised and the source refuses a write. Both are checked
-// because etcd before 3.6 stops enforcing one alarm when another is raised or disarmed.
-func (m *migrator) checkFence(ctx context.Context, f fence) error {
+// checkFence returns an error unless f is raised, the source refuses a write, and every other alarm is a
+// fence for the same import. Of two overlapping cutovers to different targets, at most one passes.
+func (m *migrator) checkFence(ctx context.Context, f fence, state *migrationv1.State) error {
 	all, err := m.fences(ctx)
 	if err != nil {
 		return err
 	}
-	nothing := &pb.DeleteRangeRequest{Key: []byte("holdfast"), RangeEnd: []byte("holdfast")} // an empty range
-	switch _, err = connect.Call(ctx, m.log, "test the fence", pb.NewKVClient(m.source.Client).DeleteRange, nothing); {
-	case err == nil || !slices.Contains(all, f):
+	if err := foreignAlarm(all, state); err != nil {
+		return err
+	}
+	refuses, err := m.refusesWrites(ctx)
+	if err == nil && (!refuses || !slices.Contains(all, f)) {
 		return errors.New("the fence on the source was lifted or has no effect")
-	case errors.Is(err, rpctypes.ErrGRPCCorrupt):
-		return nil
 	}
 	return err
+}
+
+// sourceFenced reports whether the source has a CORRUPT alarm and enforces it.
+func (m *migrator) sourceFenced(ctx context.Context) (bool, error) {
+	all, err := m.fences(ctx)
+	if err != nil || len(all) == 0 {
+		return false, err
+	}
+	return m.refusesWrites(ctx)
+}
+
+// refusesWrites tries a write that changes nothing. The list of alarms is not enough, because etcd before
+// 3.6 stops enforcing one alarm when another is raised or disarmed.
+func (m *migrator) refusesWrites(ctx context.Context) (bool, error) {
+	nothing := &pb.DeleteRangeRequest{Key: []byte("holdfast"), RangeEnd: []byte("holdfast")} // an empty range
+	_, err := connect.Call(ctx, m.log, "test the fence", pb.NewKVClient(m.source.Client).DeleteRange, nothing)
+	if errors.Is(err, rpctypes.ErrGRPCCorrupt) {
+		return true, nil
+	}
+	return false, err
 }
 
 // foreignAlarm returns an error for the first alarm that is not a fence for the given import.

@@ -34,6 +34,11 @@ func (c *copier) load(ctx context.Context, snapshot *follow.Snapshot) error {
 		return fmt.Errorf("%w: the target has revision %d of cluster %x, and the source's snapshot has revision %d of cluster %x",
 			follow.ErrDiverged, head, id, snapshot.Revision, snapshot.ClusterID)
 	}
+	// A snapshot of the target can be restored before the last row has arrived, so it needs the leases
+	// now. Those that have ended stay until the rows that delete their keys are copied.
+	for id, ttl := range snapshot.Leases {
+		c.writer.setLease(id, ttl)
+	}
 	err := follow.ViewDatabase(snapshot.Path, func(tx *bbolt.Tx) error {
 		_ = os.Remove(snapshot.Path) // it stays open, and a kill during the copy leaves no file
 		l := loader{copier: c, rows: tx.Bucket([]byte(follow.BucketKey)), head: head, base: max(compactRevision(tx), target.GetState().GetBaseRevision())}
@@ -150,8 +155,9 @@ func (l loader) copyBase(ctx context.Context) error {
 
 // targetKeys returns the keys that exist on the target.
 func (l loader) targetKeys(ctx context.Context) (map[string]bool, error) {
+	const pageKeys = 10_000 // without their values
 	keys := map[string]bool{}
-	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: pageKeysMax}
+	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: pageKeys}
 	for {
 		page, err := connect.Call(ctx, l.log, "list the target's keys", pb.NewKVClient(l.target).Range, request)
 		for _, kv := range page.GetKvs() {

@@ -2,12 +2,14 @@ package migrate
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"math"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -28,10 +30,10 @@ type relayed struct {
 
 // relayLeases keeps each lease on the target for at least as long as the source promises. A fenced etcd
 // still acknowledges keepalives, so a client that has not moved yet would not notice that it lost its
-// lease. It returns when no lease is left, the source has been down for the command's timeout, or the
-// cutover was undone.
+// lease. It returns when no lease is left, the source refuses the lookups or has been down for the
+// command's timeout, or the cutover was undone.
 func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
-	list, err := connect.Call(ctx, m.log, "list the target's leases", pb.NewLeaseClient(m.target).LeaseLeases, &pb.LeaseLeasesRequest{})
+	list, err := m.targetLeases(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -40,12 +42,12 @@ func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
 		leases[lease.GetID()] = &relayed{}
 	}
 	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, until the source is stopped", "leases", len(leases))
-	for answered, wasUp := time.Now(), true; len(leases) > 0 && time.Since(answered) < m.timeout; {
+	for answered, wasUp := time.Now(), true; len(leases) > 0; {
 		if target, err := m.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
 			return err == nil, err
 		}
-		_, err := m.sourceTTL(ctx, 0)
-		up := err == nil
+		_, sourceErr := m.sourceTTL(ctx, 0)
+		up := sourceErr == nil
 		if up {
 			answered = time.Now()
 		}
@@ -53,12 +55,24 @@ func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
 		if err := m.relayDue(ctx, leases, up, wasUp && !up); err != nil {
 			return false, err
 		}
+		if _, isStatus := status.FromError(sourceErr); !up && isStatus && !connect.Transient(sourceErr) {
+			return false, fmt.Errorf("the source: %w; its leases are no longer renewed on the target", plain(sourceErr))
+		}
+		if !up && time.Since(answered) >= m.timeout {
+			m.log.Warn("the source does not respond, so its leases are no longer renewed on the target; unless it was stopped, run this command again",
+				"leases", len(leases), "error", plain(sourceErr))
+			return false, nil
+		}
 		if wasUp = up; clock.Pause(ctx, pollInterval) != nil {
 			return false, ctx.Err()
 		}
 	}
 	m.log.Info("the migration is complete: the source renews no more leases")
 	return false, nil
+}
+
+func (m *migrator) targetLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
+	return connect.Call(ctx, m.log, "list the target's leases", pb.NewLeaseClient(m.target).LeaseLeases, &pb.LeaseLeasesRequest{})
 }
 
 func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
@@ -110,16 +124,28 @@ func (m *migrator) sourceTTL(ctx context.Context, id int64) (*pb.LeaseTimeToLive
 	return pb.NewLeaseClient(m.source.Client).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
 }
 
+// renew renews a lease on the target, unless the cutover was undone: a closed target acknowledges no keepalive.
 func (m *migrator) renew(ctx context.Context, id int64) error {
 	return connect.Retry(ctx, m.log, "renew a lease on the target", func() error {
-		ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
-		defer cancel()
-		stream, err := pb.NewLeaseClient(m.target).LeaseKeepAlive(ctx)
+		err := keepAlive(ctx, pb.NewLeaseClient(m.target), id)
 		if err != nil {
-			return err
+			if target, err := m.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
+				return err
+			}
 		}
-		_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv returns the error
-		_, err = stream.Recv()
 		return err
 	})
+}
+
+// keepAlive sends one keepalive and waits for its response.
+func keepAlive(ctx context.Context, leases pb.LeaseClient, id int64) error {
+	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	defer cancel()
+	stream, err := leases.LeaseKeepAlive(ctx)
+	if err != nil {
+		return err
+	}
+	_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv returns the error
+	_, err = stream.Recv()
+	return err
 }

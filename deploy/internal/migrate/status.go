@@ -12,7 +12,7 @@ import (
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
-const bothWritable = "both sides accept writes, because the fence was lifted after the cutover: " +
+const bothWritable = "both sides accept writes, because the fence was lifted after the cutover or has no effect: " +
 	`stop the source, or undo the cutover with "holdfast migrate abort"`
 
 // report is the output of "migrate status". A side that was not asked or did not answer is nil.
@@ -94,11 +94,11 @@ func (m *migrator) reportSource(ctx context.Context, state *migrationv1.State) (
 	if err := checkSource(source, state); err != nil {
 		return nil, err
 	}
-	fences, err := within(ctx, m, "source", m.fences)
+	fenced, err := within(ctx, m, "source", m.sourceFenced)
 	if err != nil {
 		return nil, err
 	}
-	return &sourceReport{Revision: source.GetRevision(), Writable: len(fences) == 0}, nil
+	return &sourceReport{Revision: source.GetRevision(), Writable: !fenced}, nil
 }
 
 func (r report) writeTable(w io.Writer) error {
