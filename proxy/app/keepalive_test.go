@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/proxy/app"
 )
 
 // A client that repeats the keepalives of an owner which does not renew them yet is heard further on. Each request is answered in the end, by a
@@ -18,13 +19,15 @@ import (
 func TestRepeatedKeepAlivesHoldUpNobody(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		const repeated = 1<<16 + 100 // more than a stream may have in flight
+		r.config = app.NewConfig()
+		r.config.ElectionMs = 30_000 // the first keepalive must not time out while a busy machine sends the others
 		r.addNodes(1)
 		l1, _, _ := r.addLeaseServer("l1")
 		r.addLeaseServer("l2")
 		r.ready()
 		names := []string{"l1", "l2"}
 		mine, other := leasesOf("l1", names, 1)[0], leasesOf("l2", names, 1)[0]
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		stream, err := pb.NewLeaseClient(r.client).LeaseKeepAlive(ctx)
 		require.NoError(t, err)

@@ -315,7 +315,9 @@ func TestALeaderWhoseDiskIsSlowerGivesWay(t *testing.T) {
 			c.mustPut("a")
 			defer c.write(8)()
 			old := c.leader()
-			old.log.slow(syncTime)
+			// The offsets keep syncs from ending at the instant of a tick or a write, when the order is random.
+			time.Sleep(testTick + 3*time.Millisecond)
+			old.log.slow(syncTime + 100*time.Microsecond)
 			for ticks := 0; c.leader() == old; ticks++ {
 				require.Less(t, ticks, 30, "syncs of %s", syncTime)
 				time.Sleep(testTick)
