@@ -172,3 +172,19 @@ func TestProcessSettingsAreUnchanged(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "none", string(message[:n]))
 }
+
+// TestMain fails if a start that is canceled halfway leaves a goroutine behind.
+func TestCanceledStartLeavesNothing(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for after := time.Millisecond; after < 100*time.Millisecond; after *= 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), after)
+		server, err := embed.Start(ctx, embed.Config{DataDir: dir})
+		cancel()
+		if err == nil {
+			require.NoError(t, server.Close())
+			continue
+		}
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	}
+}

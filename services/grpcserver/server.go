@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -79,6 +80,7 @@ type Server struct {
 	http   *http.Server
 	health *health.Server
 	muxes  []*mux
+	served atomic.Bool
 }
 
 // New returns a Server that takes ownership of the listeners. It registers the standard gRPC health
@@ -207,6 +209,7 @@ func (s *Server) Addresses() []net.Addr {
 
 // Serve blocks until the server stops. It returns nil after Stop, or the first listener error.
 func (s *Server) Serve() error {
+	s.served.Store(true)
 	var group errgroup.Group
 	for _, m := range s.muxes {
 		group.Go(func() error {
@@ -249,6 +252,13 @@ func (s *Server) Stop(ctx context.Context) {
 	}
 	s.close()
 	<-graceful
+}
+
+// CloseUnused releases the listeners and goroutines of a server whose Serve was never called.
+func (s *Server) CloseUnused() {
+	if !s.served.Load() {
+		s.close()
+	}
 }
 
 // close closes all listeners and connections immediately.

@@ -22,11 +22,12 @@ import (
 
 // Network holds the listeners of one process, the limit on their connections, and its TLS
 // credentials. Serve, Dial, ClientCertAuth and UnverifiedPeerURLs also work on a nil Network, which
-// has no TLS. ConfigureTLS, the Listen methods and Close must not be called concurrently.
+// has no TLS. ConfigureTLS, the Listen methods, Serve and Close must not be called concurrently.
 type Network struct {
 	logger    *slog.Logger
 	files     *grpcserver.Files
 	listeners []net.Listener
+	servers   []*grpcserver.Server
 
 	client, peer *role
 	// dialer is nil until ConfigureTLS is called.
@@ -125,7 +126,11 @@ func (n *Network) listen(ctx context.Context, urls *config.URLs, bind binder, r 
 
 // Serve returns a server for gRPC and HTTP on the listeners. It accepts connections once its Part runs.
 func (n *Network) Serve(cfg grpcserver.Config, listeners ...net.Listener) *grpcserver.Server {
-	return grpcserver.New(cfg, listeners...)
+	server := grpcserver.New(cfg, listeners...)
+	if n != nil {
+		n.servers = append(n.servers, server)
+	}
+	return server
 }
 
 // Dial returns a connection to one process that has the given endpoints, each a URL or a plain
@@ -138,10 +143,13 @@ func (n *Network) Dial(cfg grpcclient.Config, endpoints ...string) (*grpc.Client
 	return grpcclient.Dial(cfg, endpoints...)
 }
 
-// Close stops the reloading of credentials, and closes the listeners that no server has closed, as
+// Close stops the reloading of credentials, and closes the servers and listeners that were never used, as
 // after a failed start.
 func (n *Network) Close() error {
 	n.stores.close()
+	for _, server := range n.servers {
+		server.CloseUnused()
+	}
 	return n.closeLast(len(n.listeners))
 }
 
