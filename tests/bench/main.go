@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -96,7 +97,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 		return s, fmt.Errorf("unexpected argument %q", set.Arg(0))
 	}
 	// Match the whole name, so that put-1 does not select put-1000.
-	if s.row, err = regexp.Compile("^(?:" + orAll(*row) + ")$"); err != nil {
+	if s.row, err = regexp.Compile("^(?:" + cmp.Or(*row, ".*") + ")$"); err != nil {
 		return s, fmt.Errorf("-row: %w", err)
 	}
 	s.systems, s.without, s.against = fields(*systems), fields(*without), fields(*against)
@@ -119,13 +120,6 @@ func (s settings) check() error {
 		}
 	}
 	return nil
-}
-
-func orAll(row string) string {
-	if row == "" {
-		return ".*"
-	}
-	return row
 }
 
 func fields(list string) []string {
