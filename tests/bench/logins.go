@@ -64,7 +64,7 @@ func (attempt login) storm(ctx context.Context, t *target, clients int, m *meter
 				case err != nil:
 					return fmt.Errorf("log in: %w", err)
 				}
-				m.loggedIn()
+				m.count(&m.logins)
 			}
 		})
 	}

@@ -36,7 +36,7 @@ func TestSlowPutsAreMeasured(t *testing.T) {
 		}
 		for range stormWriters {
 			time.AfterFunc(latency, func() {
-				st.meter.loggedIn()
+				st.meter.count(&st.meter.logins)
 				st.meter.record(latency)
 			})
 		}

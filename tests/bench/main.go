@@ -28,6 +28,10 @@ func main() {
 		fmt.Fprintln(os.Stderr, "bench:", serveFloor(context.Background(), os.Args[2:]))
 		os.Exit(1)
 	}
+	if len(os.Args) > 1 && os.Args[1] == floodCommand {
+		fmt.Fprintln(os.Stderr, "bench:", flood(context.Background(), os.Args[2:], os.Stdout))
+		os.Exit(1)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C exits immediately, and the kernel kills the servers
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
@@ -52,6 +56,7 @@ type settings struct {
 	data        string
 	tmpfs       string
 	profileTo   string // empty: no profiles
+	traced      bool   // save execution traces instead of profiles
 	out         string
 	chartTo     string // empty: no chart
 	pin         bool
@@ -84,6 +89,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
 	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are appended")
 	set.StringVar(&s.profileTo, "profile", "", "directory for the servers' CPU and allocation profiles; profiling affects the results")
+	set.BoolVar(&s.traced, "trace", false, "with -profile, save execution traces instead")
 	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of CPU time per operation, relative to etcd")
 	set.BoolVar(&s.pin, "pin", true, "pin the servers to one CPU and the load generator to another")
 	set.IntVar(&s.serverCPU, "server-cpu", 0, "CPU for the servers")

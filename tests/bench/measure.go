@@ -41,6 +41,7 @@ type stage struct {
 	bytesEach float64                            // memory growth per item that the load created
 	restarted restarted
 	backup    backupFigures
+	highest   int64  // calls per second; see rising
 	owner     string // a lease-service process; empty if the nodes own the leases
 }
 
@@ -267,7 +268,7 @@ func figures(m *meter, spans []span) (result, error) {
 		busy += s.after.busySeconds - s.before.busySeconds
 		peak = max(peak, float64(s.after.servers.peakBytes))
 	}
-	ops := float64(m.latencies.total)
+	ops := float64(m.latencies.total + m.reads)
 	if ops == 0 {
 		return result{}, fmt.Errorf("nothing completed in %.1f s", seconds)
 	}
@@ -277,6 +278,7 @@ func figures(m *meter, spans []span) (result, error) {
 		OthersCPU: max(0, busy-servers) / seconds, Seconds: seconds,
 		CommitP99Ms: milliseconds(m.inCommits.quantile(0.99)), LoginsPerS: float64(m.logins) / seconds,
 	}
+	r.WatchP99Ms, r.ListsPerS = milliseconds(m.deliveries.quantile(0.99)), float64(m.lists)/seconds
 	for _, h := range m.atEndpoint {
 		r.EndpointP50Ms = append(r.EndpointP50Ms, milliseconds(h.quantile(0.5)))
 		r.EndpointP99Ms = append(r.EndpointP99Ms, milliseconds(h.quantile(0.99)))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,7 +15,14 @@ type meter struct {
 	done      uint64        // completed operations, including while closed
 	started   chan struct{} // closed when the load's setup is done; nil if it has none
 	latencies histogram
-	logins    uint64 // completed beside the measured operations
+	// recent holds the operations since the last forgetRecent, including while closed.
+	recent histogram
+	// deliveries holds the latencies of watch events.
+	deliveries histogram
+	// reads counts operations whose latency is not recorded. logins and lists count the calls of other clients.
+	reads, logins, lists uint64
+	// perSecond is the rate of an open loop. The steps may change it.
+	perSecond atomic.Int64
 	// inCommits holds the operations that overlapped a write to a node's database.
 	inCommits  histogram
 	lastCommit time.Time
@@ -49,6 +57,7 @@ func (m *meter) recordAt(endpoint int, took time.Duration) {
 
 func (m *meter) add(now time.Time, took time.Duration) {
 	m.done++
+	m.recent.add(took)
 	if !m.open {
 		return
 	}
@@ -58,12 +67,21 @@ func (m *meter) add(now time.Time, took time.Duration) {
 	}
 }
 
-// loggedIn counts a login of a client whose operations are not measured.
-func (m *meter) loggedIn() {
+// count increments one of the meter's counters.
+func (m *meter) count(counter *uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.open {
-		m.logins++
+		*counter++
+	}
+}
+
+// delivered records the latency of a watch event.
+func (m *meter) delivered(took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.open {
+		m.deliveries.add(took)
 	}
 }
 
@@ -102,6 +120,30 @@ func (m *meter) forget(q float64) time.Duration {
 	was := m.latencies.quantile(q)
 	m.latencies, m.inCommits, m.atEndpoint = histogram{}, histogram{}, nil
 	return was
+}
+
+// forgetRecent returns the q-quantile of the recent latencies and resets them.
+func (m *meter) forgetRecent(q float64) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	was := m.recent.quantile(q)
+	m.recent = histogram{}
+	return was
+}
+
+// awaitOpen waits until measurement has started.
+func (m *meter) awaitOpen(ctx context.Context) error {
+	for {
+		m.mu.Lock()
+		open := m.open
+		m.mu.Unlock()
+		if open {
+			return nil
+		}
+		if err := pause(ctx, nextEvery); err != nil {
+			return err
+		}
+	}
 }
 
 // start signals that the load's setup is done.

@@ -69,6 +69,24 @@ func pinned(cpu int, path string, args []string) (string, []string, error) {
 	return self, append([]string{execOnCommand, strconv.Itoa(cpu), path}, args...), nil
 }
 
+// lowestPriority re-executes this program with the idle scheduling policy, which all its threads then inherit,
+// unless it already has that policy.
+func lowestPriority() error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if now, err := unix.SchedGetAttr(0, 0); err != nil || now.Policy == unix.SCHED_IDLE {
+		return err
+	}
+	self, err := os.Executable()
+	if err == nil {
+		err = unix.SchedSetAttr(0, &unix.SchedAttr{Policy: unix.SCHED_IDLE}, 0)
+	}
+	if err != nil {
+		return err
+	}
+	return syscall.Exec(self, os.Args, os.Environ())
+}
+
 // serverEnvironment returns overrides for variables that servers must not inherit.
 func serverEnvironment() []string { return []string{pinnedVariable + "="} }
 

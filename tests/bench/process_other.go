@@ -23,3 +23,4 @@ func usageOf(int) (usage, error)                             { return usage{}, e
 func forgetPeak(int) error                                   { return errLinux }
 func isTmpfs(string) bool                                    { return false }
 func busySeconds(int) (float64, error)                       { return 0, errLinux }
+func lowestPriority() error                                  { return errLinux }

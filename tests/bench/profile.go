@@ -18,10 +18,13 @@ import (
 const profileFlag = "--enable-pprof"
 
 // profiled returns the URL paths of the profiles to take, keyed by file name suffix.
-func profiled(seconds int) map[string]string {
+func profiled(seconds int, traced bool) map[string]string {
+	if traced {
+		return map[string]string{"trace": fmt.Sprintf("/debug/pprof/trace?seconds=%d", seconds)}
+	}
 	return map[string]string{
-		"cpu":    fmt.Sprintf("/debug/pprof/profile?seconds=%d", seconds),
-		"allocs": fmt.Sprintf("/debug/pprof/allocs?seconds=%d", seconds),
+		"cpu.pprof":    fmt.Sprintf("/debug/pprof/profile?seconds=%d", seconds),
+		"allocs.pprof": fmt.Sprintf("/debug/pprof/allocs?seconds=%d", seconds),
 	}
 }
 
@@ -46,8 +49,8 @@ func (st *stage) profile(ctx context.Context) error {
 	var mu sync.Mutex
 	var errs []error
 	for name, base := range st.profiles {
-		for kind, path := range profiled(max(1, int(st.measured.Seconds()))) {
-			file := filepath.Join(st.profileTo, fmt.Sprintf("%s-%s.%s.pprof", st.title, name, kind))
+		for kind, path := range profiled(max(1, int(st.measured.Seconds())), st.traced) {
+			file := filepath.Join(st.profileTo, fmt.Sprintf("%s-%s.%s", st.title, name, kind))
 			all.Go(func() {
 				if err := download(ctx, base+path, file); err != nil {
 					mu.Lock()

@@ -93,20 +93,26 @@ func openWatches(ctx context.Context, client pb.WatchClient, start int64, keys .
 		return nil, err
 	}
 	for _, key := range keys {
-		if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
-			CreateRequest: &pb.WatchCreateRequest{Key: key, StartRevision: start},
-		}}); err != nil {
-			return nil, fmt.Errorf("send a watch: %w", err)
-		}
-		r, err := stream.Recv()
-		switch {
-		case err != nil:
-			return nil, fmt.Errorf("create a watch: %w", err)
-		case !r.Created || r.Canceled:
-			return nil, fmt.Errorf("a watch was not created: %v", r)
+		if err := createWatch(stream, &pb.WatchCreateRequest{Key: key, StartRevision: start}); err != nil {
+			return nil, err
 		}
 	}
 	return stream, nil
+}
+
+// createWatch adds a watch to a stream that has no events yet, and waits until it is created.
+func createWatch(stream pb.Watch_WatchClient, request *pb.WatchCreateRequest) error {
+	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}}); err != nil {
+		return fmt.Errorf("send a watch: %w", err)
+	}
+	r, err := stream.Recv()
+	switch {
+	case err != nil:
+		return fmt.Errorf("create a watch: %w", err)
+	case !r.Created || r.Canceled:
+		return fmt.Errorf("a watch was not created: %v", r)
+	}
+	return nil
 }
 
 // besideWatches runs l alongside streams that each have one watch and consume its events. It fails
@@ -151,6 +157,11 @@ func besideWatches(l load, watches int, key func(int) []byte) load {
 
 // drain discards responses until ctx is done.
 func drain(ctx context.Context, stream pb.Watch_WatchClient) error {
+	return eachResponse(ctx, stream, func(*pb.WatchResponse) {})
+}
+
+// eachResponse passes responses to handle until ctx is done. It fails if a watch ends.
+func eachResponse(ctx context.Context, stream pb.Watch_WatchClient, handle func(*pb.WatchResponse)) error {
 	for {
 		r, err := stream.Recv()
 		switch {
@@ -161,6 +172,7 @@ func drain(ctx context.Context, stream pb.Watch_WatchClient) error {
 		case r.Canceled:
 			return fmt.Errorf("a watch was cancelled: %v", r)
 		}
+		handle(r)
 	}
 }
 
