@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -23,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // bubbleClock is the time of a synctest bubble.
@@ -46,7 +46,7 @@ type rig struct {
 // inBubble runs a test with a rig; withBus says whether there is a bus.
 func inBubble(t *testing.T, withBus bool, test func(t *testing.T, r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &rig{t: t, node: newNode(), direct: direct.New("node")}
 		r.bus = bus.NewMemory(bus.Limits{})
 		connection := r.bus.Connect()

@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // disk accepts free bytes, and blocks while stuck is open.
@@ -44,7 +46,7 @@ func open(t *testing.T, c Config, d *disk, errors *bytes.Buffer) *Log {
 }
 
 func TestFullDiskDropsLinesAndReportsTheGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		d, errors := &disk{free: 10, stuck: make(chan struct{})}, &bytes.Buffer{}
 		close(d.stuck)
 		l := open(t, Config{Path: "stdout"}, d, errors)
@@ -74,7 +76,7 @@ func TestFullDiskDropsLinesAndReportsTheGap(t *testing.T) {
 }
 
 func TestBlockedOutputBlocksNoCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		d, errors := &disk{free: 1 << 30, stuck: make(chan struct{})}, &bytes.Buffer{}
 		l := open(t, Config{Path: "stdout"}, d, errors)
 		l.Expiry(0, nil, 0, nil)

@@ -22,6 +22,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // fakeNode reports every second and after each announcement, like a real node.
@@ -139,7 +140,7 @@ func start(t *testing.T, config Config) (c *Client, log *logBuffer, stop func())
 }
 
 func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		a := nodes.add("a:1", report(1, 1, 1, 1, "a", "b"))
 		c, _, stop := start(t, Config{
@@ -164,7 +165,7 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 }
 
 func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		c, log, _ := start(t, Config{Endpoints: []string{"a:1"}, Dial: nodes.dial})
 		synctest.Wait()
@@ -186,7 +187,7 @@ func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
 
 // The member list makes the other endpoints unnecessary before their first attempt has ended.
 func TestWrongEndpointsBesideARightOneAreLogged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		nodes.add("a:1", report(1, 1, 1, 1, "a"))
 		nodes.add("silent:1", report(1, 1, 1, 1, "a")).setSilent(true)

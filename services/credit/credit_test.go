@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 var limits = credit.Limits{QueueItems: 8, QueueBytes: 100, BatchItems: 4, BatchBytes: 10}
@@ -40,7 +41,7 @@ func TestLoadFillsABatchOverOneRoundTrip(t *testing.T) {
 	require.Equal(t, []string{"b"}, next(t, l).Items)
 	put(t, l, "c", "d", "e")
 
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		l := newLane()
 		put(t, l, "a")
 		next(t, l)
@@ -117,7 +118,7 @@ func TestSmallItemsFindCapacityBesideLargeOnes(t *testing.T) {
 
 // A mark rides on a batch; it is worth a message of its own only when the other side may be out of credit.
 func TestAcksRideOrGoAloneWhenDue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		l := newLane()
 		l.Received()
 		put(t, l, "a")
@@ -163,7 +164,7 @@ func TestNudge(t *testing.T) {
 }
 
 func TestFalseAcksGiveNoCredit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		l := newLane()
 		put(t, l, "a")
 		next(t, l)

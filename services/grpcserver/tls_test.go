@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -23,6 +22,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // selfSigned returns a configuration that serves as both server and client.
@@ -196,7 +196,7 @@ func pipeMux(t *testing.T, log io.Writer) (m *mux, dial func() net.Conn) {
 
 // CVE-2026-73500.
 func TestHandshakesAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		m, dial := pipeMux(t, &log)
 		m.sniffsMax = 2
@@ -215,7 +215,7 @@ func TestHandshakesAreLimited(t *testing.T) {
 }
 
 func TestAdoptedConnectionOutlivesTheHeaderTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		client, server := net.Pipe()
 		conn := &adopted{replayed: replayed{Conn: server}}
 		require.NoError(t, conn.SetReadDeadline(time.Now().Add(httpHeaderWithin)))

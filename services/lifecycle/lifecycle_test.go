@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/leaks"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -133,7 +134,7 @@ func TestPartThatIsDoneStopsNobody(t *testing.T) {
 }
 
 func TestStopIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var j journal
 		hangs := lifecycle.Part{Name: "hangs", Run: func(context.Context) error { <-release; return nil }}

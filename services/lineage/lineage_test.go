@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +17,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // node sends one topology to each Join caller and implements no other call.
@@ -71,7 +71,7 @@ func (n *node) admitted(t *testing.T, clusterID, of uint64, members int) bool {
 }
 
 func TestGuard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		g := lineage.NewGuard(slog.New(slog.DiscardHandler))
 		run := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -4,7 +4,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
@@ -40,7 +40,7 @@ func TestLinesHaveKeysButNoValues(t *testing.T) {
 }
 
 func TestLinesAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		log := slowlog.New(slog.New(slog.NewTextHandler(&out, nil)), "slow", 0)
 		for range 1000 {

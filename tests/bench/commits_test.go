@@ -4,15 +4,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // An operation counts as one during a commit if a database was written between its begin and its end.
 func TestOperationsDuringCommits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		m := &meter{open: true}
 		time.Sleep(time.Second)
 		m.recordAt(1, 10*time.Millisecond)

@@ -3,15 +3,16 @@ package main
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestRetryOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		errs := []error{rpctypes.ErrGRPCTimeout, rpctypes.ErrGRPCRequestTooManyRequests, rpctypes.ErrGRPCPermissionDenied, nil}
 		err := retryOverload(func(context.Context) (err error) {
 			err, errs = errs[0], errs[1:]
@@ -28,7 +29,7 @@ func TestRetryOverload(t *testing.T) {
 
 // Puts that outlast -seconds still count, and so do the logins in the longer interval.
 func TestSlowPutsAreMeasured(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		const latency = 10 * time.Second
 		st := &stage{
 			settings: settings{measured: time.Second}, meter: &meter{},

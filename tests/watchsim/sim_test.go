@@ -13,7 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,6 +21,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	proxyapp "github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/simtime"
 	hubapp "github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
@@ -64,7 +64,7 @@ func one(t *testing.T, seed uint64, shares int) (seen map[string]int) {
 	t.Helper()
 	ok := t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 		began := time.Now()
-		synctest.Test(t, func(t *testing.T) {
+		simtime.Test(t, func(t *testing.T) {
 			s := newSim(t, seed)
 			s.shares = shares
 			s.run()

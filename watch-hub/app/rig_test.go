@@ -19,6 +19,7 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/simtime"
 	"github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
@@ -61,7 +62,7 @@ func inBubbleTraced(t *testing.T, tracers trace.TracerProvider, test func(*rig))
 
 func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare func(*world), test func(*rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &rig{t: t, memory: bus.NewMemory(bus.Limits{}), nodes: map[uint64]*direct.Conn{}, hub: direct.New("hub"), reg: prometheus.NewRegistry()}
 		deps := app.Dependencies{Logger: slog.New(slog.DiscardHandler), Metrics: r.reg, Dial: r.dial, Tracers: tracers}
 		var publisher bus.Bus

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -21,6 +20,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/jwtauth"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func must[T any](value T, err error) T {
@@ -107,7 +107,7 @@ func TestBadSettings(t *testing.T) {
 
 func TestARememberedTokenExpires(t *testing.T) {
 	secret := write(t, []byte("secret"))
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		p := must(open("sign-method=HS256,ttl=10s,priv-key=" + secret))
 		token := []byte(must(p.Issue("alice", 1)))
 		time.Sleep(9 * time.Second)
@@ -120,7 +120,7 @@ func TestARememberedTokenExpires(t *testing.T) {
 
 func TestKeysReload(t *testing.T) {
 	path, next := write(t, privatePEM(newEC())), privatePEM(newEC())
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		p := must(open("sign-method=ES256,priv-key=" + path))
 		old := []byte(must(p.Issue("alice", 1)))
 		require.NoError(t, os.WriteFile(path, next[:len(next)/2], 0o600))

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,6 +26,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -442,7 +442,7 @@ func TestCompactionYieldsToWrites(t *testing.T) {
 // However much is written, and however busy the disk is with it, compaction keeps up: what it leaves would fill the quota.
 func TestCompactionKeepsUpWithWrites(t *testing.T) {
 	const keys, batch, rounds = 100, 10, 100
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		b := startWith(t, t.TempDir(), func(cfg *node.Config) {
 			cfg.CompactBatch, cfg.Busy = batch, func() bool { return true }
 		})

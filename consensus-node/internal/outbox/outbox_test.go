@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func origin() outbox.Origin {
@@ -189,7 +190,7 @@ func TestResetComesBeforeAnythingElse(t *testing.T) {
 
 // A follower of the bus that is idle hears heartbeats; a publisher that may not speak is silent, and speaks at once when it may.
 func TestPublishHeartbeatsAndTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		ring := outbox.NewRing(outbox.State{}, 1000)
 		var publishes atomic.Bool
 		turned := make(chan struct{}, 1)
@@ -242,7 +243,7 @@ type linger struct {
 
 func withLinger(t *testing.T, test func(g *linger)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		g := &linger{ring: outbox.NewRing(outbox.State{}, 1<<20), interest: outbox.NewInterest(), got: make(chan *feedv1.Message, 1000)}
 		ctx, cancel := context.WithCancel(t.Context())
 		go outbox.Publish(ctx, g.ring.Cursor(origin(), 1000), g.interest, func() bool { return true }, nil, func(m *feedv1.Message) { g.got <- m })

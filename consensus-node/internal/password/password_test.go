@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestHashAndVerify(t *testing.T) {
@@ -31,7 +33,7 @@ func TestHashAndVerify(t *testing.T) {
 func TestOnlyFewRunAndFewWait(t *testing.T) {
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), 4)
 	require.NoError(t, err)
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		h := New(4)
 		require.NoError(t, h.Verify(t.Context(), hash, "secret"))
 		for range cap(h.logins.running) {

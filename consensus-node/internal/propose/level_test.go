@@ -12,11 +12,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // A deletion stands for a command that a later release adds at level 2.
 func TestNewCommandWaitsForEveryMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &raft{}
 		var slowest atomic.Uint32
 		slowest.Store(1)

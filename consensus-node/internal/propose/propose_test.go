@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/propose"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // raft takes entries, or refuses them while err is set.
@@ -114,7 +115,7 @@ func start(t *testing.T, r *raft) (*propose.Packer, func(bytes int, exclusive bo
 
 // An idle packer proposes at once; what arrives while two packs are in flight shares the next entry.
 func TestLoadFillsEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &raft{}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -135,7 +136,7 @@ func TestLoadFillsEntries(t *testing.T) {
 }
 
 func TestEntriesAreCapped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &raft{}
 		_, submit, _, cancel := start(t, r)
 		defer cancel()
@@ -155,7 +156,7 @@ func TestEntriesAreCapped(t *testing.T) {
 
 // What raft refused is said to be not proposed, with the reason; nothing is tried again.
 func TestRefusalIsCertain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		refusal := errors.New("not leader")
 		r := &raft{err: refusal}
 		_, submit, outcomes, cancel := start(t, r)
@@ -173,7 +174,7 @@ func TestRefusalIsCertain(t *testing.T) {
 
 // A write without an outcome ends with etcd's error, and that leaves open whether it happened; it is proposed once.
 func TestTimeoutLeavesTheOutcomeOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &raft{term: 3}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -198,7 +199,7 @@ func TestTimeoutLeavesTheOutcomeOpen(t *testing.T) {
 }
 
 func TestTheEndAnswersEveryone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := &raft{}
 		_, submit, outcomes, cancel := start(t, r)
 		for range 4 {
@@ -222,7 +223,7 @@ func TestTheEndAnswersEveryone(t *testing.T) {
 }
 
 func TestQueueIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		packer := propose.New(propose.Config{Raft: &raft{}, Timeout: timeout, Now: func() time.Duration { return 0 }}) // nobody runs it
 		refused := 0
 		for range propose.QueueBytesMax/(1<<20) + 3 {

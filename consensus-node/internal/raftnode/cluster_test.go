@@ -10,13 +10,14 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes HOLDFAST_SEED or the clock")
@@ -351,5 +352,5 @@ func (c *cluster) agree() tables {
 
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
-	synctest.Test(t, f)
+	simtime.Test(t, f)
 }

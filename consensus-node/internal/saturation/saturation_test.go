@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMeter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var times atomic.Pointer[Times]
 		var polls atomic.Int64
 		times.Store(&Times{BusyS: 1000, IdleS: 5})

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // applyEntries applies and commits the entries from from to to.
@@ -380,7 +380,7 @@ func TestHash(t *testing.T) {
 
 // While entries come the copy rests after each chunk, for a multiple of what the chunk took; otherwise it does not.
 func TestDefragmentYieldsToWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		s := &Store{applied: 7}
 		w := &chunkWriter{d: &defragmentation{store: s, ctx: t.Context()}}
 		paused := func(took time.Duration) time.Duration {

@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // hold keeps the committer from finishing: bbolt has one writer at a time.
@@ -130,7 +131,7 @@ func TestCommitsByIntervalOpsAndBytes(t *testing.T) {
 // Stores that take the same changes at the same time commit them one after the other, as far apart as can be.
 func TestCommitsInSlots(t *testing.T) {
 	const stores, interval = 3, 300 * time.Millisecond
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		began := make([]chan time.Time, stores)
 		for i := range began {
 			opts := testOptions()

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // The address changes when the process answers at another, not when somebody says so.
 func TestTheAddressIsWhereTheProcessAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		listed, at, asked := "old:1", "old:1", 0
 		var a address
@@ -58,7 +60,7 @@ func TestTheAddressIsWhereTheProcessAnswers(t *testing.T) {
 
 // Of two addresses that the member list names, others may reach the one at which the process does not reach itself.
 func TestTheAddressStaysAmongThoseListed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var at atomic.Value
 		at.Store("")
 		var a address

@@ -3,17 +3,17 @@ package batch_test
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestHolderOpensAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		opened := 0
 		var fail error
 		h := batch.NewHolder(func() (*batch.Stream[*consensusv1.Call, *consensusv1.Answer], error) {

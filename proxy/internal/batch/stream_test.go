@@ -12,6 +12,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // fake is the far end: it records batches and answers by hand.
@@ -104,7 +105,7 @@ func (r *rig) outcomes() outcomes {
 }
 
 func TestLoadFormsBatchesAndAnswersMatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		for _, name := range []string{"a", "b", "c", "d"} {
 			r.call(t, name)
@@ -126,7 +127,7 @@ func TestLoadFormsBatchesAndAnswersMatch(t *testing.T) {
 }
 
 func TestBreakDistinguishesSentFromUnsent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		for _, name := range []string{"a", "b", "c"} {
 			r.call(t, name)
@@ -142,7 +143,7 @@ func TestBreakDistinguishesSentFromUnsent(t *testing.T) {
 }
 
 func TestFailedSendLeavesItsCallsUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		r.far.fail = errors.New("wire cut")
 		r.call(t, "a")
@@ -153,7 +154,7 @@ func TestFailedSendLeavesItsCallsUnknown(t *testing.T) {
 }
 
 func TestCancel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		a, _, c := r.call(t, "a"), r.call(t, "b"), r.call(t, "c")
 		r.call(t, "d")
@@ -171,7 +172,7 @@ func TestCancel(t *testing.T) {
 
 // The other side hears of calls that it need not answer any more, also when there are no further ones: once for all that go together.
 func TestCancelsGoAloneOnAnIdleStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		a, b := r.call(t, "a"), r.call(t, "b")
 		<-r.far.sent
@@ -188,7 +189,7 @@ func TestCancelsGoAloneOnAnIdleStream(t *testing.T) {
 // What was cancelled in time is never sent, for its caller may have made the call elsewhere. It must not eat the credit either: the far end counts
 // batches with calls.
 func TestCancelledCallsAreNotSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		a := r.call(t, "a")
 		r.call(t, "b")
@@ -210,7 +211,7 @@ func TestCancelledCallsAreNotSent(t *testing.T) {
 }
 
 func TestInFlightIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		limits := batch.Limits{
 			Limits:   credit.Limits{QueueItems: 8, QueueBytes: 8, BatchItems: 8, BatchBytes: 8},
 			InFlight: 2,
@@ -226,7 +227,7 @@ func TestInFlightIsBounded(t *testing.T) {
 
 // Calls that were sent count until they are answered: the other side takes no batch while it is full, and small calls would wait for that.
 func TestSmallCallsFindCapacityBesideLargeOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		limits := batch.DefaultLimits()
 		r := open(t, limits)
 		call := func(bytes int) error {

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func newClient() *Client {
@@ -41,7 +41,7 @@ func TestAwaitEnds(t *testing.T) {
 		routing.Linearizable: {expired, 5 * time.Second},
 		routing.Write:        {expired, 5 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		simtime.Test(t, func(t *testing.T) {
 			c := newClient()
 			for _, pause := range []time.Duration{0, 25 * time.Millisecond, time.Second} {
 				time.Sleep(pause)
@@ -61,7 +61,7 @@ func TestAwaitEnds(t *testing.T) {
 
 // A call whose node cannot answer it any more hears of it at once, also if that was before it began to wait.
 func TestAwaitFollowsTheTopology(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
 		before := c.config.Topology.Table()
 		go func() {
@@ -80,7 +80,7 @@ func TestAwaitFollowsTheTopology(t *testing.T) {
 
 // A write waits briefly for a deposed leader to report its outcome.
 func TestAWriteWaitsForADeposedLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
 		before := c.config.Topology.Table()
 		c.config.Topology.Viewed(&feedv1.View{Epoch: 1})
@@ -100,7 +100,7 @@ func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 
 // A waiter that is used again has nothing of the call before in it, whether the outcome came before a change of the topology or after it.
 func TestAwaitLeavesNothingBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
 		w, answer := newWaiter(), &consensusv1.Answer{}
 		for epoch := range uint64(100) {
@@ -123,7 +123,7 @@ func TestAwaitLeavesNothingBehind(t *testing.T) {
 
 // A call that may take any time ends soon all the same where no node takes it.
 func TestTimeoutIsForWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
 		c.config.Timeout = 7 * time.Second
 		began := time.Now()
@@ -153,7 +153,7 @@ func (r *restarted) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensu
 
 // A read that a node has worked for longer than others may last is made again when the node ends.
 func TestALongReadIsMadeAgainWhenItsNodeEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		c.nodes.Store("old", &restarted{after: c.config.Timeout + time.Second})
 		voters["old"].report(1, 1)

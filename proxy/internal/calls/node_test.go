@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +12,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/services/codec"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // answering is a stream that one batch of answers comes over, decoded as it is from a network.
@@ -48,7 +48,7 @@ func TestAnswersOfOneBatchShareNoCapacity(t *testing.T) {
 
 // What is known of a member goes when another address takes its place.
 func TestReplacedAddressesAreForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		voters["old"].report(1, 1)
 		for _, endpoint := range []string{"replaced", "new"} {

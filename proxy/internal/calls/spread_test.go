@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // member is a node that takes as long for a call as its request says, and says who leads until it hangs.
@@ -105,7 +106,7 @@ func first(t *testing.T, c *Client, class routing.Class, takes string) routing.O
 
 // A follower that answers others meanwhile is not left for a read that takes long there; one that answers nothing is.
 func TestALongReadStaysWithItsFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, _ := followed(t)
 		long := make(chan routing.Outcome, 1)
 		go func() { long <- spread(t, c, "3s") }()
@@ -123,7 +124,7 @@ func TestALongReadStaysWithItsFollower(t *testing.T) {
 // long there stay for them: it is not at work.
 func TestSerializableAnswersKeepNoSmallRead(t *testing.T) {
 	for _, class := range []routing.Class{routing.Spread, routing.Serializable} {
-		synctest.Test(t, func(t *testing.T) {
+		simtime.Test(t, func(t *testing.T) {
 			c, _ := followed(t)
 			long := make(chan routing.Outcome, 1)
 			go func() { long <- first(t, c, class, "3s") }()
@@ -137,7 +138,7 @@ func TestSerializableAnswersKeepNoSmallRead(t *testing.T) {
 
 // A follower that hangs after it has answered others is left when it is found lost, with time to ask the leader.
 func TestALongReadLeavesALostFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, follower := followed(t)
 		began := time.Now()
 		long := make(chan routing.Outcome, 1)
@@ -152,7 +153,7 @@ func TestALongReadLeavesALostFollower(t *testing.T) {
 
 // A member that kept a serializable read waiting in vain gets none for a while: the next one is answered at once elsewhere.
 func TestSerializableReadsSpareALaggard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, follower := followed(t)
 		c.nodes.Store("leader", &member{id: 1})
 		follower.hangs.Store(true)
@@ -167,7 +168,7 @@ func TestSerializableReadsSpareALaggard(t *testing.T) {
 
 // One that may be large takes that long anywhere, and is no sign of a laggard.
 func TestALongSerializableReadMakesNoLaggard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, _ := followed(t)
 		c.nodes.Store("leader", &member{id: 1})
 		_, err := c.Do(t.Context(), &Call{Class: routing.Serializable, Large: true, Request: []byte("3s")})
@@ -179,7 +180,7 @@ func TestALongSerializableReadMakesNoLaggard(t *testing.T) {
 // A long serializable read is not retried elsewhere while its member answers other reads, unless
 // their revision is below the one it needs: it might then wait for that revision in vain.
 func TestALongSerializableReadStaysWithItsMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, _ := followed(t)
 		c.nodes.Store("leader", &member{id: 1})
 		for revision, takes := range []time.Duration{3 * time.Second, hungAfter + routing.BackoffShortest + 3*time.Second} {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // voter is a member that reports the leader on demand and repeats the report every second.
@@ -112,7 +113,7 @@ func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 // Writes that wait here for a leader that hangs go to the next one, and nowhere else, also when the old one wakes up. Those that it may
 // have got are not made again.
 func TestUnsentWritesGoToTheNextLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
 		connect := func(endpoint string, awake bool) *wire {
 			ctx, cancel := context.WithCancel(t.Context())

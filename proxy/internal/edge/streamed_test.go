@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // quick is a client that has a message, and may come again with what it says, before SendMsg returns.
@@ -42,7 +43,7 @@ func (h hung) SendMsg(any) error { <-h.ended; return io.EOF }
 
 // A snapshot that its client does not read any more is ended, and the node's stream with it. A range holds nothing, and may wait.
 func TestAHungClientEndsItsSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		for _, r := range streams() {
 			stream, ended := hung{ended: make(chan struct{})}, make(chan error, 1)
 			go func() { ended <- New(Config{}).sendPart(stream, nil, r.sendTimeout, &consensusv1.StreamPart{}) }()

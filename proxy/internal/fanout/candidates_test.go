@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +12,7 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // choices is a Hubs with a link to each of two hubs that nobody runs; what is heard of them is made up.
@@ -70,7 +70,7 @@ func TestTheOwnNodesHubIsPreferred(t *testing.T) {
 // A hub that is idle at a revision that others passed long ago gets no watches until it catches up,
 // unless there is no other hub.
 func TestAHubThatIsBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		runOnce := func(a, b int64) []routing.Hub {
@@ -100,7 +100,7 @@ func TestAHubThatIsBehind(t *testing.T) {
 
 // A hub that says its last interval again holds changes back, and is at work on them.
 func TestAHubThatHoldsChangesBackIsNotBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(7, c.a, c.b)
@@ -119,7 +119,7 @@ func TestAHubThatHoldsChangesBackIsNotBehind(t *testing.T) {
 
 // A hub that is silent gets no new watches.
 func TestUnresponsiveHub(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(5, c.a, c.b)
@@ -155,7 +155,7 @@ func TestBrieflyUnhealthyHubTakesItsShare(t *testing.T) {
 
 // What befalls all hubs shows at one after the other, and ends so.
 func TestWatchesLeaveAnUnhealthyHubOnlyForOneThatStaysHealthy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.links[c.a].regs[1] = registration{watch: &watch.Watch{}}

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // fakeGuard permits everything until rights is set.
@@ -99,7 +100,7 @@ func (g *guarded) deliver() {
 }
 
 func TestARevokedWatchLosesItsBufferedEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		g := newGuarded(t.Context(), t)
 		g.guard.unconfirmed.Store(true)
 		g.deliver()
@@ -127,7 +128,7 @@ func TestARevokedWatchLosesItsBufferedEvents(t *testing.T) {
 }
 
 func TestOnlyWaitingEventsEndAnUnconfirmedStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		g := newGuarded(t.Context(), t)
 		g.guard.unconfirmed.Store(true)
 		time.Sleep(time.Hour)
@@ -141,7 +142,7 @@ func TestOnlyWaitingEventsEndAnUnconfirmedStream(t *testing.T) {
 }
 
 func TestTheGoClientReconnectsToLearnWhyItsWatchesEnded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs(rpctypes.MetadataClientAPIVersionKey, "3.7")), t)
 		g.permit(access.Range{Key: "b"})
 		require.True(t, g.next().GetCanceled(), "a reconnection would disturb the other watch")

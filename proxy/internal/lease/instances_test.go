@@ -3,7 +3,6 @@ package lease
 import (
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,13 +11,14 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
 // A renewal that waits for its next attempt goes to the new owner as soon as there is one, and not a second time when its wait is over.
 func TestAViewEndsTheWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		i := NewInstances(nil, topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)}), "", batch.Limits{})
 		began := time.Now()
 		attempts := make(chan time.Duration, 3)

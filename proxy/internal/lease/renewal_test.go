@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // silent is a connection whose streams open and say nothing.
@@ -44,7 +44,7 @@ func (silentStream) SendMsg(any) error { return nil }
 // error so that it can renew elsewhere. A reachable instance that cannot reach the owner either
 // does not help.
 func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		pool := cluster.NewPool(func(address string) (cluster.Conn, error) {
 			if address == "near" {
 				return silent{}, nil

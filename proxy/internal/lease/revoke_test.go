@@ -18,6 +18,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // failing answers each call with an error.
@@ -37,7 +38,7 @@ func TestARefusedRevokeEndsItsStop(t *testing.T) {
 		"timeout":           {rpctypes.ErrGRPCTimeout, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
 				owner := &owning{did: make(chan *leasev1.KeepAlive, 2)}
 				i, _ := only(t, owner)
 				service := NewService(i, i.topology, failing{test.err}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
@@ -96,7 +97,7 @@ func (carriedOut) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) 
 
 // A revoke that begins just after a change of the view is stopped at the new owner, which answers a little later than the removal time.
 func TestARevokeWaitsForTheNextOwner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		i, _ := only(t, nextOwner{&owning{}, began.Add(RemovalTimeDefault + 100*time.Millisecond)})
 		service := NewService(i, i.topology, carriedOut{}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
@@ -153,7 +154,7 @@ func (g *granted) Do(_ context.Context, call *calls.Call) (*consensusv1.Answer, 
 
 // A revoke is of the lease that was stopped. If another had the id by then, that is stopped and revoked.
 func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		i, _ := only(t, &lagging{&owning{}, []uint64{3, 5}})
 		nodes := &granted{sequence: 5}
 		service := NewService(i, i.topology, nodes, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // owning is an instance that owns every lease that it is asked for. It does all that is asked of it beside renewals, and keeps it in did.
@@ -131,7 +131,7 @@ func only(t *testing.T, server leasev1.KeeperServer) (*Instances, *link) {
 
 // Where there is no other instance, the client waits for the only one to be heard again.
 func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		i, l := only(t, &owning{})
 		renew := func() outcome {
 			outcomes := make(chan outcome, 1)
@@ -151,7 +151,7 @@ func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
 // An owner that the proxy alone does not reach is reached through another instance, not the one in the proxy's process, although that was moved
 // since the start, until the direct way works again.
 func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		owner, nobody := &owning{}, &owning{}
 		links := map[string]*link{
 			"own": serve(t, passing{&owning{}, nobody}), "far": serve(t, owner), "near": serve(t, passing{&owning{}, owner}),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +16,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // gone is an owner that has none of the leases that it is asked for.
@@ -45,7 +45,7 @@ func (u *until) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 
 // A lease that ends between the question for its keys and that for its rest is gone at a revision at which it is.
 func TestALeaseIsGoneWhereItIs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		i, _ := only(t, gone{&owning{}})
 		ask := func(end int64) (*pb.LeaseTimeToLiveResponse, error) {
 			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))

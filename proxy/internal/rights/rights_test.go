@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // nodes answers calls after a millisecond, unless it is cut off. Only the token "good" is valid.
@@ -65,7 +66,7 @@ func token(text string) *consensusv1.Credentials {
 }
 
 func TestNoNodeIsAskedWhileAuthIsOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		a, n := start(t, 2)
 		s := a.Open(nil, func() {})
 		time.Sleep(time.Minute)
@@ -79,7 +80,7 @@ func TestNoNodeIsAskedWhileAuthIsOff(t *testing.T) {
 }
 
 func TestConfirmationLapsesWithinASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		a, n := start(t, 7)
 		var changes atomic.Int64
 		s := a.Open(token("good"), func() { changes.Add(1) })
@@ -112,7 +113,7 @@ func TestConfirmationLapsesWithinASecond(t *testing.T) {
 }
 
 func TestStreamsOfOneSessionShareARequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		a, n := start(t, 7)
 		streams := []*rights.Stream{a.Open(token("bad"), func() {})}
 		for range 100 {

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // publisher is a node whose feed says one word, or nothing.
@@ -38,7 +38,7 @@ func (s publisher) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus
 
 // A node that is cut off and says nothing, as the leader may be, is not asked again before the others.
 func TestSilentNodeIsLeftForTheNext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		nodes := map[string]*direct.Conn{"a:1": direct.New("a"), "b:1": direct.New("b")}
 		consensusv1.RegisterConsensusServer(nodes["a:1"], publisher{silent: true})
 		consensusv1.RegisterConsensusServer(nodes["b:1"], publisher{})
@@ -61,7 +61,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 
 // An outage of the consensus tier is logged for each node immediately and then once a minute.
 func TestUnreachableNodesAreLoggedOnceAMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var loggedAt bytes.Buffer
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		dial := func(string) (grpc.ClientConnInterface, error) { return nil, errors.New("refused") }

@@ -23,6 +23,7 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func change(t *testing.T, table *auth.Table, requests ...*pb.InternalRaftRequest) *apply.View {
@@ -88,7 +89,7 @@ func TestNoAllocationWhileAuthIsOff(t *testing.T) {
 }
 
 func TestASimpleTokenLastsWhileItIsUsed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		const ttl = 100 * time.Second
 		table, _ := enabled(t)
 		checker := Checker{Tokens: Tokens{Simple: NewSimpleTokens(ttl)}}
@@ -140,7 +141,7 @@ func TestAnOutdatedJWTGetsNoSession(t *testing.T) {
 }
 
 func TestRefusedLoginsDoNotFloodTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		_, state := enabled(t)
 		var log bytes.Buffer
 		s := &Service{Backend: &backend.Backend{Logger: slog.New(slog.NewTextHandler(&log, nil))}}

@@ -2,13 +2,13 @@ package discovery
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -50,7 +50,7 @@ func TestHeartbeatsDoNotChangeTheTopology(t *testing.T) {
 }
 
 func TestEndedStreamsAreKeptWithinLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		r := NewRegistry()
 		id := r.add(&consensusv1.Announcement{Name: "hub"})
 		time.Sleep(time.Hour)

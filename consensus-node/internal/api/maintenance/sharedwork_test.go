@@ -9,13 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
 // However many ask, and give up and ask again, no more than one run is under way and one waits.
 func TestSharedWorkMakesNoQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		var shared sharedWork
 		begun, goOn, atOnce := 0, make(chan error), 0
 		work := func() error {

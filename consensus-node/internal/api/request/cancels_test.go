@@ -30,6 +30,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // leaving is a database whose reader loses its client when it has given so many values.
@@ -194,7 +195,7 @@ func (r *taking) Term() uint64 { return 1 }
 
 // Large writes whose callers have gone, or have waited for half of their time while many do, do not get into the log any more.
 func TestLargeWritesEndWithTheirCallers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		log := &taking{}
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: log, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
@@ -220,7 +221,7 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 // However many wait for a compaction, and come again, the calls in flight do not run out: those who have gone leave their places, and what finds none
 // is answered at once.
 func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		answered := make(chan *consensusv1.Answer, waitingMax+3)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +23,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/leaks"
 	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -124,7 +124,7 @@ func TestALaterReadGetsALaterIndex(t *testing.T) {
 
 // Defragmenting a large database outlasts the request timeout. The caller still gets the answer.
 func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		d := newDispatcher(backend.Backend{Limits: backend.Limits{RequestTimeout: 7 * time.Second}})
 		work := func(ctx context.Context, _ *consensusv1.Call) (*consensusv1.Answer, error) {
 			select {
@@ -145,7 +145,7 @@ func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
 // A client that stops reading, for example because its disk hangs, must not keep the snapshot open:
 // pages freed in the meantime could never be reused.
 func TestAHungClientEndsItsSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
 		closed := 0
 		n, database := newNode(t, store.Options{ObserveSnapshot: func(time.Duration) { closed++ }}, func(db node.Store) node.Store { return db })
 		var log bytes.Buffer
