@@ -82,6 +82,11 @@ func (n *Node) build() error {
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
+	if reads := n.server.LongReads; n.deps.Metrics != nil {
+		if err := errors.Join(n.deps.Metrics.Register(reads.Memory), n.deps.Metrics.Register(reads.CPU)); err != nil {
+			return err
+		}
+	}
 	gates := n.cfg.Consistency.Gates
 	return n.metrics.Register(n.deps.Metrics, &metrics.Sources{
 		MemberID: n.memberID, QuotaBytes: n.space.QuotaBytes, Raft: n.raft, Packer: n.packer, Views: n.views, Levels: n.levels,

@@ -23,6 +23,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
+	"github.com/holdfastdb/holdfast/proxy/internal/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
@@ -43,7 +44,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -208,7 +211,10 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.leases = lease.NewInstances(p.pool, p.topology, own, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
+	writes, responses := fair.New("writes", edge.WriteCapacity), budget.New(collector.ReadBudget(), deps.Buffers)
+	deps.Metrics.MustRegister(append(responses.Collectors(), writes)...)
 	p.edge = edge.New(edge.Config{
+		Writes: writes, Responses: responses,
 		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{

@@ -12,6 +12,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // Minimum heap growth between two collections, as a percentage of the live heap and in bytes.
@@ -22,11 +24,15 @@ const (
 
 // Pace adjusts the heap headroom for the lifetime of the process. The headroom is at least 8 MiB
 // and half the live heap, and at most the larger of headroomMax bytes and the live heap. Call it once.
-// It does nothing if GOGC is set. GOMEMLIMIT applies as usual.
+//
+// Unless GOMEMLIMIT is set, Pace derives the runtime's memory limit from that of the process's cgroup. It lowers
+// headroomMax to an eighth of the limit. If GOGC is set, it leaves the headroom alone.
 func Pace(headroomMax uint64) {
+	followCgroup(memlimit.FromCgroup)
 	if os.Getenv("GOGC") != "" {
 		return
 	}
+	headroomMax = min(headroomMax, uint64(debug.SetMemoryLimit(-1)/limitShare))
 	p := &pacer{budget: budget{headroomMax: max(headroomMax, headroomMin), headroom: headroomMin}, percent: percentDefault}
 	p.last = p.sample()
 	p.next()

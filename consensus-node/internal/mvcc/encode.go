@@ -30,7 +30,12 @@ type Encoder struct {
 	// Ended, if set, returns an error once the request is abandoned, which aborts the read. It is
 	// called before each key-value is copied, because a copy may block on the disk.
 	Ended func() error
+	// BytesMax, if not 0, limits the key-values of a response. A larger one fails with a TooLargeError.
+	BytesMax int
+	// Send, if set, receives the response in parts instead of the caller, and owns them. total is the size of all parts.
+	Send func(part []byte, total int) error
 
+	bytes  int // size of stored
 	found  []found
 	revs   []Revision
 	stored [][]byte // encoded key-values of all ranges in the request
@@ -53,7 +58,10 @@ func (e *Encoder) Range(v *View, alloc Allocator, req *pb.RangeRequest, vals Enc
 		return nil, err
 	}
 	head := appendHeader(make([]byte, 0, headMax), header)
-	return e.appendFound(append(alloc.Take(len(head)+f.size), head...), f)
+	out := e.newOutput(alloc, len(head)+f.size)
+	out.write(head)
+	e.writeFound(&out, f)
+	return out.finish()
 }
 
 // Txn is like Range for a read-only transaction. As in etcd, the headers of its ranges contain only
@@ -81,15 +89,15 @@ func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded
 		e.found = append(e.found, f)
 		size += fieldSize(fieldSize(len(rangeHead) + f.size))
 	}
-	answer := append(alloc.Take(size), head...)
+	out := e.newOutput(alloc, size)
+	out.write(head)
 	for _, f := range e.found {
-		answer = beginField(answer, txnResponses, fieldSize(len(rangeHead)+f.size))
-		answer = beginField(answer, opRange, len(rangeHead)+f.size)
-		if answer, err = e.appendFound(append(answer, rangeHead...), f); err != nil {
-			return nil, Ops{}, err
-		}
+		out.write(beginField(beginField(head[:0], txnResponses, fieldSize(len(rangeHead)+f.size)), opRange, len(rangeHead)+f.size))
+		out.write(rangeHead)
+		e.writeFound(&out, f)
 	}
-	return answer, Ops{Ranges: b.compared + len(b.ops)}.request(), nil
+	answer, err := out.finish()
+	return answer, Ops{Ranges: b.compared + len(b.ops)}.request(), err
 }
 
 // read appends the key-values of a range to e.stored.
@@ -98,12 +106,16 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, er
 	if f.count, f.more, err = e.find(v, req, vals); err != nil {
 		return found{}, err
 	}
-	for _, rev := range e.revs {
+	for i, rev := range e.revs {
 		data, err := vals.Encoded(rev)
 		if err != nil {
 			return found{}, loadError(rev, err)
 		}
 		e.stored = append(e.stored, data)
+		if e.bytes += fieldSize(len(data)); e.BytesMax > 0 && e.bytes > e.BytesMax {
+			left := int64(len(e.revs) - 1 - i)
+			return found{}, &TooLargeError{Bytes: int64(e.bytes) + left*int64(e.bytes/len(e.stored))}
+		}
 	}
 	f.to, f.size = len(e.stored), protofield.IntSize(int64(protowire.EncodeBool(f.more)))+protofield.IntSize(f.count)
 	for _, data := range e.stored[f.from:] {
@@ -112,18 +124,20 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, er
 	return f, nil
 }
 
-func (e *Encoder) appendFound(b []byte, f found) ([]byte, error) {
-	b = protofield.AppendInt(b, responseMore, int64(protowire.EncodeBool(f.more)))
-	b = protofield.AppendInt(b, responseCount, f.count)
+func (e *Encoder) writeFound(out *output, f found) {
+	var scratch [headMax]byte
+	more := protofield.AppendInt(scratch[:0], responseMore, int64(protowire.EncodeBool(f.more)))
+	out.write(protofield.AppendInt(more, responseCount, f.count))
 	for _, data := range e.stored[f.from:f.to] {
-		if e.Ended != nil {
-			if err := e.Ended(); err != nil {
-				return nil, err
-			}
+		if out.err == nil && e.Ended != nil {
+			out.err = e.Ended()
 		}
-		b = append(beginField(b, responseKvs, len(data)), data...)
+		if out.err != nil {
+			return
+		}
+		out.write(beginField(scratch[:0], responseKvs, len(data)))
+		out.write(data)
 	}
-	return b, nil
 }
 
 // Field numbers of etcdserverpb.RangeResponse, TxnResponse, ResponseOp and
@@ -174,19 +188,26 @@ const keptMax = 1 << 16
 // forget drops the references to stored values, which become invalid with their read snapshot.
 func (e *Encoder) forget() {
 	clear(e.stored)
-	e.found, e.stored = e.found[:0], e.stored[:0]
+	e.found, e.stored, e.bytes = e.found[:0], e.stored[:0], 0
 	if max(cap(e.revs), cap(e.stored)) > keptMax {
 		e.revs, e.stored = nil, nil
 	}
 }
 
+// keyOnlyBytes is the typical size of a key-value without its value.
+const keyOnlyBytes = 64
+
 // find appends the revisions of the matching key-values to e.revs. If the index alone can answer
 // the request, it appends the encoded key-values to e.stored instead. Finishing the index scan
 // before reading any value reduces memory stalls.
 func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Encoded) (count int64, more bool, err error) {
-	byKey := req.SortTarget == pb.RangeRequest_KEY && req.SortOrder != pb.RangeRequest_DESCEND
-	if byKey && !HasRevisionFilters(req) && !req.KeysOnly && !req.CountOnly {
+	if IsPlain(req) {
 		return e.findByKey(v, req)
+	}
+	if req.KeysOnly && e.BytesMax > 0 && !HasRevisionFilters(req) { // avoid building a response that is likely to be withheld
+		if keys := v.Collects(req); keys*keyOnlyBytes > 2*int64(e.BytesMax) {
+			return 0, false, &TooLargeError{Bytes: keys * keyOnlyBytes}
+		}
 	}
 	resp, hits, err := v.rangeHits(req, vals, true)
 	if err != nil {
@@ -203,6 +224,9 @@ func (e *Encoder) encode(kvs []*mvccpb.KeyValue) error {
 	size := 0
 	for _, kv := range kvs {
 		size += proto.Size(kv)
+	}
+	if e.bytes += size; e.BytesMax > 0 && e.bytes > e.BytesMax {
+		return &TooLargeError{Bytes: int64(e.bytes + 2*len(kvs))} // with a tag and a length for each
 	}
 	data := make([]byte, 0, size)
 	for _, kv := range kvs {

@@ -85,7 +85,7 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 
 func (s *snapshot) count(keys span, rev int64) int64 {
 	var n int64
-	keys.each(s.tree, func(_ entry, h *history) bool {
+	s.scan(keys, func(_ entry, h *history) bool {
 		if _, ok := h.at(rev); ok {
 			n++
 		}
@@ -98,7 +98,7 @@ func (s *snapshot) count(keys span, rev int64) int64 {
 // total counts every key in the range, regardless of the limit and filters.
 func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []hit, total int64) {
 	limit, keep := collectLimit(req), revisionFilter(req)
-	span{req.Key, req.RangeEnd}.each(s.tree, func(e entry, h *history) bool {
+	s.scan(span{req.Key, req.RangeEnd}, func(e entry, h *history) bool {
 		full := int64(len(hits)) >= limit
 		if full && !count {
 			return false
@@ -132,6 +132,12 @@ func collectLimit(req *pb.RangeRequest) int64 {
 func IsKeyOrder(target pb.RangeRequest_SortTarget, order pb.RangeRequest_SortOrder) bool {
 	return order == pb.RangeRequest_NONE ||
 		(target == pb.RangeRequest_KEY && order == pb.RangeRequest_ASCEND)
+}
+
+// IsPlain reports whether req returns stored key-values in key order, without filters.
+func IsPlain(req *pb.RangeRequest) bool {
+	return req.SortTarget == pb.RangeRequest_KEY && req.SortOrder != pb.RangeRequest_DESCEND &&
+		!HasRevisionFilters(req) && !req.KeysOnly && !req.CountOnly
 }
 
 // HasRevisionFilters reports whether req sets a minimum or maximum mod or create revision.

@@ -120,7 +120,7 @@ func (s *snapshot) lookup(key []byte) *history {
 // false. A single key is resolved with lookup.
 func (s *snapshot) histories(keys span, fn func(*history) bool) {
 	if !keys.single() {
-		keys.each(s.tree, func(_ entry, h *history) bool { return fn(h) })
+		s.scan(keys, func(_ entry, h *history) bool { return fn(h) })
 	} else if h := s.lookup(keys.key); h != nil {
 		fn(h)
 	}

@@ -50,6 +50,7 @@ type snapshot struct {
 	rev     int64
 	compact int64
 	live    int64
+	step    func() error // see View.Paced
 }
 
 // readRevision returns the revision that a request for rev reads. As in etcd, 0 and below mean the

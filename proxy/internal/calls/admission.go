@@ -79,14 +79,23 @@ func (ad *admission) attempted(outcome routing.Outcome) {
 	}
 }
 
-// admissionDeadline returns when a write stops waiting for capacity: after half of its timeout. A busy node
+// AdmissionTimeout returns how long a write that begins now may wait for capacity: half of its timeout. A busy node
 // needs the other half, and would work in vain on writes that were admitted at the last moment.
-func (a *attempts) admissionDeadline() time.Time {
-	left := a.client.config.Timeout
-	if d, ok := a.ctx.Deadline(); ok {
-		left = min(left, d.Sub(a.began))
+func (c *Client) AdmissionTimeout(ctx context.Context) time.Duration {
+	return c.admissionTimeout(ctx, time.Now())
+}
+
+func (c *Client) admissionTimeout(ctx context.Context, began time.Time) time.Duration {
+	left := c.config.Timeout
+	if d, ok := ctx.Deadline(); ok {
+		left = min(left, d.Sub(began))
 	}
-	return a.began.Add(left / 2)
+	return left / 2
+}
+
+// admissionDeadline returns when a write stops waiting for capacity.
+func (a *attempts) admissionDeadline() time.Time {
+	return a.began.Add(a.client.admissionTimeout(a.ctx, a.began))
 }
 
 // notAdmitted reports whether a write that found no capacity must give up.

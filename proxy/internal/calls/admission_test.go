@@ -14,6 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
@@ -84,7 +85,7 @@ func TestWritesWaitForCapacityInOrder(t *testing.T) {
 		require.NoError(t, <-d)
 		require.Equal(t, []string{"a", "b", "d"}, node.taken)
 		began := time.Now()
-		require.Equal(t, errTooMany, <-e)
+		require.Equal(t, fair.ErrRefused, <-e)
 		require.InDelta(t, c.config.Timeout/2, time.Since(began), float64(2*capacityPoll))
 	})
 }
@@ -138,7 +139,7 @@ func TestWritesWaitForCapacityInTheLeadersQueue(t *testing.T) {
 		require.Equal(t, []string{"a"}, node.taken)
 		node.refuses.Store(1000)
 		began := time.Now()
-		require.Equal(t, errTooMany, <-write(t.Context(), c, "b"))
+		require.Equal(t, fair.ErrRefused, <-write(t.Context(), c, "b"))
 		require.Equal(t, c.config.Timeout/2, time.Since(began))
 		require.Equal(t, []string{"a"}, node.taken)
 	})
@@ -188,7 +189,7 @@ func TestAdmissionQueueIsBounded(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, ended, more)
 		for range more {
-			require.Equal(t, errTooMany, <-ended)
+			require.Equal(t, fair.ErrRefused, <-ended)
 		}
 		node.free(waits + 1)
 		for range waits {

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
 )
 
 // callOverhead is the size of a call on the wire and in memory, in bytes, excluding its request.
@@ -51,6 +52,11 @@ type Call struct {
 	NoServerTimeout bool
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
 	Checked consensusv1.Method
+	// Client and ResponseBytesMax are the fields of consensusv1.Call for a read of keys.
+	Client           fair.Client
+	ResponseBytesMax int64
+	// Began, if set, is when the call began to wait in the proxy. Config.Timeout counts from then.
+	Began time.Time
 	// local asks the member to answer from its own state; see DoOrLocal.
 	local bool
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 )
 
@@ -26,7 +27,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	}, call.size(), w)
 	switch {
 	case errors.Is(err, batch.ErrFull):
-		return nil, errTooMany
+		return nil, fair.ErrRefused
 	case err != nil:
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/fair"
 )
 
 // Do performs the call, retrying where that is safe. The error is a gRPC status with etcd's text,
@@ -79,7 +80,10 @@ type attempts struct {
 }
 
 func (c *Client) begin(ctx context.Context, call *Call) attempts {
-	now, timeout := time.Now(), c.config.Timeout
+	now, timeout := call.Began, c.config.Timeout
+	if now.IsZero() {
+		now = time.Now()
+	}
 	if call.NoServerTimeout {
 		timeout = noTimeout
 	}
@@ -175,6 +179,7 @@ func (a *attempts) message() *consensusv1.Call {
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
 		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.Checked, Local: a.call.local,
 		Credentials: a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
+		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,
 	}
 }
 
@@ -202,17 +207,13 @@ func (a *attempts) left() time.Duration {
 	return min(time.Until(a.over), a.client.config.Timeout-time.Since(a.idle))
 }
 
-// errTooMany rejects a call that found no capacity in time. The text is etcd's. So is the code:
-// etcd's server returns this error without a status, which gRPC reports as Unknown.
-var errTooMany = status.Error(codes.Unknown, rpctypes.ErrTooManyRequests.Error())
-
 // overtime returns the error for a call that has timed out.
 func (a *attempts) overtime(table *routing.Table) error {
 	if err := a.ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()
 	}
 	if a.admission.full {
-		return errTooMany
+		return fair.ErrRefused
 	}
 	if a.leader == 0 && proposed(a.call) {
 		return status.FromContextError(context.DeadlineExceeded).Err()

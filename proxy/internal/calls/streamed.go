@@ -92,6 +92,9 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 	}
 	impatience := time.AfterFunc(noTimeout, func() { cancel(errSilent) })
 	defer impatience.Stop()
+	if a.call.NoServerTimeout { // no timeout would end the wait for a node that has gone silent
+		go a.client.whileReachable(ctx, endpoint, func() { cancel(errSilent) })
+	}
 	message := a.message()
 	message.TimeoutMs = uint32(min(max(noTimeout.Milliseconds(), 1), math.MaxUint32))
 	stream, err := consensusv1.NewConsensusClient(conn).Stream(ctx,
@@ -114,6 +117,22 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 		return true, nil
 	}
 	return begun, a.streamError(ctx, err)
+}
+
+// whileReachable calls lost if the endpoint becomes unreachable before ctx ends.
+func (c *Client) whileReachable(ctx context.Context, endpoint string, lost func()) {
+	for {
+		table, changed := c.config.Topology.Changed()
+		if endpoint != table.Own && !table.Reaches(endpoint) {
+			lost()
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // errSilent ends an attempt at a node that does not send its first part in time.

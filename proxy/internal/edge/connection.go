@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"io"
 	"net"
 	"sync/atomic"
 
@@ -20,6 +21,19 @@ type connection struct {
 	commonName []byte
 	// remote is the client's address, or empty if the connection is shared.
 	remote string
+	// socket is nil if the connection is shared.
+	socket io.Closer
+	closed atomic.Bool
+}
+
+// Closed implements budget.Connection.
+func (c *connection) Closed() bool { return c.closed.Load() }
+
+// Evict implements budget.Connection.
+func (c *connection) Evict() {
+	if c.socket != nil {
+		_ = c.socket.Close() // gRPC's next read fails either way
+	}
 }
 
 // seen returns the highest revision sent on this connection.
@@ -84,7 +98,7 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	if err != nil {
 		return nil, nil, err
 	}
-	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String()}
+	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String(), socket: conn}
 	if c.certAuth {
 		state.commonName = access.CommonName(info)
 	}
@@ -99,6 +113,12 @@ type stateful struct {
 
 // LocalAddr returns the connection's state.
 func (s stateful) LocalAddr() net.Addr { return s.state }
+
+// Close closes the connection and records that in its state.
+func (s stateful) Close() error {
+	s.state.closed.Store(true)
+	return s.Conn.Close()
+}
 
 // Clone copies the credentials.
 func (c connections) Clone() credentials.TransportCredentials {

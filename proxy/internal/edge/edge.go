@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
@@ -22,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/methods"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
@@ -35,6 +38,9 @@ type Config struct {
 	Topology *topology.Follower
 	Monitor  *topology.Monitor
 	Metrics  *Metrics
+	// Writes admits writes of keys; its capacity should be WriteCapacity. Responses admits large responses.
+	Writes    *fair.Queue
+	Responses *budget.Budget
 	// Audit and Usage may be nil.
 	Audit *audit.Log
 	Usage *usage.Recorder
@@ -156,6 +162,10 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	if conn != nil {
 		conn.saw(answer.GetRevision())
 	}
+	if bytes := answer.GetWithheldBytes(); bytes > 0 {
+		call.MinRevision = max(call.MinRevision, answer.GetRevision())
+		return e.readLarge(ctx, x, cmp.Or(conn, &connection{}), bytes)
+	}
 	x.revision = answer.GetRevision()
 	response := answer.GetResponse()
 	if term := wire.ResponseTerm(response); term != 0 {
@@ -170,7 +180,7 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 func (e *Edge) logSlow(ctx context.Context, took time.Duration, method string, x *Request, err error) {
 	attrs := []any{"code", status.Code(err).String()}
 	if err == nil {
-		attrs = append(attrs, "response_bytes", len(x.Data))
+		attrs = append(attrs, "response_bytes", x.Size())
 	}
 	if client, ok := peer.FromContext(ctx); ok {
 		attrs = append(attrs, "remote", client.Addr.String())

@@ -33,10 +33,10 @@ type route struct {
 func (e *Edge) routes() map[string]route {
 	const write, linearizable = routing.Write, routing.Linearizable
 	return map[string]route{
-		"Range":       {classify: classifyRange, noServerTimeout: always, large: wire.RangeMany},
-		"Put":         {class: write},
-		"DeleteRange": {class: write, large: wire.DeleteMany},
-		"Txn":         {classify: classifyTxn, noServerTimeout: wire.TxnReadOnly, large: wire.TxnMany},
+		"Range":       {classify: classifyRange, noServerTimeout: always, large: wire.RangeMany, serve: e.keys},
+		"Put":         {class: write, serve: e.keys},
+		"DeleteRange": {class: write, large: wire.DeleteMany, serve: e.keys},
+		"Txn":         {classify: classifyTxn, noServerTimeout: wire.TxnReadOnly, large: wire.TxnMany, serve: e.keys},
 		"Compact":     {class: write, noServerTimeout: wire.CompactPhysical},
 
 		"LeaseGrant":      {class: write},

@@ -102,6 +102,7 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	}
 	conn := connectionOf(ctx)
 	call.Credentials = credentialsOf(ctx, conn)
+	call.Client = e.clientOf(ctx, call.Credentials)
 	if call.Class == routing.Serializable && conn != nil {
 		call.MinRevision = conn.seen()
 	}

@@ -29,7 +29,7 @@ func keyOf(call *calls.Call) []byte {
 func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, err error) {
 	bytes := len(x.call.Request)
 	if err == nil {
-		bytes += len(x.Data)
+		bytes += x.Size()
 	}
 	weight := e.config.Usage.Weight(bytes, took)
 	if weight == 0 {
@@ -47,10 +47,7 @@ func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, e
 // sampleMessage adds a message that a stream is about to send to the load statistics, if it is sampled. key
 // may be nil.
 func (e *Edge) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte) {
-	bytes := len(frame.Data)
-	for _, part := range frame.Shared {
-		bytes += len(part)
-	}
+	bytes := frame.Size()
 	if weight := e.config.Usage.Weight(bytes, 0); weight > 0 {
 		e.record(ctx, &usage.Sample{Key: key, Bytes: bytes, Weight: weight})
 	}

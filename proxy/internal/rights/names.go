@@ -18,7 +18,7 @@ const (
 	lookupsMax    = 16
 )
 
-// names remembers the user of each token, which never changes. It is for logs and statistics only: a
+// names remembers the user of each token, which never changes. It is for logs, statistics and fair queues only: a
 // remembered token may have become invalid.
 type names struct {
 	seed    maphash.Seed
@@ -56,6 +56,15 @@ func (a *Authorizer) knownUser(credentials *consensusv1.Credentials) (user strin
 		user, known = a.names.byHash[maphash.Bytes(a.names.seed, token)]
 		return user, known
 	}
+}
+
+// KnownUser is User without waiting. For a new token it returns an empty name, and looks it up for later calls.
+func (a *Authorizer) KnownUser(ctx context.Context, credentials *consensusv1.Credentials) string {
+	user, known := a.knownUser(credentials)
+	if !known {
+		a.WithUser(ctx, credentials, func(string) {})
+	}
+	return user
 }
 
 // User returns the name of the user that credentials stand for. It grants nothing. For a new token it asks

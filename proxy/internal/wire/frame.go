@@ -2,6 +2,7 @@ package wire
 
 import (
 	"fmt"
+	"math"
 
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
@@ -19,6 +20,20 @@ type Frame struct {
 	Shared [][]byte
 	// Buffers, if not nil, is the pool to which a large Data is returned after sending.
 	Buffers *buffers.Pool
+	// Pooled, if set, is the whole message of a sent frame. gRPC frees it, so the frame can be sent only once.
+	Pooled mem.BufferSlice
+}
+
+// MessageBytesMax is the size of the largest message that gRPC sends, less some bytes for WithTerm.
+const MessageBytesMax = math.MaxInt32 - 1<<10
+
+// Size returns the size of the message in bytes. It must not be called after the frame is sent.
+func (f *Frame) Size() int {
+	size := len(f.Data) + f.Pooled.Len()
+	for _, part := range f.Shared {
+		size += len(part)
+	}
+	return size
 }
 
 // Counter counts bytes.
@@ -53,6 +68,10 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 		}
 		c.sent.Add(float64(out.Len()))
 		return out, nil
+	}
+	if frame.Pooled != nil {
+		c.sent.Add(float64(frame.Pooled.Len()))
+		return frame.Pooled, nil
 	}
 	out := make(mem.BufferSlice, 0, 1+len(frame.Shared))
 	switch {

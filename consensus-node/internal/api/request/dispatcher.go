@@ -25,9 +25,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
@@ -44,6 +46,9 @@ type Config struct {
 
 // Dispatcher runs calls. It implements the Single and Stream calls of the Consensus service.
 type Dispatcher struct {
+	// LongReads schedules the reads of many keys.
+	LongReads *longread.Scheduler
+
 	backend    *backend.Backend
 	guard      *writeguard.Guard
 	membership *membership.Manager
@@ -57,6 +62,9 @@ type Dispatcher struct {
 	long     Cancels       // cancels the calls of the proxy in this process
 	checking chan struct{} // holds a token for each large request that is being parsed
 	waiting  chan struct{} // holds a token for each call that waits for long-running work
+	// shortRead is set by each short read, and shortReads counts how often otherWork has found it set.
+	shortRead  atomic.Bool
+	shortReads atomic.Uint64
 	// adminAuthVersion is the highest auth version in an answer on the admin port.
 	adminAuthVersion atomic.Uint64
 }
@@ -70,8 +78,17 @@ func New(cfg Config) *Dispatcher {
 		lag:      lag{backend: cfg.Backend},
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
 	}
+	d.LongReads = longread.New(collector.ReadBudget(), runtime.GOMAXPROCS(0), d.otherWork)
 	d.handlers = d.newHandlers(cfg.Maintenance, cfg.Auth)
 	return d
+}
+
+// otherWork returns a number that grows when the node has applied entries or served short reads.
+func (d *Dispatcher) otherWork() uint64 {
+	if d.shortRead.Swap(false) {
+		d.shortReads.Add(1)
+	}
+	return d.shortReads.Load() + d.backend.Raft.Status().Applied
 }
 
 // Reply receives the single answer to a call. It must not block.

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -45,47 +46,69 @@ func (k keyRead) visitsMany(keys *mvcc.View, call *consensusv1.Call) bool {
 			left -= keys.Visits(key, end, left)
 		}
 	}
-	if k.one != nil {
-		count(k.one.GetKey(), k.one.GetRangeEnd())
-	}
 	for _, c := range k.txn.GetCompare() {
 		count(c.GetKey(), c.GetRangeEnd())
 	}
-	for _, branch := range [][]*pb.RequestOp{k.txn.GetSuccess(), k.txn.GetFailure()} {
-		for _, op := range branch {
-			count(op.GetRequestRange().GetKey(), op.GetRequestRange().GetRangeEnd())
-		}
-	}
+	k.eachRange(func(r *pb.RangeRequest) { count(r.GetKey(), r.GetRangeEnd()) })
 	return left <= 0 || call.GetMinRevision() > keys.Revision()
 }
 
-// readKeys runs a keyRead and returns the encoded response. Unless long is set, it may return errLong.
-func (d *Dispatcher) readKeys(ctx context.Context, view *node.View, k keyRead, long bool) (data []byte, revision int64, err error) {
-	if !long && k.visitsMany(view.KV, nil) { // keys were added since the call arrived
-		return nil, 0, errLong
+// eachRange calls fn for the range, or for those in both branches of the transaction.
+func (k keyRead) eachRange(fn func(*pb.RangeRequest)) {
+	if k.one != nil {
+		fn(k.one)
+	}
+	for _, branch := range [][]*pb.RequestOp{k.txn.GetSuccess(), k.txn.GetFailure()} {
+		for _, op := range branch {
+			fn(op.GetRequestRange())
+		}
+	}
+}
+
+// encodeKeys runs a keyRead and returns the encoded response. turn is set for a long read; any other may fail
+// with errLong. bytesMax and send are the fields of mvcc.Encoder.
+func (d *Dispatcher) encodeKeys(
+	ctx context.Context, view *node.View, k keyRead, turn *longread.Read, bytesMax int, send func([]byte, int) error,
+) (data []byte, err error) {
+	keys, values := view.KV, mvcc.Encoded(view.Values)
+	if turn == nil && k.visitsMany(keys, nil) { // keys were added since the call arrived
+		return nil, errLong
 	}
 	encoder := d.encoders.Get().(*mvcc.Encoder) //nolint:forcetypeassert // the pool holds only encoders
 	defer d.encoders.Put(encoder)
-	values := mvcc.Encoded(view.Values)
 	if k.multiKey() {
-		values = &keyValues{ctx: ctx, values: values, long: long}
+		values = &keyValues{ctx: ctx, values: values, turn: turn}
 	}
-	if long {
-		encoder.Ended = ctx.Err
-		defer func() { encoder.Ended = nil }()
+	if encoder.BytesMax = bytesMax; turn != nil {
+		keys, encoder.Ended, encoder.Send = keys.Paced(turn.Step), turn.Step, send
+		defer func() {
+			encoder.Ended, encoder.Send = nil, nil
+			if stopped := turn.Err(); stopped != nil { // a scan may have ended early
+				data, err = nil, stopped
+			}
+		}()
+	} else if !d.shortRead.Load() {
+		d.shortRead.Store(true)
 	}
-	revision = view.KV.Revision()
-	header := d.backend.Header(revision)
+	header := d.backend.Header(keys.Revision())
 	if k.txn != nil {
-		data, ops, err := encoder.Txn(view.KV, d.backend.Buffers, k.txn, values, header)
+		data, ops, err := encoder.Txn(keys, d.backend.Buffers, k.txn, values, header)
 		d.backend.Observer.Ops(ops)
-		return data, revision, err
+		return data, err
 	}
 	began := time.Now()
-	if data, err = encoder.Range(view.KV, d.backend.Buffers, k.one, values, header); !errors.Is(err, errLong) {
+	if data, err = encoder.Range(keys, d.backend.Buffers, k.one, values, header); err == nil || !errors.Is(err, errLong) && withheldBytes(err) == 0 {
 		d.backend.Observer.Ranged(err != nil, time.Since(began))
 	}
-	return data, revision, err
+	return data, err
+}
+
+// withheldBytes returns the size of the response if err means that it exceeds the caller's limit, and otherwise 0.
+func withheldBytes(err error) int64 {
+	if large, ok := errors.AsType[*mvcc.TooLargeError](err); ok {
+		return large.Bytes
+	}
+	return 0
 }
 
 // keyValues supplies the values of a multi-key read. Like etcd, it checks the context before each
@@ -93,12 +116,15 @@ func (d *Dispatcher) readKeys(ctx context.Context, view *node.View, k keyRead, l
 type keyValues struct {
 	ctx    context.Context //nolint:containedctx // the read's context
 	values mvcc.Encoded
-	long   bool
+	turn   *longread.Read // nil for a short read
 	bytes  int
 }
 
 func (b *keyValues) ended() error {
-	if !b.long && b.bytes >= manyBytes {
+	if b.turn != nil {
+		return b.turn.Step()
+	}
+	if b.bytes >= manyBytes {
 		return errLong
 	}
 	return b.ctx.Err()

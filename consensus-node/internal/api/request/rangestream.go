@@ -2,6 +2,7 @@ package request
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -9,12 +10,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -26,26 +27,26 @@ const rangeChunkKeys = 10
 // sendRange streams a range in pages at one revision. It holds no read snapshot while it sends a page, so
 // that revision can be compacted meanwhile. The stream then fails with ErrGRPCCompacted, as in etcd.
 func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
-	if d.lag.redirects() { //nolint:contextcheck // the probe serves all reads
-		return rpctypes.ErrGRPCNotLeader
-	}
 	request, err := parseRangeStream(call)
 	if err != nil {
 		return err
 	}
-	view, err := d.lag.view(ctx, call, !request.GetSerializable(), request.GetRevision())
-	if err != nil {
+	if err := d.catchUp(ctx, call, work{keys: keyRead{one: request}, linear: !request.GetSerializable()}); err != nil {
 		return err
 	}
 	if request.GetSortTarget() != pb.RangeRequest_KEY {
-		return d.sendSorted(view, request, send)
+		return d.sendSorted(ctx, call, request, send)
 	}
-	r := newRangePages(request, view.KV.Revision(), d.backend.Limits.RequestBytesMax)
+	var r *rangePages
 	for {
-		began := time.Now()
-		page, err := r.next(view)
-		d.backend.Observer.Ranged(err != nil, time.Since(began))
-		view.Release()
+		var page *pb.RangeResponse
+		err := d.readStreamed(ctx, call, keyRead{}, func(view *node.View, _ *longread.Read) (err error) {
+			if r == nil {
+				r = newRangePages(request, view.KV.Revision(), d.backend.Limits.RequestBytesMax)
+			}
+			page, err = r.next(view)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -55,22 +56,31 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 		if err := send(&pb.RangeStreamResponse{RangeResponse: page}, r.revision); err != nil || r.done {
 			return err
 		}
-		if view, err = d.backend.Node.Current(); err != nil {
-			return err
-		}
 	}
 }
 
-// sendSorted streams a range that is not in key order, and releases view. Pages of such a range cannot resume
+// readStreamed calls read as a long read with the memory of k, on the current read snapshot.
+func (d *Dispatcher) readStreamed(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
+	return d.whenAdmitted(ctx, call, k, 0, func(view *node.View, turn *longread.Read) error {
+		began := time.Now()
+		err := read(view, turn)
+		d.backend.Observer.Ranged(err != nil, time.Since(began))
+		return err
+	})
+}
+
+// sendSorted streams a range that is not in key order. Pages of such a range cannot resume
 // from a key, so the whole range is read first, as Range does.
-func (d *Dispatcher) sendSorted(view *node.View, request *pb.RangeRequest, send backend.SendFunc) error {
-	began, revision := time.Now(), view.KV.Revision()
-	response, err := view.KV.Range(request, view.Values)
-	d.backend.Observer.Ranged(err != nil, time.Since(began))
-	view.Release()
+func (d *Dispatcher) sendSorted(ctx context.Context, call *consensusv1.Call, request *pb.RangeRequest, send backend.SendFunc) error {
+	var response *pb.RangeResponse
+	err := d.readStreamed(ctx, call, keyRead{one: request}, func(view *node.View, turn *longread.Read) (err error) {
+		response, err = view.KV.Paced(turn.Step).Range(request, &keyValues{values: view.Values, turn: turn})
+		return cmp.Or(turn.Err(), err)
+	})
 	if err != nil {
 		return err
 	}
+	revision := response.GetHeader().GetRevision()
 	first, size := 0, 0
 	for i, kv := range response.GetKvs() {
 		if size += dbformat.EncodedSize(kv); size > d.backend.Limits.RequestBytesMax && i > first {

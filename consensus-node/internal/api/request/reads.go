@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/attribute"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -22,6 +23,7 @@ type read struct {
 	linear bool
 	mayLag bool // a serializable read that is linearizable only while this member may lag
 	long   bool
+	turn   *longread.Read // set once a long read of keys has been admitted
 	// deferred, if set, is work to start instead of reading, once the caller's permission has been checked
 	// against an up-to-date state.
 	deferred *work
@@ -30,7 +32,8 @@ type read struct {
 // from runs the read and returns the encoded response and its revision.
 func (r read) from(view *node.View) ([]byte, int64, error) {
 	if r.run == nil {
-		return r.dispatcher.readKeys(r.ctx, view, r.keys, r.long)
+		data, err := r.dispatcher.encodeKeys(r.ctx, view, r.keys, r.turn, int(r.call.GetResponseBytesMax()), nil)
+		return data, view.KV.Revision(), err
 	}
 	response, err := r.run(r.ctx, view)
 	if err != nil {
@@ -110,7 +113,7 @@ func (d *Dispatcher) readRound(reads []read) {
 	}
 	defer view.Release()
 	for _, r := range reads {
-		if r.long {
+		if r.long && r.run != nil { // run starts the goroutine for a long read of keys
 			go d.readCurrent(r)
 			continue
 		}
@@ -182,6 +185,7 @@ func (d *Dispatcher) readSerializable(r read) {
 // it cannot. Followers learn of commits late, so the client may know of a revision or a permission that
 // this member does not have yet. STM clients read this way.
 func (d *Dispatcher) readAhead(r read, first error) {
+	r.turn = nil // it ends with the first attempt
 	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
 	defer cancel()
 	view, err := d.backend.Node.Linearize(bounded)
@@ -198,6 +202,10 @@ func (d *Dispatcher) run(r read, view *node.View) {
 	if !d.authorizeRead(r, view) {
 		return
 	}
+	if r.long && r.run == nil && r.turn == nil {
+		go d.readLong(r)
+		return
+	}
 	span := d.backend.StartSpan(r.call, "holdfast.consensus/read")
 	response, revision, err := r.from(view)
 	if span != nil {
@@ -206,12 +214,16 @@ func (d *Dispatcher) run(r read, view *node.View) {
 	}
 	if errors.Is(err, errLong) {
 		r.long = true
-		go d.readCurrent(r.arrival.long.begin(r.call.GetId(), r))
+		go d.readLong(r.arrival.long.begin(r.call.GetId(), r))
 		return
 	}
 	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && !r.linear && d.backend.Raft.Status().Leader != 0 {
 		r.linear = true
 		go d.readAhead(r, err)
+		return
+	}
+	if bytes := withheldBytes(err); bytes > 0 { // not observed, because the caller repeats the read
+		r.answer(r.call, &consensusv1.Answer{Id: r.call.GetId(), WithheldBytes: bytes, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
 		return
 	}
 	if err != nil {

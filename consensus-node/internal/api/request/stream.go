@@ -17,6 +17,9 @@ func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", d.backend.ClusterID, want)
 	}
 	return d.ServeStream(stream.Context(), request.GetCall(), func(message proto.Message, revision int64) error {
+		if part, ok := message.(*consensusv1.StreamPart); ok { // from sendParts
+			return stream.Send(part)
+		}
 		data, err := d.backend.Marshal(message)
 		if err != nil {
 			return status.Error(codes.Internal, "response cannot be encoded")
@@ -36,9 +39,12 @@ func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, se
 		err = d.authorizeStream(ctx, call)
 	}
 	if err == nil {
-		if stream := d.handler(call.GetMethod()).stream; stream != nil {
-			err = stream(ctx, call, d.whilePermitted(call, send))
-		} else {
+		switch h := d.handler(call.GetMethod()); {
+		case h.stream != nil:
+			err = h.stream(ctx, call, d.whilePermitted(call, send))
+		case h.readKind != backend.RequestOther: // Range and Txn
+			err = d.sendParts(ctx, call, d.whilePermitted(call, send))
+		default:
 			err = status.Errorf(codes.Unimplemented, "%s is not a streaming method", call.GetMethod())
 		}
 	}

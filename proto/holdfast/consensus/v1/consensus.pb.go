@@ -497,8 +497,13 @@ type Call struct {
 	// Highest auth version (see Answer.auth_version) that the caller has seen. A member below it catches up
 	// before it answers.
 	MinAuthVersion uint64 `protobuf:"varint,11,opt,name=min_auth_version,json=minAuthVersion,proto3" json:"min_auth_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// With a read of keys: if not 0, a larger response is withheld (see Answer.withheld_bytes). Older nodes ignore it.
+	ResponseBytesMax int64 `protobuf:"varint,12,opt,name=response_bytes_max,json=responseBytesMax,proto3" json:"response_bytes_max,omitempty"`
+	// With a read of keys: hashes of the client's identity and connection, by which the node shares its capacity.
+	Identity      uint64 `protobuf:"fixed64,13,opt,name=identity,proto3" json:"identity,omitempty"`
+	Connection    uint64 `protobuf:"fixed64,14,opt,name=connection,proto3" json:"connection,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -604,6 +609,27 @@ func (x *Call) GetCredentials() *Credentials {
 func (x *Call) GetMinAuthVersion() uint64 {
 	if x != nil {
 		return x.MinAuthVersion
+	}
+	return 0
+}
+
+func (x *Call) GetResponseBytesMax() int64 {
+	if x != nil {
+		return x.ResponseBytesMax
+	}
+	return 0
+}
+
+func (x *Call) GetIdentity() uint64 {
+	if x != nil {
+		return x.Identity
+	}
+	return 0
+}
+
+func (x *Call) GetConnection() uint64 {
+	if x != nil {
+		return x.Connection
 	}
 	return 0
 }
@@ -936,7 +962,10 @@ type Answer struct {
 	LeaseEpoch uint64 `protobuf:"varint,8,opt,name=lease_epoch,json=leaseEpoch,proto3" json:"lease_epoch,omitempty"`
 	// The member's auth version, in answers to reads and to changes of the auth state: twice the auth
 	// revision, plus 1 while auth is enabled. It never decreases.
-	AuthVersion   uint64 `protobuf:"varint,9,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	AuthVersion uint64 `protobuf:"varint,9,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	// If not 0, the estimated size of a response that exceeds Call.response_bytes_max and is not included. Stream
+	// returns such a response in parts.
+	WithheldBytes int64 `protobuf:"varint,10,opt,name=withheld_bytes,json=withheldBytes,proto3" json:"withheld_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1034,6 +1063,13 @@ func (x *Answer) GetAuthVersion() uint64 {
 	return 0
 }
 
+func (x *Answer) GetWithheldBytes() int64 {
+	if x != nil {
+		return x.WithheldBytes
+	}
+	return 0
+}
+
 type StreamCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Expected cluster ID; 0 accepts any. On a mismatch the stream ends with
@@ -1091,10 +1127,13 @@ func (x *StreamCall) GetCall() *Call {
 
 type StreamPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One encoded message of the client's answer, to be passed on unchanged.
+	// One encoded message of the client's answer, to be passed on unchanged. With METHOD_RANGE and METHOD_TXN, the
+	// next bytes of the only message; there may be none.
 	Response []byte `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"`
 	// Revision that this message reveals to the client, with or without a header; 0 if none.
-	Revision      int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// With METHOD_RANGE and METHOD_TXN: the size of the whole message, in each part that has bytes.
+	TotalBytes    int64 `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1139,6 +1178,13 @@ func (x *StreamPart) GetResponse() []byte {
 func (x *StreamPart) GetRevision() int64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *StreamPart) GetTotalBytes() int64 {
+	if x != nil {
+		return x.TotalBytes
 	}
 	return 0
 }
@@ -2716,7 +2762,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
-	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xb2\x03\n" +
+	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\x9c\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -2730,7 +2776,12 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05local\x18\t \x01(\bR\x05local\x12D\n" +
 	"\vcredentials\x18\n" +
 	" \x01(\v2\".holdfast.consensus.v1.CredentialsR\vcredentials\x12(\n" +
-	"\x10min_auth_version\x18\v \x01(\x04R\x0eminAuthVersion\"\xaf\x01\n" +
+	"\x10min_auth_version\x18\v \x01(\x04R\x0eminAuthVersion\x12,\n" +
+	"\x12response_bytes_max\x18\f \x01(\x03R\x10responseBytesMax\x12\x1a\n" +
+	"\bidentity\x18\r \x01(\x06R\bidentity\x12\x1e\n" +
+	"\n" +
+	"connection\x18\x0e \x01(\x06R\n" +
+	"connection\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -2751,7 +2802,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\vAnswerBatch\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x127\n" +
-	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xfd\x01\n" +
+	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xa4\x02\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
@@ -2762,16 +2813,20 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\brevision\x18\a \x01(\x03R\brevision\x12\x1f\n" +
 	"\vlease_epoch\x18\b \x01(\x04R\n" +
 	"leaseEpoch\x12!\n" +
-	"\fauth_version\x18\t \x01(\x04R\vauthVersion\"\\\n" +
+	"\fauth_version\x18\t \x01(\x04R\vauthVersion\x12%\n" +
+	"\x0ewithheld_bytes\x18\n" +
+	" \x01(\x03R\rwithheldBytes\"\\\n" +
 	"\n" +
 	"StreamCall\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12/\n" +
-	"\x04call\x18\x02 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04call\"D\n" +
+	"\x04call\x18\x02 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04call\"e\n" +
 	"\n" +
 	"StreamPart\x12\x1a\n" +
 	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x03R\brevision\"\x0e\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1f\n" +
+	"\vtotal_bytes\x18\x03 \x01(\x03R\n" +
+	"totalBytes\"\x0e\n" +
 	"\fFenceRequest\"\xa6\x01\n" +
 	"\rFenceResponse\x12\x1d\n" +
 	"\n" +

@@ -1,0 +1,122 @@
+package request
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/longread"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+)
+
+// The memory of a long read, in bytes. For each key it holds a reference to the stored value, or a key-value built from the
+// index if it is keys-only, sorted or filtered. A response in parts also fills the stream's flow control window.
+const (
+	plainKeyBytes = 80
+	builtKeyBytes = 400
+	windowBytes   = 4 << 20
+)
+
+// partTimeout limits how long a read snapshot stays open for a proxy that does not take the next part.
+const partTimeout = 10 * time.Second
+
+// memoryBytes estimates the memory that the read needs besides its response.
+func (k keyRead) memoryBytes(keys *mvcc.View) (bytes int64) {
+	k.eachRange(func(r *pb.RangeRequest) {
+		each := int64(builtKeyBytes)
+		if mvcc.IsPlain(r) {
+			each = plainKeyBytes
+		}
+		bytes += each * keys.Collects(r)
+	})
+	return bytes
+}
+
+// whenAdmitted waits until a long read may run, and calls read with the current read snapshot. The caller must hold no
+// snapshot, because the wait can be long.
+func (d *Dispatcher) whenAdmitted(
+	ctx context.Context, call *consensusv1.Call, k keyRead, moreBytes int64, read func(*node.View, *longread.Read) error,
+) error {
+	keys := d.backend.Node.Keys()
+	if keys == nil {
+		return rpctypes.ErrGRPCStopped
+	}
+	turn, err := d.LongReads.Begin(ctx, fair.Claim{
+		Client: fair.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()},
+		Cost:   k.memoryBytes(keys) + moreBytes, HeldBytes: len(call.GetRequest()),
+	})
+	if err != nil {
+		return err
+	}
+	defer turn.End()
+	view, err := d.backend.Node.Current()
+	if err != nil {
+		return err
+	}
+	defer view.Release()
+	return read(view, turn)
+}
+
+// readLong answers a long read of keys.
+func (d *Dispatcher) readLong(r read) {
+	err := d.whenAdmitted(r.ctx, r.call, r.keys, 0, func(view *node.View, turn *longread.Read) error {
+		r.turn = turn
+		d.run(r, view)
+		return nil
+	})
+	if err != nil {
+		d.failReads([]read{r}, err)
+	}
+}
+
+// sendParts streams the encoded response of a Range or a read-only Txn in parts. A proxy asks for it after it has reserved
+// the memory for a response that was too large for an answer. The node never holds the whole response.
+func (d *Dispatcher) sendParts(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
+	began := time.Now()
+	w, err := d.parse(call)
+	if err != nil {
+		return err
+	}
+	if w.keys == (keyRead{}) {
+		return status.Error(codes.InvalidArgument, "only a read can be answered in parts")
+	}
+	if err := d.catchUp(ctx, call, w); err != nil {
+		return err
+	}
+	if err := send(&consensusv1.StreamPart{}, 0); err != nil { // ends the proxy's timeout for the first part
+		return err
+	}
+	err = d.whenAdmitted(ctx, call, w.keys, windowBytes, func(view *node.View, turn *longread.Read) error {
+		revision := view.KV.Revision()
+		_, err := d.encodeKeys(ctx, view, w.keys, turn, 0, func(data []byte, total int) error {
+			part := &consensusv1.StreamPart{Response: data, Revision: revision, TotalBytes: int64(total)}
+			return turn.Blocked(func() error { return grpcserver.SendWithin(partTimeout, func() error { return send(part, revision) }) })
+		})
+		return err
+	})
+	d.backend.Observer.Request(d.handler(call.GetMethod()).readKind, err != nil, time.Since(began))
+	return err
+}
+
+// catchUp waits until this member's state is recent enough for a streamed read of keys.
+func (d *Dispatcher) catchUp(ctx context.Context, call *consensusv1.Call, w work) error {
+	if d.lag.redirects() { //nolint:contextcheck // the probe serves all reads
+		return rpctypes.ErrGRPCNotLeader
+	}
+	var asked int64
+	w.keys.eachRange(func(r *pb.RangeRequest) { asked = max(asked, r.GetRevision()) })
+	view, err := d.lag.view(ctx, call, w.linear, asked)
+	if err == nil {
+		view.Release()
+	}
+	return err
+}

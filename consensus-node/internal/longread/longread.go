@@ -1,0 +1,155 @@
+// Package longread schedules reads of many keys, so that they leave memory and CPU time for Raft, writes and
+// small reads.
+//
+// A read first waits for the memory that it needs. It then runs in slices of about a millisecond, on at most half of
+// the CPUs, and clients take turns. On a single CPU, each millisecond of such work is followed by a pause
+// while the node has other work. A read that is alone on an idle node never waits.
+package longread
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+const (
+	slice = time.Millisecond
+	// pauseFactor is the length of a pause on a single CPU, relative to the work before it, which counts up to workMax.
+	pauseFactor = 2
+	workMax     = 5 * slice
+	// busyFor is how long the node counts as busy after other work.
+	busyFor = 50 * time.Millisecond
+	// clockEvery is the number of steps between two readings of the clock.
+	clockEvery = 8
+	// unreservedBytes is the memory that a read may use without waiting, so that pages do not wait for huge reads.
+	unreservedBytes = 256 << 10
+)
+
+// Scheduler admits and paces the long reads of one node. It is safe for concurrent use.
+type Scheduler struct {
+	// Memory and CPU are exported for their metrics.
+	Memory, CPU *fair.Queue
+	otherWork   func() uint64 // nil if no pauses are needed
+
+	mu        sync.Mutex
+	worked    time.Duration // since the last pause
+	seen      uint64
+	busyUntil time.Time
+}
+
+// New returns a Scheduler. otherWork returns a number that changes whenever the node has done other work.
+func New(memoryBytes int64, processors int, otherWork func() uint64) *Scheduler {
+	s := &Scheduler{Memory: fair.New("scan_memory", memoryBytes), CPU: fair.New("scan_cpu", int64(max(1, processors/2)))}
+	if processors == 1 {
+		s.otherWork = otherWork
+	}
+	return s
+}
+
+// pauseAfter records a slice of work and returns the pause that must follow it.
+func (s *Scheduler) pauseAfter(took time.Duration) time.Duration {
+	if s.otherWork == nil {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.worked += took; s.worked < slice {
+		return 0
+	}
+	now, worked := time.Now(), min(s.worked, workMax)
+	s.worked = 0
+	if seen := s.otherWork(); seen != s.seen {
+		s.seen, s.busyUntil = seen, now.Add(busyFor)
+	}
+	if now.After(s.busyUntil) {
+		return 0
+	}
+	return pauseFactor * worked
+}
+
+// Read is one admitted read. It is not safe for concurrent use.
+type Read struct {
+	scheduler *Scheduler
+	ctx       context.Context //nolint:containedctx // the read's context
+	client    fair.Client
+	reserved  int64
+	began     time.Time // when the current slice began; zero if the read holds no CPU
+	steps     int
+	err       error
+}
+
+// Begin waits for the memory that claim.Cost states and for a first slice. It returns the errors of
+// fair.Queue.Acquire. Otherwise the caller must call End.
+func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) {
+	r := &Read{scheduler: s, ctx: ctx, client: claim.Client}
+	if claim.Cost > unreservedBytes {
+		claim.Cost = min(claim.Cost, s.Memory.Capacity())
+		if err := s.Memory.Acquire(ctx, claim); err != nil {
+			return nil, err
+		}
+		r.reserved = claim.Cost
+	}
+	if r.resume(claim.HeldBytes); r.err != nil {
+		r.End()
+		return nil, r.err
+	}
+	return r, nil
+}
+
+func (r *Read) resume(heldBytes int) {
+	if r.err = r.scheduler.CPU.Acquire(r.ctx, fair.Claim{Client: r.client, Cost: 1, HeldBytes: heldBytes}); r.err == nil {
+		r.began = time.Now()
+	}
+}
+
+// suspend ends the current slice. It keeps the CPU during the pause, so that the pause applies to all reads.
+func (r *Read) suspend() {
+	if r.began.IsZero() {
+		return
+	}
+	pause := r.scheduler.pauseAfter(time.Since(r.began))
+	r.began = time.Time{}
+	if cpu := r.scheduler.CPU; pause > 0 {
+		time.AfterFunc(pause, func() { cpu.Release(1) })
+	} else {
+		cpu.Release(1)
+	}
+}
+
+// Step must be called after each small amount of work. It waits for the next slice if the current one is over,
+// and returns Err.
+func (r *Read) Step() error {
+	if r.steps++; r.Err() == nil && r.steps%clockEvery == 0 && time.Since(r.began) >= slice {
+		r.suspend()
+		r.resume(0)
+	}
+	return r.err
+}
+
+// Blocked calls wait, which may block, while other reads use the CPU. It returns Err, which includes the error of wait.
+func (r *Read) Blocked(wait func() error) error {
+	if r.Err() != nil {
+		return r.err
+	}
+	r.suspend()
+	if r.err = wait(); r.err == nil {
+		r.resume(0)
+	}
+	return r.err
+}
+
+// Err returns the reason why the read must stop, or nil. Once it is set, the read's results are incomplete.
+func (r *Read) Err() error {
+	if r.err == nil {
+		r.err = r.ctx.Err()
+	}
+	return r.err
+}
+
+// End releases the read's memory and CPU.
+func (r *Read) End() {
+	r.suspend()
+	r.scheduler.Memory.Release(r.reserved)
+}

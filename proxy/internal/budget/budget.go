@@ -1,0 +1,195 @@
+// Package budget limits the memory of the large responses that a proxy holds.
+//
+// gRPC takes a unary response as a whole, so the proxy holds it until the client has read it. A Response reserves its
+// size in a fair queue before any of it is fetched, and returns the memory part by part as gRPC writes it. A response that
+// exceeds its queue's capacity is sent alone.
+//
+// A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate allowance of
+// the same size as the budget. If that is used up, others are waiting, and the client has read less than bytesPerSecondMin since
+// evictAfter, its connection is closed. gRPC has no other way to drop a response that it has accepted.
+package budget
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/mem"
+
+	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+const (
+	// Responses of up to pageBytesMax have 1/pageShare of the budget to themselves, so that paged lists never wait for huge ones.
+	pageBytesMax = 8 << 20
+	pageShare    = 5
+
+	overdueAfter      = 2 * time.Second
+	evictAfter        = 5 * time.Second
+	bytesPerSecondMin = 1 << 20
+	checkInterval     = 250 * time.Millisecond
+)
+
+// Budget is the memory for large responses of one proxy. It is safe for concurrent use.
+type Budget struct {
+	pages, large, overdue *fair.Queue
+	buffers               *buffers.Pool
+	evicted               prometheus.Counter
+}
+
+// New returns a Budget of the given size. Sent parts go to pool, which may be nil.
+func New(bytes int64, pool *buffers.Pool) *Budget {
+	return &Budget{
+		pages: fair.New("page_responses", bytes/pageShare), large: fair.New("large_responses", bytes-bytes/pageShare),
+		overdue: fair.New("overdue_responses", bytes), buffers: pool,
+		evicted: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "holdfast_proxy_slow_readers_closed_total",
+			Help: "Client connections closed because they did not read a large response while other clients waited for its memory.",
+		}),
+	}
+}
+
+// Collectors returns the budget's metrics.
+func (b *Budget) Collectors() []prometheus.Collector {
+	return []prometheus.Collector{b.pages, b.large, b.overdue, b.evicted}
+}
+
+// place returns the queue for a response of the given size, and its cost there.
+func (b *Budget) place(bytes int64) (*fair.Queue, int64) {
+	queue := b.large
+	if bytes <= pageBytesMax {
+		queue = b.pages
+	}
+	return queue, min(bytes, queue.Capacity())
+}
+
+// Reserve waits for the memory of a response of about claim.Cost bytes. It returns the errors of
+// fair.Queue.Acquire. Otherwise the caller must call Send or Discard.
+func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, error) {
+	r := &Response{budget: b}
+	r.queue, r.reserved = b.place(claim.Cost)
+	claim.Cost = r.reserved
+	if err := r.queue.Acquire(ctx, claim); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Connection is the client connection that a response is sent on.
+type Connection interface {
+	// Closed reports whether the connection has ended. gRPC may then never free the parts.
+	Closed() bool
+	// Evict closes the connection.
+	Evict()
+}
+
+// Response is one response and its reservation. Its methods must not be called concurrently.
+type Response struct {
+	budget *Budget
+	parts  [][]byte
+
+	// After Send, mu guards the fields below.
+	mu       sync.Mutex
+	queue    *fair.Queue
+	reserved int64
+	unsent   int64
+	sent     int64
+	timer    *time.Timer
+}
+
+// Resize adjusts the reservation to the exact size. It reports false if that would mean waiting. A response that is
+// up to an eighth larger than its reservation keeps it, because fetching it again would cost more.
+func (r *Response) Resize(bytes int64) bool {
+	if r.queue == r.budget.large || bytes <= pageBytesMax+pageBytesMax/8 {
+		cost := min(bytes, r.queue.Capacity())
+		if cost <= r.reserved {
+			r.shrink(cost)
+		}
+		if cost <= r.reserved+r.reserved/8 {
+			return true
+		}
+	}
+	r.shrink(0)
+	queue, cost := r.budget.place(bytes)
+	if !queue.TryAcquire(cost) {
+		return false
+	}
+	r.queue, r.reserved = queue, cost
+	return true
+}
+
+func (r *Response) shrink(to int64) {
+	if to < r.reserved {
+		r.queue.Release(r.reserved - to)
+		r.reserved = to
+	}
+}
+
+// Append adds a part and takes ownership of it.
+func (r *Response) Append(part []byte) { r.parts = append(r.parts, part) }
+
+// Discard releases a response that will not be sent.
+func (r *Response) Discard() { r.shrink(0) }
+
+// Send returns the parts for gRPC, which releases the reservation as it frees them.
+func (r *Response) Send(conn Connection) mem.BufferSlice {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	out := make(mem.BufferSlice, len(r.parts))
+	for i, part := range r.parts {
+		if !mem.IsBelowBufferPoolingThreshold(cap(part)) { // gRPC does not return smaller ones
+			r.unsent += int64(len(part))
+		}
+		out[i] = mem.NewBuffer(&part, partPool{r.budget.buffers, r})
+	}
+	r.parts = nil
+	r.shrink(r.unsent)
+	began := time.Now()
+	r.timer = time.AfterFunc(checkInterval, func() {
+		if r.check(conn, time.Since(began)) {
+			r.budget.evicted.Inc()
+			conn.Evict()
+		}
+	})
+	return out
+}
+
+// check applies the rules for slow clients, and reports whether to close the connection.
+func (r *Response) check(conn Connection, elapsed time.Duration) (evict bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch overdue := r.budget.overdue; {
+	case r.reserved == 0, conn.Closed():
+		r.shrink(0)
+		return false
+	case r.queue == overdue, elapsed < overdueAfter:
+	case overdue.TryAcquire(r.reserved):
+		r.queue.Release(r.reserved)
+		r.queue = overdue
+	case r.queue.Waiting() > 0 && float64(r.sent) < (elapsed-evictAfter).Seconds()*bytesPerSecondMin:
+		r.shrink(0)
+		return true
+	}
+	r.timer.Reset(checkInterval)
+	return false
+}
+
+// partPool is the mem.BufferPool to which gRPC returns the parts of a response.
+type partPool struct {
+	*buffers.Pool
+	response *Response
+}
+
+// Put releases the part's share of the reservation.
+func (p partPool) Put(part *[]byte) {
+	r, bytes := p.response, int64(len(*part))
+	p.Pool.Put(part)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sent, r.unsent = r.sent+bytes, r.unsent-bytes
+	if r.shrink(r.unsent); r.reserved == 0 {
+		r.timer.Stop()
+	}
+}

@@ -1,0 +1,139 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"hash/fnv"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/budget"
+	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+const (
+	// WriteCapacity is the cost of the writes that a proxy has in flight. A write costs its size plus writeCost, so the
+	// capacity is about 1,800 small writes. It is low because the log is first come, first served: a write waits for all that
+	// are already in flight.
+	WriteCapacity = 4 << 20
+	writeCost     = 2 << 10
+	// answerBytesMax is the largest response to a read of several keys that needs no reservation. A read of one key can
+	// be as large.
+	answerBytesMax = 1 << 20
+	// restartsMax limits how often a large read starts again after its node has failed.
+	restartsMax = 3
+)
+
+// clientOf identifies the client of a call in fair queues: by its user or certificate, and by its connection.
+func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credentials) fair.Client {
+	hash := func(text string) uint64 {
+		h := fnv.New64a()
+		_, _ = h.Write([]byte(text)) // never fails
+		return h.Sum64()
+	}
+	identity, address := e.originOf(ctx)
+	if user := e.config.Rights.KnownUser(ctx, credentials); user != "" {
+		identity = user
+	}
+	if identity == "" {
+		identity = address
+	}
+	return fair.Client{Identity: hash(identity), Connection: hash(address)}
+}
+
+// keys serves a call of the KV service that reads or writes keys. In those, only reads have no server timeout.
+func (e *Edge) keys(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+	if !call.NoServerTimeout {
+		return e.write(ctx, call)
+	}
+	if call.Large || call.Method == consensusv1.Method_METHOD_TXN {
+		call.Client, call.ResponseBytesMax = e.clientOf(ctx, call.Credentials), answerBytesMax
+	}
+	return e.config.Calls.Do(ctx, call)
+}
+
+// write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.
+func (e *Edge) write(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+	writes := e.config.Writes
+	cost := min(int64(len(call.Request)+writeCost), writes.Capacity()/2)
+	if !writes.TryAcquire(cost) {
+		call.Began = time.Now()
+		claim := fair.Claim{
+			Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request), Timeout: e.config.Calls.AdmissionTimeout(ctx),
+		}
+		if err := writes.Acquire(ctx, claim); err != nil {
+			return nil, err
+		}
+	}
+	defer writes.Release(cost)
+	return e.config.Calls.Do(ctx, call)
+}
+
+// errUnderestimated ends a fetch whose response turned out to need more memory than is free.
+var errUnderestimated = errors.New("the response is larger than its reservation")
+
+// readLarge repeats a read whose response has about the given size, too large for an answer. Nodes hold nothing for the read
+// while it waits for memory.
+func (e *Edge) readLarge(ctx context.Context, x *Request, conn *connection, bytes int64) error {
+	call := x.call
+	if call.Class != routing.Serializable {
+		call.Class = routing.Linearizable
+	}
+	for restarts := 0; ; {
+		response, err := e.config.Responses.Reserve(ctx, fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)})
+		if err != nil {
+			return err
+		}
+		if x.revision, bytes, err = e.fetch(ctx, &call, response, bytes); err == nil {
+			conn.saw(x.revision)
+			x.Frame = wire.Frame{Pooled: response.Send(conn)}
+			return nil
+		}
+		response.Discard()
+		switch code := status.Code(err); {
+		case errors.Is(err, errUnderestimated):
+		case code == codes.Unimplemented: // the node runs an earlier release
+			return e.call(ctx, x, func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+				call.ResponseBytesMax = 0
+				return e.config.Calls.Do(ctx, call)
+			})
+		case code == codes.Unavailable && restarts < restartsMax && e.config.Topology.Table().HasLeader():
+			restarts++
+		default:
+			return err
+		}
+	}
+}
+
+// fetch reads the parts of a response from a node. It returns the response's revision and its size, as far as it is known.
+func (e *Edge) fetch(ctx context.Context, call *calls.Call, into *budget.Response, estimate int64) (revision, bytes int64, err error) {
+	var term uint64
+	bytes = estimate
+	route := func(table *routing.Table) []string { return table.Endpoints(call.Class) }
+	err = e.config.Calls.Stream(ctx, call, route, func(part *consensusv1.StreamPart) error {
+		if len(part.GetResponse()) == 0 {
+			return nil
+		}
+		if revision == 0 {
+			revision, bytes, term = part.GetRevision(), part.GetTotalBytes(), wire.ResponseTerm(part.GetResponse())
+			if bytes > wire.MessageBytesMax {
+				return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
+			}
+			if !into.Resize(bytes) {
+				return errUnderestimated
+			}
+		}
+		into.Append(part.GetResponse())
+		return nil
+	})
+	if highest := e.config.Topology.RaiseTerm(term); err == nil && highest > term {
+		into.Append(wire.WithTerm(nil, highest))
+	}
+	return revision, bytes, err
+}

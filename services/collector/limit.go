@@ -1,0 +1,33 @@
+package collector
+
+import (
+	"math"
+	"os"
+	"runtime/debug"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+// limitPercent is the share of a cgroup's memory limit that the Go runtime may use. The rest is for the program's
+// code, kernel buffers and the page cache.
+const limitPercent = 85
+
+// followCgroup sets the runtime's memory limit from the cgroup's, unless GOMEMLIMIT is set or there is none.
+func followCgroup(cgroupLimit memlimit.Provider) {
+	if limit, err := cgroupLimit(); err == nil && limit < math.MaxInt64 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(limit / 100 * limitPercent))
+	}
+}
+
+// limitShare is the fraction of the memory limit that heap headroom and large reads may each use.
+const limitShare = 8
+
+// ReadBudget returns how many bytes a service may use for large reads at a time: an eighth of the process's
+// memory limit, between 40 MiB and 1 GiB, or 160 MiB if there is no limit.
+func ReadBudget() int64 {
+	limit := debug.SetMemoryLimit(-1)
+	if limit == math.MaxInt64 {
+		return 160 << 20
+	}
+	return min(max(limit/limitShare, 40<<20), 1<<30)
+}

@@ -1,0 +1,199 @@
+// Package fair shares a limited resource, such as memory or CPU slots, among clients.
+//
+// A Queue grants claims at once while they fit. Otherwise they wait, and are granted in the order of
+// self-clocked fair queuing: each identity gets the same total cost, however many claims it has waiting,
+// and its connections share that equally. A cheap claim overtakes expensive ones, but only for as long as its
+// connection has been granted less, so no claim starves.
+package fair
+
+import (
+	"container/heap"
+	"context"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// ErrRefused is returned for a claim that may not wait any longer. The text is etcd's. So is the code:
+// etcd returns this error without a status, which gRPC reports as Unknown.
+var ErrRefused = status.Error(codes.Unknown, rpctypes.ErrTooManyRequests.Error())
+
+const (
+	// heldBytesMax limits the memory of all waiting claims. Beyond it, only an identity with no waiting claim may
+	// add one, so that the clients that filled the queue are the ones refused.
+	heldBytesMax = 256 << 20
+	// waiterBytes is the memory of a waiting call without its request: a goroutine and a gRPC stream.
+	waiterBytes = 16 << 10
+)
+
+// Client identifies the origin of a claim. A client without an identity uses its connection for both.
+type Client struct{ Identity, Connection uint64 }
+
+// Claim is a request for part of a Queue's capacity.
+type Claim struct {
+	Client
+	// Cost is the amount, which must be positive and at most the capacity.
+	Cost int64
+	// HeldBytes is the memory that the caller holds while it waits.
+	HeldBytes int
+	// Timeout, if not 0, is the longest wait.
+	Timeout time.Duration
+}
+
+// Queue is a weighted semaphore that serves its waiters fairly. It is safe for concurrent use.
+type Queue struct {
+	*metrics
+	capacity int64
+
+	mu        sync.Mutex
+	used      int64
+	clock     int64 // the highest tag that has been granted
+	waiters   waiters
+	heldBytes int
+	// flows has the clients with waiting claims, and connections their number for each identity.
+	flows       map[Client]*flow
+	connections map[uint64]int64
+}
+
+// flow is the state of one client with waiting claims.
+type flow struct {
+	waiting int
+	lastTag int64
+}
+
+// New returns a Queue with the given capacity. The name is its label in metrics.
+func New(name string, capacity int64) *Queue {
+	q := &Queue{capacity: capacity, flows: map[Client]*flow{}, connections: map[uint64]int64{}}
+	q.metrics = newMetrics(name, q)
+	return q
+}
+
+// Capacity returns the highest cost that a claim may have.
+func (q *Queue) Capacity() int64 { return q.capacity }
+
+// TryAcquire takes cost if it is free and no claim waits, and reports whether it did.
+func (q *Queue) TryAcquire(cost int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.take(cost)
+}
+
+func (q *Queue) take(cost int64) bool {
+	free := len(q.waiters) == 0 && q.used+cost <= q.capacity
+	if free {
+		q.used += cost
+	}
+	return free
+}
+
+// Acquire waits until the claim is granted, and the caller must then Release its cost. It returns
+// ErrRefused if too many claims wait or the claim times out, and a gRPC status if ctx ends.
+func (q *Queue) Acquire(ctx context.Context, claim Claim) error {
+	w, err := q.enqueue(claim)
+	if w == nil {
+		return err
+	}
+	began := time.Now()
+	defer func() { q.waited.Observe(time.Since(began).Seconds()) }()
+	var timeout <-chan time.Time
+	if claim.Timeout != 0 {
+		timeout = time.After(claim.Timeout)
+	}
+	select {
+	case <-w.granted:
+		return nil
+	case <-timeout:
+		q.refused.Inc()
+		err = ErrRefused
+	case <-ctx.Done():
+		err = status.FromContextError(ctx.Err()).Err()
+	}
+	q.withdraw(w)
+	return err
+}
+
+// enqueue returns no waiter if the claim is granted or refused at once.
+func (q *Queue) enqueue(claim Claim) (*waiter, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.take(claim.Cost) {
+		return nil, nil
+	}
+	if q.heldBytes >= heldBytesMax && q.connections[claim.Identity] > 0 {
+		q.refused.Inc()
+		return nil, ErrRefused
+	}
+	f := q.flows[claim.Client]
+	if f == nil {
+		f = &flow{}
+		q.flows[claim.Client] = f
+		q.connections[claim.Identity]++
+	}
+	f.waiting++
+	f.lastTag = max(f.lastTag, q.clock) + claim.Cost*q.connections[claim.Identity]
+	w := &waiter{Claim: claim, tag: f.lastTag, granted: make(chan struct{})}
+	heap.Push(&q.waiters, w)
+	q.heldBytes += claim.HeldBytes + waiterBytes
+	q.grant()
+	return w, nil
+}
+
+// withdraw undoes a claim, which may have been granted meanwhile.
+func (q *Queue) withdraw(w *waiter) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	select {
+	case <-w.granted:
+		q.used -= w.Cost
+	default:
+		q.remove(w)
+	}
+	q.grant()
+}
+
+// Release returns cost to the queue. It may be part of what was acquired.
+func (q *Queue) Release(cost int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.used -= cost
+	q.grant()
+}
+
+// Waiting returns the number of claims that wait.
+func (q *Queue) Waiting() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiters)
+}
+
+// Used returns the cost that has been acquired and not released.
+func (q *Queue) Used() int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.used
+}
+
+// grant grants claims in the order of their tags, until one does not fit.
+func (q *Queue) grant() {
+	for len(q.waiters) > 0 && q.used+q.waiters[0].Cost <= q.capacity {
+		w := q.waiters[0]
+		q.remove(w)
+		q.used, q.clock = q.used+w.Cost, max(q.clock, w.tag)
+		close(w.granted)
+	}
+}
+
+func (q *Queue) remove(w *waiter) {
+	heap.Remove(&q.waiters, w.index)
+	q.heldBytes -= w.HeldBytes + waiterBytes
+	if q.flows[w.Client].waiting--; q.flows[w.Client].waiting > 0 {
+		return
+	}
+	delete(q.flows, w.Client)
+	if q.connections[w.Identity]--; q.connections[w.Identity] == 0 {
+		delete(q.connections, w.Identity)
+	}
+}
