@@ -11,6 +11,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
+	grpcproto "google.golang.org/grpc/encoding/proto"
+	"google.golang.org/grpc/mem"
 )
 
 // floodCommand runs this program as a client that lists all large objects in a loop, and prints a
@@ -39,13 +43,27 @@ func flood(ctx context.Context, args []string, stdout io.Writer) error {
 	}
 }
 
-// listAll reads all objects of a resource in one response.
+// listAll reads all objects of a resource in one response. It does not decode them, which would take longer
+// than any server needs to send them.
 func listAll(ctx context.Context, kv pb.KVClient, r resource) error {
-	list, err := kv.Range(ctx, under(r.prefix))
-	if err == nil && len(list.Kvs) != r.count {
-		err = fmt.Errorf("listed %d of %d objects", len(list.Kvs), r.count)
+	response := &sizeOnly{CodecV2: encoding.GetCodecV2(grpcproto.Name)}
+	_, err := kv.Range(ctx, under(r.prefix), grpc.ForceCodecV2(response))
+	if err == nil && response.bytes < r.count*r.bytes {
+		err = fmt.Errorf("a list of %d objects has only %d bytes", r.count, response.bytes)
 	}
 	return err
+}
+
+// sizeOnly is a codec that records the size of a response instead of decoding it.
+type sizeOnly struct {
+	encoding.CodecV2
+	bytes int
+}
+
+// Unmarshal implements encoding.CodecV2.
+func (c *sizeOnly) Unmarshal(data mem.BufferSlice, _ any) error {
+	c.bytes = data.Len()
+	return nil
 }
 
 // besideFlood returns a load that runs l beside the given number of flood processes.
