@@ -14,13 +14,7 @@ type Barriers struct {
 
 	mu      sync.Mutex
 	running bool
-	next    *round
-}
-
-type round struct {
-	done    chan struct{}
-	barrier watch.Barrier
-	err     error
+	next    []func(watch.Barrier, error)
 }
 
 // NewBarriers returns a Barriers. take performs one linearizable read. It must enforce the request
@@ -29,22 +23,29 @@ func NewBarriers(take func(context.Context) (watch.Barrier, error)) *Barriers {
 	return &Barriers{take: take}
 }
 
-// Wait returns a barrier that was taken after the call began.
-func (f *Barriers) Wait(ctx context.Context) (watch.Barrier, error) {
+// Then passes a barrier that was taken after the call began to use, which must not block. One goroutine
+// serves all callers, so that thousands of new watches do not each start one.
+func (f *Barriers) Then(ctx context.Context, use func(watch.Barrier, error)) {
 	f.mu.Lock()
-	if f.next == nil {
-		f.next = &round{done: make(chan struct{})}
-	}
-	r := f.next
+	defer f.mu.Unlock()
+	f.next = append(f.next, use)
 	if !f.running {
 		f.running = true
-		// Not bound to the first caller's context, since others share it.
-		go f.rounds(context.WithoutCancel(ctx))
+		go f.rounds(context.WithoutCancel(ctx)) // not bound to the first caller's context, since others share it
 	}
-	f.mu.Unlock()
+}
+
+// Wait returns a barrier that was taken after the call began.
+func (f *Barriers) Wait(ctx context.Context) (watch.Barrier, error) {
+	var barrier watch.Barrier
+	done := make(chan error, 1)
+	f.Then(ctx, func(b watch.Barrier, err error) {
+		barrier = b
+		done <- err
+	})
 	select {
-	case <-r.done:
-		return r.barrier, r.err
+	case err := <-done:
+		return barrier, err
 	case <-ctx.Done():
 		return watch.Barrier{}, ctx.Err()
 	}
@@ -53,15 +54,15 @@ func (f *Barriers) Wait(ctx context.Context) (watch.Barrier, error) {
 func (f *Barriers) rounds(ctx context.Context) {
 	for {
 		f.mu.Lock()
-		r := f.next
-		f.next = nil
-		if r == nil {
-			f.running = false
-			f.mu.Unlock()
+		round := f.next
+		f.next, f.running = nil, len(round) > 0
+		f.mu.Unlock()
+		if len(round) == 0 {
 			return
 		}
-		f.mu.Unlock()
-		r.barrier, r.err = f.take(ctx)
-		close(r.done)
+		barrier, err := f.take(ctx)
+		for _, use := range round {
+			use(barrier, err)
+		}
 	}
 }

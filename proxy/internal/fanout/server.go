@@ -98,7 +98,7 @@ type clientStream struct {
 	core               *watch.Core
 	watches, suspended int
 	over               error // the error that ends the stream; nil while it is open
-	awaitingBarrier    bool  // the barrier goroutine is running
+	awaitingBarrier    bool  // a barrier has been requested and not yet handled
 	progressing        bool  // the progress goroutine is running
 	fetchingRights     bool  // the refreshRights goroutine is running
 	closed             bool
@@ -195,10 +195,7 @@ func (cs *clientStream) request() (asked bool, err error) {
 func (cs *clientStream) admit(request *pb.WatchRequest) {
 	cs.core.Request(request)
 	cs.settle(false)
-	if cs.core.AwaitingBarrier() > 0 && !cs.awaitingBarrier {
-		cs.awaitingBarrier = true
-		go cs.barrier(cs.grpc.Context())
-	}
+	cs.requestBarrier()
 	if cs.ticker == nil && request.GetCreateRequest().GetProgressNotify() {
 		interval := cs.server.config.NotifyInterval
 		cs.interval = interval + rand.N(interval/10+1)
@@ -209,37 +206,59 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// barrier gets start revisions by linearizable reads while watch creations wait. If none succeeds within
-// the request timeout, for example because no member responds, it ends the stream; see the package comment. It
-// may outlive the handler only briefly, because the context is then cancelled.
-func (cs *clientStream) barrier(ctx context.Context) {
-	for {
-		cs.mu.Lock()
-		n := cs.core.AwaitingBarrier()
-		if n == 0 || ctx.Err() != nil {
-			cs.awaitingBarrier = false
-			cs.mu.Unlock()
-			return
-		}
-		cs.mu.Unlock()
-		seen := cs.raiseRevision(0)
-		barrier, err := cs.server.config.Barriers.Wait(ctx)
-		if err == nil { // the barrier has brought the proxy's auth version up to date
-			err = cs.updateRights(ctx)
-		}
-		if status.Code(err) == codes.Unavailable {
-			cs.finish(err)
-			return
-		}
-		if err != nil {
-			cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
-			_ = pauseBeforeRetry(ctx) // the loop checks ctx
-			continue
-		}
+// requestBarrier gets a start revision by a linearizable read if watch creations wait. The caller holds cs.mu.
+func (cs *clientStream) requestBarrier() {
+	n, ctx := cs.core.AwaitingBarrier(), cs.grpc.Context()
+	if n == 0 || cs.awaitingBarrier || ctx.Err() != nil {
+		return
+	}
+	cs.awaitingBarrier = true
+	seen := cs.raiseRevision(0)
+	cs.server.config.Barriers.Then(ctx, func(barrier watch.Barrier, err error) {
 		// Without a quorum the barrier is one member's revision, which may be behind what this connection has seen.
 		barrier.Header.Revision = max(barrier.Header.Revision, seen)
-		cs.server.config.Hubs.know(barrier.Header.Revision)
-		cs.with(false, func(c *watch.Core) { c.BarrierDone(n, barrier) }) //nolint:contextcheck // streams to hubs are shared
+		cs.mu.Lock()
+		current := cs.guard.Current(cs.core.Rights()) // the barrier has brought the proxy's auth version up to date
+		cs.mu.Unlock()
+		if err == nil && current && n <= createdInlineMax {
+			cs.create(n, barrier)
+		} else {
+			go cs.createSlowly(ctx, n, barrier, err)
+		}
+	})
+}
+
+// createdInlineMax is the most requests of one stream that are handled on the goroutine that all streams share.
+const createdInlineMax = 64
+
+// create handles the first n waiting requests.
+func (cs *clientStream) create(n int, barrier watch.Barrier) {
+	cs.server.config.Hubs.know(barrier.Header.Revision)
+	cs.with(false, func(c *watch.Core) {
+		c.BarrierDone(n, barrier)
+		cs.awaitingBarrier = false
+		cs.requestBarrier()
+	})
+}
+
+// createSlowly is create for a barrier that may have failed, or a client whose rights must be fetched first. If no barrier succeeds
+// within the request timeout, for example because no member responds, it ends the stream; see the package comment.
+func (cs *clientStream) createSlowly(ctx context.Context, n int, barrier watch.Barrier, err error) {
+	if err == nil {
+		err = cs.updateRights(ctx)
+	}
+	switch {
+	case err == nil:
+		cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
+	case status.Code(err) == codes.Unavailable:
+		cs.finish(err)
+	default:
+		cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
+		_ = pauseBeforeRetry(ctx) // requestBarrier checks ctx
+		cs.mu.Lock()
+		defer cs.mu.Unlock()
+		cs.awaitingBarrier = false
+		cs.requestBarrier()
 	}
 }
 
