@@ -19,3 +19,15 @@ func (v *View) EachRevision(prefix string, fn func(key string, rev Revision, cur
 		return more
 	})
 }
+
+// RevisionAt returns the revision under which the value that a key had at main is stored, or the zero Revision if the key did not
+// exist then. It returns ErrGRPCFutureRev or ErrGRPCCompacted as Range does.
+func (v *View) RevisionAt(key []byte, main int64) (Revision, error) {
+	main, err := v.readRevision(main)
+	if h := v.lookup(key); err == nil && h != nil {
+		if r, exists := h.at(main); exists {
+			return r.rev, nil
+		}
+	}
+	return Revision{}, err
+}

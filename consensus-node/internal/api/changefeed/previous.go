@@ -5,7 +5,6 @@ import (
 	"context"
 	"math"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
@@ -45,15 +44,9 @@ func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		kv, err := valueAt(view, key.GetKey(), key.GetModRevision())
+		encoded, err := valueAt(view, key.GetKey(), key.GetModRevision())
 		if err != nil {
 			return nil, err
-		}
-		var encoded []byte
-		if kv != nil {
-			if encoded, err = proto.Marshal(kv); err != nil {
-				return nil, err
-			}
 		}
 		kvs = append(kvs, encoded)
 		if size += len(encoded); size >= previousBytesMax {
@@ -63,17 +56,16 @@ func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (
 	return kvs, nil
 }
 
-// valueAt returns the key-value written at exactly modRevision, or nil if compaction removed it.
-func valueAt(view *node.View, key []byte, modRevision int64) (*mvccpb.KeyValue, error) {
+// valueAt returns the encoded key-value written at exactly modRevision, or nil if compaction removed it.
+func valueAt(view *node.View, key []byte, modRevision int64) ([]byte, error) {
 	at := max(modRevision, view.KV.CompactRevision())
-	response, err := view.KV.Range(&pb.RangeRequest{Key: key, Revision: at}, view.Values)
+	stored, err := view.KV.RevisionAt(key, at)
 	if err != nil {
 		return nil, err
 	}
-	for _, kv := range response.GetKvs() {
-		if kv.GetModRevision() == modRevision {
-			return kv, nil
-		}
+	if stored.Main > 0 && stored.Main == modRevision {
+		data, err := view.Values.Encoded(stored)
+		return bytes.Clone(data), err
 	}
 	if at == modRevision {
 		return nil, nil
@@ -83,13 +75,13 @@ func valueAt(view *node.View, key []byte, modRevision int64) (*mvccpb.KeyValue, 
 
 // storedAt scans a revision's changes for a key. The index omits compacted changes, but they stay in
 // the database for a while, and a watch that got the next change just before the compaction needs them.
-func storedAt(changes mvcc.Changes, key []byte, modRevision int64) (found *mvccpb.KeyValue, err error) {
+func storedAt(changes mvcc.Changes, key []byte, modRevision int64) (found []byte, err error) {
 	from, to := mvcc.Revision{Main: modRevision}, mvcc.Revision{Main: modRevision, Sub: math.MaxInt64}
-	err = changes.Scan(from, to, func(_ mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error {
+	err = changes.Scan(from, to, func(_ mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) (err error) {
 		if !tombstone && bytes.Equal(kv.GetKey(), key) {
-			found = proto.CloneOf(kv) // kv is valid only during the callback
+			found, err = proto.Marshal(kv)
 		}
-		return nil
+		return err
 	})
 	return found, err
 }
