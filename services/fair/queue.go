@@ -51,17 +51,12 @@ type Queue struct {
 	mu        sync.Mutex
 	used      int64
 	clock     int64 // the highest tag that has been granted
-	waiters   waiters
+	due       flowHeap
+	waiting   int
 	heldBytes int
 	// flows has the clients with waiting claims, and connections their number for each identity.
 	flows       map[Client]*flow
 	connections map[uint64]int64
-}
-
-// flow is the state of one client with waiting claims.
-type flow struct {
-	waiting int
-	lastTag int64
 }
 
 // New returns a Queue with the given capacity. The name is its label in metrics.
@@ -82,7 +77,7 @@ func (q *Queue) TryAcquire(cost int64) bool {
 }
 
 func (q *Queue) take(cost int64) bool {
-	free := len(q.waiters) == 0 && q.used+cost <= q.capacity
+	free := q.waiting == 0 && q.used+cost <= q.capacity
 	if free {
 		q.used += cost
 	}
@@ -128,14 +123,15 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	}
 	f := q.flows[claim.Client]
 	if f == nil {
-		f = &flow{}
+		f = &flow{start: q.clock}
 		q.flows[claim.Client] = f
 		q.connections[claim.Identity]++
+		heap.Push(&q.due, f)
 	}
-	f.waiting++
-	f.lastTag = max(f.lastTag, q.clock) + claim.Cost*q.connections[claim.Identity]
-	w := &waiter{Claim: claim, tag: f.lastTag, granted: make(chan struct{})}
-	heap.Push(&q.waiters, w)
+	w := &waiter{Claim: claim, granted: make(chan struct{})}
+	w.element = f.waiters.PushBack(w)
+	q.schedule(f)
+	q.waiting++
 	q.heldBytes += claim.HeldBytes + waiterBytes
 	q.grant()
 	return w, nil
@@ -166,7 +162,14 @@ func (q *Queue) Release(cost int64) {
 func (q *Queue) Waiting() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.waiters)
+	return q.waiting
+}
+
+// OthersWait reports whether a claim of another client than the given one waits.
+func (q *Queue) OthersWait(than Client) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.flows) > 1 || len(q.flows) == 1 && q.flows[than] == nil
 }
 
 // Used returns the cost that has been acquired and not released.
@@ -178,20 +181,32 @@ func (q *Queue) Used() int64 {
 
 // grant grants claims in the order of their tags, until one does not fit.
 func (q *Queue) grant() {
-	for len(q.waiters) > 0 && q.used+q.waiters[0].Cost <= q.capacity {
-		w := q.waiters[0]
+	for len(q.due) > 0 && q.used+q.due[0].oldest().Cost <= q.capacity {
+		f := q.due[0]
+		w := f.oldest()
+		q.used, q.clock = q.used+w.Cost, max(q.clock, f.tag)
+		f.start = q.clock
 		q.remove(w)
-		q.used, q.clock = q.used+w.Cost, max(q.clock, w.tag)
 		close(w.granted)
 	}
 }
 
+// schedule sets when a flow's oldest claim is due.
+func (q *Queue) schedule(f *flow) {
+	w := f.oldest()
+	f.tag = f.start + w.Cost*q.connections[w.Identity]
+	heap.Fix(&q.due, f.index)
+}
+
 func (q *Queue) remove(w *waiter) {
-	heap.Remove(&q.waiters, w.index)
-	q.heldBytes -= w.HeldBytes + waiterBytes
-	if q.flows[w.Client].waiting--; q.flows[w.Client].waiting > 0 {
+	f := q.flows[w.Client]
+	f.waiters.Remove(w.element)
+	q.waiting, q.heldBytes = q.waiting-1, q.heldBytes-w.HeldBytes-waiterBytes
+	if f.waiters.Len() > 0 {
+		q.schedule(f)
 		return
 	}
+	heap.Remove(&q.due, f.index)
 	delete(q.flows, w.Client)
 	if q.connections[w.Identity]--; q.connections[w.Identity] == 0 {
 		delete(q.connections, w.Identity)

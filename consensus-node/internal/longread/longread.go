@@ -17,7 +17,7 @@ import (
 const (
 	slice = time.Millisecond
 	// pauseFactor is the length of a pause on a single CPU, relative to the work before it, which counts up to workMax.
-	pauseFactor = 2
+	pauseFactor = 3
 	workMax     = 5 * slice
 	// busyFor is how long the node counts as busy after other work.
 	busyFor = 50 * time.Millisecond

@@ -5,13 +5,15 @@
 // exceeds its queue's capacity is sent alone.
 //
 // A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate allowance of
-// the same size as the budget. If that is used up, others are waiting, and the client has read less than bytesPerSecondMin since
-// evictAfter, its connection is closed. gRPC has no other way to drop a response that it has accepted.
+// the same size as the budget. While that is used up and other clients wait, connections that have read less than
+// stalledBelow in the last stallWindow are closed. gRPC has no other way to drop a response that it has accepted.
 package budget
 
 import (
 	"context"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,10 +28,10 @@ const (
 	pageBytesMax = 8 << 20
 	pageShare    = 5
 
-	overdueAfter      = 2 * time.Second
-	evictAfter        = 5 * time.Second
-	bytesPerSecondMin = 1 << 20
-	checkInterval     = 250 * time.Millisecond
+	overdueAfter  = 2 * time.Second
+	stallWindow   = 5 * time.Second
+	stalledBelow  = 5 << 20
+	checkInterval = 250 * time.Millisecond
 )
 
 // Budget is the memory for large responses of one proxy. It is safe for concurrent use.
@@ -37,6 +39,8 @@ type Budget struct {
 	pages, large, overdue *fair.Queue
 	buffers               *buffers.Pool
 	evicted               prometheus.Counter
+	// blockedAt is when an overdue response last found no allowance while other clients waited for its memory.
+	blockedAt atomic.Pointer[time.Time]
 }
 
 // New returns a Budget of the given size. Sent parts go to pool, which may be nil.
@@ -68,7 +72,7 @@ func (b *Budget) place(bytes int64) (*fair.Queue, int64) {
 // Reserve waits for the memory of a response of about claim.Cost bytes. It returns the errors of
 // fair.Queue.Acquire. Otherwise the caller must call Send or Discard.
 func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, error) {
-	r := &Response{budget: b}
+	r := &Response{budget: b, client: claim.Client}
 	r.queue, r.reserved = b.place(claim.Cost)
 	claim.Cost = r.reserved
 	if err := r.queue.Acquire(ctx, claim); err != nil {
@@ -83,11 +87,15 @@ type Connection interface {
 	Closed() bool
 	// Evict closes the connection.
 	Evict()
+	// Sent adds to the bytes of large responses that the connection has taken, and returns their total.
+	Sent(bytes int64) (total int64)
 }
 
 // Response is one response and its reservation. Its methods must not be called concurrently.
 type Response struct {
 	budget *Budget
+	client fair.Client
+	conn   Connection
 	parts  [][]byte
 
 	// After Send, mu guards the fields below.
@@ -95,8 +103,12 @@ type Response struct {
 	queue    *fair.Queue
 	reserved int64
 	unsent   int64
-	sent     int64
 	timer    *time.Timer
+	// window is when the current stallWindow began, and sentBefore the connection's total then. stalled is the result
+	// of the previous window.
+	window     time.Time
+	sentBefore int64
+	stalled    bool
 }
 
 // Resize adjusts the reservation to the exact size. It reports false if that would mean waiting. A response that is
@@ -131,24 +143,30 @@ func (r *Response) shrink(to int64) {
 func (r *Response) Append(part []byte) { r.parts = append(r.parts, part) }
 
 // Discard releases a response that will not be sent.
-func (r *Response) Discard() { r.shrink(0) }
+func (r *Response) Discard() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.shrink(0)
+}
 
 // Send returns the parts for gRPC, which releases the reservation as it frees them.
 func (r *Response) Send(conn Connection) mem.BufferSlice {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := make(mem.BufferSlice, len(r.parts))
+	out, pool := make(mem.BufferSlice, len(r.parts)), &partPool{r.budget.buffers, r}
+	runtime.AddCleanup(pool, (*Response).Discard, r) // gRPC may drop the parts of a cancelled call without freeing them
 	for i, part := range r.parts {
 		if !mem.IsBelowBufferPoolingThreshold(cap(part)) { // gRPC does not return smaller ones
 			r.unsent += int64(len(part))
 		}
-		out[i] = mem.NewBuffer(&part, partPool{r.budget.buffers, r})
+		out[i] = mem.NewBuffer(&part, pool)
 	}
 	r.parts = nil
 	r.shrink(r.unsent)
 	began := time.Now()
+	r.conn, r.window, r.sentBefore = conn, began, conn.Sent(0)
 	r.timer = time.AfterFunc(checkInterval, func() {
-		if r.check(conn, time.Since(began)) {
+		if r.check(time.Since(began)) {
 			r.budget.evicted.Inc()
 			conn.Evict()
 		}
@@ -157,18 +175,25 @@ func (r *Response) Send(conn Connection) mem.BufferSlice {
 }
 
 // check applies the rules for slow clients, and reports whether to close the connection.
-func (r *Response) check(conn Connection, elapsed time.Duration) (evict bool) {
+func (r *Response) check(elapsed time.Duration) (evict bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch overdue := r.budget.overdue; {
-	case r.reserved == 0, conn.Closed():
+	b, now := r.budget, time.Now()
+	switch {
+	case r.reserved == 0, r.conn.Closed():
 		r.shrink(0)
 		return false
-	case r.queue == overdue, elapsed < overdueAfter:
-	case overdue.TryAcquire(r.reserved):
+	case r.queue == b.overdue, elapsed < overdueAfter:
+	case b.overdue.TryAcquire(r.reserved):
 		r.queue.Release(r.reserved)
-		r.queue = overdue
-	case r.queue.Waiting() > 0 && float64(r.sent) < (elapsed-evictAfter).Seconds()*bytesPerSecondMin:
+		r.queue = b.overdue
+	case r.queue.OthersWait(r.client):
+		b.blockedAt.Store(&now)
+	}
+	if sent := r.conn.Sent(0); now.Sub(r.window) >= stallWindow {
+		r.window, r.sentBefore, r.stalled = now, sent, sent-r.sentBefore < stalledBelow
+	}
+	if blocked := b.blockedAt.Load(); r.stalled && blocked != nil && now.Sub(*blocked) <= 2*checkInterval {
 		r.shrink(0)
 		return true
 	}
@@ -183,12 +208,13 @@ type partPool struct {
 }
 
 // Put releases the part's share of the reservation.
-func (p partPool) Put(part *[]byte) {
+func (p *partPool) Put(part *[]byte) {
 	r, bytes := p.response, int64(len(*part))
 	p.Pool.Put(part)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.sent, r.unsent = r.sent+bytes, r.unsent-bytes
+	r.conn.Sent(bytes)
+	r.unsent -= bytes
 	if r.shrink(r.unsent); r.reserved == 0 {
 		r.timer.Stop()
 	}

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
+	"github.com/holdfastdb/holdfast/services/fair"
 )
 
 // Ask sends a call once to the node at an endpoint, without failover, and waits for the response

@@ -24,7 +24,11 @@ type connection struct {
 	// socket is nil if the connection is shared.
 	socket io.Closer
 	closed atomic.Bool
+	sent   atomic.Int64
 }
+
+// Sent implements budget.Connection.
+func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
 
 // Closed implements budget.Connection.
 func (c *connection) Closed() bool { return c.closed.Load() }

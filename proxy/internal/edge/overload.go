@@ -81,29 +81,25 @@ var errUnderestimated = errors.New("the response is larger than its reservation"
 // readLarge repeats a read whose response has about the given size, too large for an answer. Nodes hold nothing for the read
 // while it waits for memory.
 func (e *Edge) readLarge(ctx context.Context, x *Request, conn *connection, bytes int64) error {
-	call := x.call
-	if call.Class != routing.Serializable {
-		call.Class = routing.Linearizable
-	}
 	for restarts := 0; ; {
-		response, err := e.config.Responses.Reserve(ctx, fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)})
+		response, err := e.config.Responses.Reserve(ctx, fair.Claim{Client: x.call.Client, Cost: bytes, HeldBytes: len(x.call.Request)})
 		if err != nil {
 			return err
 		}
-		if x.revision, bytes, err = e.fetch(ctx, &call, response, bytes); err == nil {
-			conn.saw(x.revision)
-			x.Frame = wire.Frame{Pooled: response.Send(conn)}
+		f := fetch{into: response}
+		if err = e.fetch(ctx, x.call, &f); err == nil {
+			conn.saw(f.revision)
+			x.revision, x.Frame = f.revision, wire.Frame{Pooled: response.Send(conn)}
 			return nil
 		}
 		response.Discard()
 		switch code := status.Code(err); {
 		case errors.Is(err, errUnderestimated):
+			bytes = f.total
 		case code == codes.Unimplemented: // the node runs an earlier release
-			return e.call(ctx, x, func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-				call.ResponseBytesMax = 0
-				return e.config.Calls.Do(ctx, call)
-			})
-		case code == codes.Unavailable && restarts < restartsMax && e.config.Topology.Table().HasLeader():
+			x.call.ResponseBytesMax = 0
+			return e.call(ctx, x, e.config.Calls.Do)
+		case code == codes.Unavailable && f.begun && restarts < restartsMax:
 			restarts++
 		default:
 			return err
@@ -111,29 +107,50 @@ func (e *Edge) readLarge(ctx context.Context, x *Request, conn *connection, byte
 	}
 }
 
-// fetch reads the parts of a response from a node. It returns the response's revision and its size, as far as it is known.
-func (e *Edge) fetch(ctx context.Context, call *calls.Call, into *budget.Response, estimate int64) (revision, bytes int64, err error) {
-	var term uint64
-	bytes = estimate
+// fetch is one attempt to read a response in parts.
+type fetch struct {
+	into                      *budget.Response
+	begun                     bool
+	revision, total, received int64
+	term                      uint64
+}
+
+func (e *Edge) fetch(ctx context.Context, call calls.Call, f *fetch) error {
 	route := func(table *routing.Table) []string { return table.Endpoints(call.Class) }
-	err = e.config.Calls.Stream(ctx, call, route, func(part *consensusv1.StreamPart) error {
-		if len(part.GetResponse()) == 0 {
-			return nil
-		}
-		if revision == 0 {
-			revision, bytes, term = part.GetRevision(), part.GetTotalBytes(), wire.ResponseTerm(part.GetResponse())
-			if bytes > wire.MessageBytesMax {
-				return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
-			}
-			if !into.Resize(bytes) {
-				return errUnderestimated
-			}
-		}
-		into.Append(part.GetResponse())
-		return nil
-	})
-	if highest := e.config.Topology.RaiseTerm(term); err == nil && highest > term {
-		into.Append(wire.WithTerm(nil, highest))
+	if call.Class == routing.Spread {
+		route = (*routing.Table).Spare
 	}
-	return revision, bytes, err
+	if call.Class != routing.Serializable {
+		call.Class = routing.Linearizable
+	}
+	if err := e.config.Calls.Stream(ctx, &call, route, f.take); err != nil {
+		return err
+	}
+	if f.received == 0 || f.received != f.total {
+		return status.Errorf(codes.Internal, "holdfast: a node sent %d bytes of a response of %d", f.received, f.total)
+	}
+	if highest := e.config.Topology.RaiseTerm(f.term); highest > f.term {
+		f.into.Append(wire.WithTerm(nil, highest))
+	}
+	return nil
+}
+
+// take is a calls.Sink.
+func (f *fetch) take(part *consensusv1.StreamPart) error {
+	data := part.GetResponse()
+	if f.begun = true; len(data) == 0 {
+		return nil
+	}
+	if f.received == 0 {
+		f.revision, f.total, f.term = part.GetRevision(), part.GetTotalBytes(), wire.ResponseTerm(data)
+		if f.total > wire.MessageBytesMax {
+			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
+		}
+		if !f.into.Resize(f.total) {
+			return errUnderestimated
+		}
+	}
+	f.received += int64(len(data))
+	f.into.Append(data)
+	return nil
 }

@@ -19,11 +19,11 @@ import (
 )
 
 // The memory of a long read, in bytes. For each key it holds a reference to the stored value, or a key-value built from the
-// index if it is keys-only, sorted or filtered. A response in parts also fills the stream's flow control window.
+// index if it is keys-only, sorted or filtered. Sorting by value loads the values, whose size is not known in advance.
 const (
 	plainKeyBytes = 80
 	builtKeyBytes = 400
-	windowBytes   = 4 << 20
+	valueKeyBytes = 4 << 10
 )
 
 // partTimeout limits how long a read snapshot stays open for a proxy that does not take the next part.
@@ -35,6 +35,8 @@ func (k keyRead) memoryBytes(keys *mvcc.View) (bytes int64) {
 		each := int64(builtKeyBytes)
 		if mvcc.IsPlain(r) {
 			each = plainKeyBytes
+		} else if r.GetSortTarget() == pb.RangeRequest_VALUE {
+			each = valueKeyBytes
 		}
 		bytes += each * keys.Collects(r)
 	})
@@ -43,16 +45,14 @@ func (k keyRead) memoryBytes(keys *mvcc.View) (bytes int64) {
 
 // whenAdmitted waits until a long read may run, and calls read with the current read snapshot. The caller must hold no
 // snapshot, because the wait can be long.
-func (d *Dispatcher) whenAdmitted(
-	ctx context.Context, call *consensusv1.Call, k keyRead, moreBytes int64, read func(*node.View, *longread.Read) error,
-) error {
+func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
 	keys := d.backend.Node.Keys()
 	if keys == nil {
 		return rpctypes.ErrGRPCStopped
 	}
 	turn, err := d.LongReads.Begin(ctx, fair.Claim{
 		Client: fair.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()},
-		Cost:   k.memoryBytes(keys) + moreBytes, HeldBytes: len(call.GetRequest()),
+		Cost:   k.memoryBytes(keys), HeldBytes: len(call.GetRequest()),
 	})
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (d *Dispatcher) whenAdmitted(
 
 // readLong answers a long read of keys.
 func (d *Dispatcher) readLong(r read) {
-	err := d.whenAdmitted(r.ctx, r.call, r.keys, 0, func(view *node.View, turn *longread.Read) error {
+	err := d.whenAdmitted(r.ctx, r.call, r.keys, func(view *node.View, turn *longread.Read) error {
 		r.turn = turn
 		d.run(r, view)
 		return nil
@@ -95,7 +95,7 @@ func (d *Dispatcher) sendParts(ctx context.Context, call *consensusv1.Call, send
 	if err := send(&consensusv1.StreamPart{}, 0); err != nil { // ends the proxy's timeout for the first part
 		return err
 	}
-	err = d.whenAdmitted(ctx, call, w.keys, windowBytes, func(view *node.View, turn *longread.Read) error {
+	err = d.whenAdmitted(ctx, call, w.keys, func(view *node.View, turn *longread.Read) error {
 		revision := view.KV.Revision()
 		_, err := d.encodeKeys(ctx, view, w.keys, turn, 0, func(data []byte, total int) error {
 			part := &consensusv1.StreamPart{Response: data, Revision: revision, TotalBytes: int64(total)}

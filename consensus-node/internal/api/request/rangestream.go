@@ -40,12 +40,12 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	var r *rangePages
 	for {
 		var page *pb.RangeResponse
-		err := d.readStreamed(ctx, call, keyRead{}, func(view *node.View, _ *longread.Read) (err error) {
+		err := d.readStreamed(ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) (err error) {
 			if r == nil {
 				r = newRangePages(request, view.KV.Revision(), d.backend.Limits.RequestBytesMax)
 			}
-			page, err = r.next(view)
-			return err
+			page, err = r.next(pageSource{KV: view.KV.Paced(turn.Step), Values: view.Values})
+			return cmp.Or(turn.Err(), err)
 		})
 		if err != nil {
 			return err
@@ -61,7 +61,7 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 
 // readStreamed calls read as a long read with the memory of k, on the current read snapshot.
 func (d *Dispatcher) readStreamed(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
-	return d.whenAdmitted(ctx, call, k, 0, func(view *node.View, turn *longread.Read) error {
+	return d.whenAdmitted(ctx, call, k, func(view *node.View, turn *longread.Read) error {
 		began := time.Now()
 		err := read(view, turn)
 		d.backend.Observer.Ranged(err != nil, time.Since(began))
@@ -128,8 +128,14 @@ func newRangePages(request *pb.RangeRequest, revision int64, targetBytes int) *r
 	return r
 }
 
+// pageSource is the index and the values of one read snapshot.
+type pageSource struct {
+	KV     *mvcc.View
+	Values mvcc.Encoded
+}
+
 // next reads the next page.
-func (r *rangePages) next(view *node.View) (*pb.RangeResponse, error) {
+func (r *rangePages) next(view pageSource) (*pb.RangeResponse, error) {
 	if r.request.GetCountOnly() {
 		r.done = true
 		response, err := view.KV.Range(r.request, view.Values)
@@ -167,7 +173,7 @@ func (r *rangePages) next(view *node.View) (*pb.RangeResponse, error) {
 }
 
 // finish sets the fields that only the last page has.
-func (r *rangePages) finish(view *node.View, page *pb.RangeResponse, more bool) error {
+func (r *rangePages) finish(view pageSource, page *pb.RangeResponse, more bool) error {
 	page.More, page.Count = more, r.sent
 	if !more {
 		return nil
@@ -183,7 +189,7 @@ func (r *rangePages) finish(view *node.View, page *pb.RangeResponse, more bool) 
 }
 
 // read reads up to the request's limit of keys, or fewer if their values are too large.
-func (r *rangePages) read(view *node.View) (*pb.RangeResponse, *pageValues, error) {
+func (r *rangePages) read(view pageSource) (*pb.RangeResponse, *pageValues, error) {
 	for {
 		values := &pageValues{stored: view.Values, left: 2 * r.targetBytes, encoded: r.encoded[:0]}
 		response, err := view.KV.RangePage(r.request, values)
