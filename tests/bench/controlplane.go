@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -97,7 +99,6 @@ type controlPlane struct {
 	lease        int64
 	created      int          // events so far
 	revision     atomic.Int64 // of a recent write
-	compactAt    int64
 }
 
 // controlPlaneLoad returns the load of a control plane with the given calls per second. The meter's latencies are
@@ -242,10 +243,15 @@ func (c *controlPlane) countAndList(ctx context.Context) error {
 	}
 }
 
-// compact compacts up to the revision that it saw the previous time, as an API server does.
+// compact compacts up to the revision that it saw a second ago. The delay lets lists and watches finish.
 func (c *controlPlane) compact(ctx context.Context) error {
-	revision := max(c.compactAt, 1)
-	c.compactAt = c.revision.Load()
+	revision := c.revision.Load()
+	if err := pause(ctx, time.Second); err != nil {
+		return err
+	}
 	_, err := c.kv(0).Compact(ctx, &pb.CompactionRequest{Revision: revision})
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // no write has finished since the last one
+		return nil
+	}
 	return err
 }
