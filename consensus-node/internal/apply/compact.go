@@ -43,9 +43,14 @@ func (m *Machine) Compacted() int64 { return m.finished }
 // Views taken before the call can still read the revisions that the Batch drops, so they must be used with a
 // database snapshot from before the Batch.
 func (m *Machine) CompactStep(limit int) (b dbformat.Batch, done bool) {
+	return m.SmallCompactStep(limit, limit)
+}
+
+// SmallCompactStep is CompactStep with the further limit of mvcc.State.SmallCompactStep.
+func (m *Machine) SmallCompactStep(limit, gapsMax int) (b dbformat.Batch, done bool) {
 	m.view = nil
 	b.Index, b.Term = m.index, m.term
-	b.Drop, done = m.kv.CompactStep(limit)
+	b.Drop, done = m.kv.SmallCompactStep(limit, gapsMax)
 	if rev := m.kv.Compacted(); m.finished < rev {
 		m.finished = rev
 		b.Put(MetaBucket, []byte(FinishedCompactKey), compactRow(rev))

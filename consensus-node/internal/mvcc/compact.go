@@ -77,12 +77,21 @@ const indexShare = 8
 // Each key keeps its last change at or below the compact revision, unless that is a tombstone below
 // it. A tombstone at the compact revision is kept for watchers that start there.
 func (s *State) CompactStep(limit int) (drop []Drop, done bool) {
+	return s.SmallCompactStep(limit, limit)
+}
+
+// backlogSteps is the number of small steps that would drop the buffered revisions at the current pace.
+const backlogSteps = 2048
+
+// SmallCompactStep is CompactStep with a limit on the gaps between the returned revisions. Dropping consecutive revisions
+// frees whole pages, but each gap is a revision that stays, whose page must be rewritten. A large backlog raises the limit.
+func (s *State) SmallCompactStep(limit, gapsMax int) (drop []Drop, done bool) {
 	limit = max(limit, 1)
 	if s.sweep.active && !s.freed.draining {
 		s.sweepStep(limit)
 	}
 	if s.freed.draining {
-		drop = s.freed.next(limit)
+		drop = s.freed.next(limit, max(gapsMax, s.freed.count/backlogSteps))
 	}
 	return drop, !s.Compacting()
 }
@@ -148,10 +157,15 @@ func (f *freed) add(run []Drop) {
 	f.draining = f.count >= f.max
 }
 
-// next removes and returns the lowest revisions, up to limit.
-func (f *freed) next(limit int) (drop []Drop) {
+// next removes and returns the lowest revisions, up to limit and with at most gapsMax gaps between them.
+func (f *freed) next(limit, gapsMax int) (drop []Drop) {
 	for len(drop) < limit && len(f.runs) > 0 {
 		run := f.runs[0]
+		if len(drop) > 0 && !follows(run[0].Rev, drop[len(drop)-1].Rev) {
+			if gapsMax--; gapsMax < 0 {
+				break
+			}
+		}
 		drop = append(drop, run[0])
 		if f.runs[0] = run[1:]; len(run) == 1 {
 			heap.Pop(f)
@@ -164,6 +178,11 @@ func (f *freed) next(limit int) (drop []Drop) {
 		f.draining, f.gone = false, f.swept
 	}
 	return drop
+}
+
+// follows reports whether rev may be the next stored revision after previous.
+func follows(rev, previous Revision) bool {
+	return rev == Revision{Main: previous.Main, Sub: previous.Sub + 1} || rev == Revision{Main: previous.Main + 1}
 }
 
 // Len is part of heap.Interface.

@@ -16,6 +16,11 @@ const (
 // takes 10 s on an idle node and 30 s on a busy one.
 const pauseFactorUnderLoad = 3
 
+// Under load, a step leaves at most gapsMin partly emptied pages for the next commit to rewrite, plus one for each revision
+// written since the last step. Otherwise a single commit would rewrite the pages of thousands of revisions, and
+// delay requests for its whole duration.
+const gapsMin = 16
+
 // workPerRevision is the cost of a revision in CompactBatch units: one to find it and one to drop it.
 const workPerRevision = 2
 
@@ -60,10 +65,15 @@ func (n *Node) compactStep() error {
 		return nil
 	}
 	began, pause := time.Now(), n.cfg.CompactSleep
+	gapsMax := n.cfg.CompactBatch
 	if index := n.machine.Index(); index != n.stepped {
 		n.stepped = index
 		pause *= pauseFactorUnderLoad
+		if !n.fallingBehind() && n.awaitingCompaction.Load() == 0 {
+			gapsMax = gapsMin + n.written
+		}
 	}
+	n.written = 0
 	full := n.cfg.Full != nil && n.cfg.Full()
 	defer func() {
 		now := time.Now()
@@ -78,7 +88,7 @@ func (n *Node) compactStep() error {
 	} else if n.machine.Compacting() {
 		n.waits, n.behind = 0, max(0, n.behind-n.cfg.CompactBatch)
 		before := n.machine.Compacted()
-		batch, done := n.machine.CompactStep(n.cfg.CompactBatch)
+		batch, done := n.machine.SmallCompactStep(n.cfg.CompactBatch, gapsMax)
 		if err := n.cfg.Store.Apply(batch); err != nil {
 			return err
 		}

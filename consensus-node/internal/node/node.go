@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -99,6 +100,10 @@ type Node struct {
 	// behind is the compaction backlog in CompactBatch units: the work that writes have added during the
 	// current compaction, minus the work of its steps; mu guards it.
 	behind int
+	// written counts the revisions since the last compaction step; mu guards it.
+	written int
+	// awaitingCompaction counts the callers in AwaitCompacted, for whom compaction takes full steps.
+	awaitingCompaction atomic.Int64
 	// compacting and commandBegan are for the Observer; mu guards them.
 	compacting   compaction
 	commandBegan time.Time
@@ -228,6 +233,7 @@ func (r *round) apply(entry *raftpb.Entry) error {
 		return err
 	}
 	n.behind += workPerRevision * len(result.Batch.Writes)
+	n.written += len(result.Batch.Writes)
 	r.revisions = append(r.revisions, result.Revisions...)
 	r.leases = append(r.leases, result.LeaseChanges...)
 	r.ops.Add(result.Ops)

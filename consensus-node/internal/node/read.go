@@ -58,5 +58,7 @@ func (n *Node) fetchCommit(ctx context.Context) { _, _ = n.cfg.Raft.ReadIndex(ct
 
 // AwaitCompacted waits until the physical compaction at revision is done.
 func (n *Node) AwaitCompacted(ctx context.Context, revision int64) error {
+	n.awaitingCompaction.Add(1)
+	defer n.awaitingCompaction.Add(-1)
 	return n.compacted.wait(ctx, uint64(max(0, revision)))
 }
