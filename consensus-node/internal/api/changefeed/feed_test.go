@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/dbformat"
@@ -39,8 +40,13 @@ func TestPreviousValuesOutliveTheirCompaction(t *testing.T) {
 		reader, err := node.Database(database).Reader()
 		require.NoError(t, err)
 		defer reader.Close()
-		kv, err := valueAt(&node.View{View: &apply.View{KV: state.View()}, Values: reader}, []byte(key), modRevision)
+		data, err := valueAt(&node.View{View: &apply.View{KV: state.View()}, Values: reader}, []byte(key), modRevision)
 		require.NoError(t, err)
+		if data == nil {
+			return nil
+		}
+		kv := &mvccpb.KeyValue{}
+		require.NoError(t, proto.Unmarshal(data, kv))
 		return kv
 	}
 	put := func(key, value string) *pb.RequestOp {

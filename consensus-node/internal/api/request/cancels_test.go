@@ -22,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
@@ -30,6 +31,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
@@ -61,6 +63,19 @@ type unobserved struct{ backend.Observer }
 func (unobserved) Ranged(bool, time.Duration) {}
 func (unobserved) Ops(mvcc.Ops)               {}
 
+// readKeys runs a read of keys as a short or a long one.
+func readKeys(ctx context.Context, d *Dispatcher, view *node.View, k keyRead, long bool) (err error) {
+	var turn *longread.Read
+	if long {
+		if turn, err = longread.New(1, 2, nil).Begin(ctx, fair.Claim{}); err != nil {
+			return err
+		}
+		defer turn.End()
+	}
+	_, err = d.encodeKeys(ctx, view, k, turn, 0, nil)
+	return err
+}
+
 // A read of many keys goes no further when its client has gone, not even if it has found all values and only copies them into the answer.
 func TestLongReadsEndWithTheirClients(t *testing.T) {
 	const keys = 10
@@ -87,12 +102,12 @@ func TestLongReadsEndWithTheirClients(t *testing.T) {
 			ctx, leave := context.WithCancel(t.Context())
 			defer leave()
 			values := &leaving{left: tc.after, leave: leave}
-			_, _, err := d.readKeys(ctx, &node.View{View: &apply.View{KV: state.View()}, Values: values}, tc.read, true)
+			err := readKeys(ctx, d, &node.View{View: &apply.View{KV: state.View()}, Values: values}, tc.read, true)
 			require.ErrorIs(t, err, context.Canceled)
 			require.Zero(t, values.left)
 		})
 	}
-	_, _, err := d.readKeys(t.Context(), &node.View{View: &apply.View{KV: state.View()}, Values: &leaving{}}, keyRead{one: request}, false)
+	err := readKeys(t.Context(), d, &node.View{View: &apply.View{KV: state.View()}, Values: &leaving{}}, keyRead{one: request}, false)
 	require.NoError(t, err, "the next read is another's")
 }
 
@@ -146,9 +161,9 @@ func TestShortReadsFindThatTheyAreLong(t *testing.T) {
 		"two large compared": {keyRead{txn: &pb.TxnRequest{Compare: []*pb.Compare{compare}}}, large{}, errLong},
 	} {
 		view := &node.View{View: &apply.View{KV: state.View()}, Values: tc.values}
-		_, _, err := d.readKeys(t.Context(), view, tc.read, false)
+		err := readKeys(t.Context(), d, view, tc.read, false)
 		require.ErrorIs(t, err, tc.want, name)
-		_, _, err = d.readKeys(t.Context(), view, tc.read, true)
+		err = readKeys(t.Context(), d, view, tc.read, true)
 		require.NoError(t, err, name)
 	}
 }

@@ -1,0 +1,129 @@
+package budget
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/mem"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/simtime"
+)
+
+const mib = 1 << 20
+
+// newBudget returns a budget with 10 MiB for pages and 40 MiB for larger responses.
+func newBudget() *Budget { return New(50*mib, nil) }
+
+type connection struct {
+	id              uint64
+	closed, evicted atomic.Bool
+	sent            atomic.Int64
+}
+
+func (c *connection) Closed() bool           { return c.closed.Load() || c.evicted.Load() }
+func (c *connection) Evict()                 { c.evicted.Store(true) }
+func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
+
+func (c *connection) claim(mibs int) fair.Claim {
+	return fair.Claim{Client: fair.Client{Identity: c.id, Connection: c.id}, Cost: int64(mibs) * mib}
+}
+
+var part = make([]byte, mib)
+
+// send hands a response to the connection, in parts of 1 MiB, and reports how long it waited for the budget.
+func (c *connection) send(t *testing.T, b *Budget, mibs int) (mem.BufferSlice, time.Duration) {
+	t.Helper()
+	began := time.Now()
+	r, err := b.Reserve(t.Context(), c.claim(mibs))
+	require.NoError(t, err)
+	for range mibs {
+		r.Append(part)
+	}
+	return r.Send(c), time.Since(began)
+}
+
+func TestMemoryReturnsAsPartsAreSent(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, c := newBudget(), &connection{id: 1}
+		parts, _ := c.send(t, b, 60)
+		require.EqualValues(t, 40*mib, b.large.Used(), "a response above the capacity takes all of it")
+		page, waited := c.send(t, b, 2)
+		require.Zero(t, waited, "a page does not wait for a large response")
+		page.Free()
+
+		parts[:30].Free()
+		require.EqualValues(t, 30*mib, b.large.Used())
+		parts[30:].Free()
+		require.Zero(t, b.large.Used()+b.pages.Used())
+	})
+}
+
+func TestResize(t *testing.T) {
+	for name, tc := range map[string]struct {
+		estimate, exact, other int
+		fits                   bool
+		pages, large           int64
+	}{
+		"smaller":                   {estimate: 30, exact: 10, fits: true, large: 10},
+		"slightly larger":           {estimate: 16, exact: 18, other: 24, fits: true, large: 40},
+		"larger, with free memory":  {estimate: 10, exact: 30, fits: true, large: 30},
+		"larger, with none":         {estimate: 10, exact: 30, other: 20, large: 20},
+		"a page that is no page":    {estimate: 2, exact: 30, fits: true, large: 30},
+		"a page above the capacity": {estimate: 8, exact: 500, other: 10, large: 10},
+	} {
+		b := newBudget()
+		require.True(t, b.large.TryAcquire(int64(tc.other)*mib))
+		r, err := b.Reserve(t.Context(), (&connection{}).claim(tc.estimate))
+		require.NoError(t, err)
+		require.Equal(t, tc.fits, r.Resize(int64(tc.exact)*mib), name)
+		require.Equal(t, []int64{tc.pages * mib, tc.large * mib}, []int64{b.pages.Used(), b.large.Used()}, name)
+		r.Discard()
+		require.EqualValues(t, tc.other*mib, b.pages.Used()+b.large.Used(), name)
+	}
+}
+
+func TestStalledClientsDoNotBlockOthers(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, first, second, third := newBudget(), &connection{id: 1}, &connection{id: 2}, &connection{id: 3}
+		held, _ := first.send(t, b, 40)
+		defer held.Free()
+		alsoHeld, waited := second.send(t, b, 40)
+		defer alsoHeld.Free()
+		require.Equal(t, overdueAfter, waited)
+
+		time.Sleep(time.Minute)
+		require.False(t, first.evicted.Load() || second.evicted.Load(), "no client is closed while none waits")
+		parts, waited := third.send(t, b, 40)
+		require.LessOrEqual(t, waited, 2*checkInterval)
+		require.True(t, second.evicted.Load())
+		parts.Free()
+
+		first.closed.Store(true)
+		time.Sleep(checkInterval)
+		synctest.Wait()
+		require.Zero(t, b.large.Used()+b.overdue.Used())
+	})
+}
+
+func TestAConnectionThatReadsIsNotClosed(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, slow, other := newBudget(), &connection{id: 1}, &connection{id: 2}
+		first, _ := slow.send(t, b, 40)
+		second, _ := slow.send(t, b, 40)
+		go func() {
+			for _, part := range append(first, second...) { // the second response makes no progress for 20 s
+				time.Sleep(time.Second / 2)
+				part.Free()
+			}
+		}()
+		parts, waited := other.send(t, b, 40)
+		require.Greater(t, waited, 2*stallWindow)
+		require.False(t, slow.evicted.Load())
+		parts.Free()
+		time.Sleep(time.Minute)
+	})
+}

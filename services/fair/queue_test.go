@@ -1,0 +1,144 @@
+package fair
+
+import (
+	"context"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
+)
+
+// user is a client that makes the same claim from several goroutines, each in a loop.
+type user struct {
+	claim Claim
+	loops int
+}
+
+// shares runs the users for a minute and returns the share of the total cost that each was granted. A claim is held
+// for a millisecond per unit of cost.
+func shares(t *testing.T, capacity int64, users ...user) []float64 {
+	t.Helper()
+	granted := make([]float64, len(users))
+	simtime.Test(t, func(t *testing.T) {
+		q := New("test", capacity)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var all sync.WaitGroup
+		var mu sync.Mutex
+		var total float64
+		for i, u := range users {
+			for range u.loops {
+				all.Go(func() {
+					for ctx.Err() == nil {
+						if q.Acquire(ctx, u.claim) != nil {
+							continue
+						}
+						mu.Lock()
+						granted[i], total = granted[i]+float64(u.claim.Cost), total+float64(u.claim.Cost)
+						mu.Unlock()
+						time.Sleep(time.Duration(u.claim.Cost) * time.Millisecond)
+						q.Release(u.claim.Cost)
+					}
+				})
+			}
+		}
+		all.Wait()
+		for i := range granted {
+			granted[i] /= total
+		}
+	})
+	return granted
+}
+
+func TestIdentitiesGetEqualCost(t *testing.T) {
+	got := shares(t, 40,
+		user{Claim{Client: Client{1, 1}, Cost: 40}, 100},
+		user{Claim{Client: Client{2, 2}, Cost: 10}, 10},
+		user{Claim{Client: Client{3, 3}, Cost: 20}, 5})
+	require.InDeltaSlice(t, []float64{0.333, 0.333, 0.333}, got, 0.02)
+}
+
+func TestConnectionsShareTheirIdentity(t *testing.T) {
+	got := shares(t, 10,
+		user{Claim{Client: Client{1, 1}, Cost: 10}, 50},
+		user{Claim{Client: Client{1, 2}, Cost: 10}, 3},
+		user{Claim{Client: Client{3, 3}, Cost: 10}, 3})
+	require.InDeltaSlice(t, []float64{0.25, 0.25, 0.5}, got, 0.02)
+}
+
+func TestClaimsThatTimeOutCostNothing(t *testing.T) {
+	got := shares(t, 10,
+		user{Claim{Client: Client{1, 1}, Cost: 10, Timeout: 205 * time.Millisecond}, 50},
+		user{Claim{Client: Client{2, 2}, Cost: 10}, 3})
+	require.InDeltaSlice(t, []float64{0.5, 0.5}, got, 0.05)
+}
+
+func TestOnlyTheClientThatFilledTheQueueIsRefused(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		q := New("test", 1)
+		require.True(t, q.TryAcquire(1))
+		ctx, cancel := context.WithCancel(t.Context())
+		greedy, other := Claim{Client: Client{1, 1}, Cost: 1, HeldBytes: heldBytesMax}, Claim{Client: Client{2, 2}, Cost: 1}
+		results := make(chan error, 2)
+		go func() { results <- q.Acquire(ctx, greedy) }()
+		synctest.Wait()
+		require.False(t, q.OthersWait(greedy.Client))
+		require.Equal(t, ErrRefused, q.Acquire(ctx, greedy))
+		go func() { results <- q.Acquire(t.Context(), other) }()
+		synctest.Wait()
+		require.True(t, q.OthersWait(greedy.Client))
+
+		cancel()
+		require.Equal(t, codes.Canceled, status.Code(<-results))
+		q.Release(1)
+		require.NoError(t, <-results)
+		other.Timeout = time.Second
+		require.Equal(t, ErrRefused, q.Acquire(t.Context(), other))
+		require.NoError(t, testutil.CollectAndCompare(q, strings.NewReader(`
+# HELP holdfast_queue_refused_total Calls refused because an overload queue was full or they waited too long.
+# TYPE holdfast_queue_refused_total counter
+holdfast_queue_refused_total{queue="test"} 2
+`), "holdfast_queue_refused_total"))
+	})
+}
+
+func TestCapacityHoldsAndNothingLeaks(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		const capacity = 100
+		q := New("test", capacity)
+		var all sync.WaitGroup
+		for seed := range uint64(30) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			all.Go(func() {
+				for range 200 {
+					claim := Claim{
+						Client: Client{seed % 3, seed % 7}, Cost: 1 + random.Int64N(capacity), Timeout: time.Duration(1+random.IntN(50)) * time.Millisecond,
+					}
+					if q.Acquire(t.Context(), claim) != nil {
+						continue
+					}
+					if used := q.Used(); used > capacity {
+						t.Errorf("%d in use", used)
+					}
+					time.Sleep(time.Duration(random.IntN(3)) * time.Millisecond)
+					q.Release(claim.Cost)
+				}
+			})
+		}
+		all.Wait()
+		require.Zero(t, q.Used())
+		require.Zero(t, q.Waiting())
+		require.Zero(t, q.heldBytes)
+		require.Empty(t, q.flows)
+		require.Empty(t, q.connections)
+	})
+}
