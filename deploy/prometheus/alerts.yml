@@ -160,6 +160,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped lines of its audit log"
           description: The output is full, broken or too slow. Calls continue without being logged.
+      - alert: HoldfastOverloaded
+        expr: rate(holdfast_queue_wait_seconds_sum[5m]) / rate(holdfast_queue_wait_seconds_count[5m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls wait more than 1 s in the queue {{ $labels.queue }} of {{ $labels.instance }}"
+          description: "`holdfast top` shows which clients cause the load."
+      - alert: HoldfastCallsRefused
+        expr: increase(holdfast_queue_refused_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses calls in the queue {{ $labels.queue }}"
+          description: "Clients get `too many requests`. `holdfast top` shows which clients cause the load."
       - alert: HoldfastNoWatchHub
         expr: absent(holdfast_watch_hub_position_revision)
         for: 1m

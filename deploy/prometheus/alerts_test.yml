@@ -224,6 +224,31 @@ tests:
             exp_annotations:
               summary: a has dropped lines of its audit log
               description: The output is full, broken or too slow. Calls continue without being logged.
+  # Calls wait for 2 s at a, which later refuses some, and for 10 ms at b.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_wait_seconds_sum{instance="a",queue="writes"}', values: "0+200x10"}
+      - {series: 'holdfast_queue_wait_seconds_count{instance="a",queue="writes"}', values: "0+100x10"}
+      - {series: 'holdfast_queue_wait_seconds_sum{instance="b",queue="writes"}', values: "0+1x10"}
+      - {series: 'holdfast_queue_wait_seconds_count{instance="b",queue="writes"}', values: "0+100x10"}
+      - {series: 'holdfast_queue_refused_total{instance="a",queue="writes"}', values: "0x5 3x4"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: HoldfastOverloaded, exp_alerts: []}
+      - {eval_time: 3m, alertname: HoldfastCallsRefused, exp_alerts: []}
+      - eval_time: 8m
+        alertname: HoldfastOverloaded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, queue: writes}
+            exp_annotations:
+              summary: Calls wait more than 1 s in the queue writes of a
+              description: "`holdfast top` shows which clients cause the load."
+      - eval_time: 8m
+        alertname: HoldfastCallsRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, queue: writes}
+            exp_annotations:
+              summary: a refuses calls in the queue writes
+              description: "Clients get `too many requests`. `holdfast top` shows which clients cause the load."
   # The test's clock starts at 0. The certificates of a and b are 14 and 2 days from expiry after one
   # minute. That of c has expired, and is renewed then.
   - interval: 1m

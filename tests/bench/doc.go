@@ -38,6 +38,11 @@
 // response. put-compact-million, put-defragment-million and put-snapshot-million measure the load
 // alone for -seconds, and then for the duration of the maintenance operation.
 //
+// # Control plane rows
+//
+// The control-plane rows start calls at random times whether or not earlier ones have returned, and count latency
+// from when a call was due. docs/performance.md describes their load.
+//
 // # Rows with TLS and authentication
 //
 // The rows with -cert or -token in their names, and the login storms, run every system with mutual TLS
@@ -69,5 +74,6 @@
 // The output ends with a table of the medians, their spread and the ratios to etcd.
 //
 // With -profile DIR, each server's CPU and allocation profiles for the measured interval are
-// written to DIR for go tool pprof. Use such runs for diagnosis, not for comparison.
+// written to DIR for go tool pprof, or its execution trace with -trace.
+// Use such runs for diagnosis, not for comparison.
 package main

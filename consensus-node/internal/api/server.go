@@ -20,6 +20,7 @@
 //
 // A streamed response (Snapshot, RangeStream) is sent at its reader's pace, uses the memory of one
 // message, and ends with its caller's context. A range holds no read snapshot while it waits for its reader.
+// A Range or Txn that is sent in parts holds one, and fails when its proxy has taken nothing for 10 s.
 // A snapshot holds a database transaction, and fails when its reader has read nothing for a minute.
 package api
 

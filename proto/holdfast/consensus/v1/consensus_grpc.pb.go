@@ -48,7 +48,7 @@ type ConsensusClient interface {
 	// ways. At most two batches are unacknowledged, so an idle stream sends at once and a
 	// loaded one fills a batch per round trip. Answers are sent as they complete, in any order.
 	Calls(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CallBatch, AnswerBatch], error)
-	// Stream carries one client call with a streamed response (Snapshot, RangeStream), on its
+	// Stream carries one client call with a streamed response (Snapshot, RangeStream, or a large read in parts), on its
 	// own stream so that it delays no other call. The node sends as fast as the caller reads,
 	// and stops when the caller's context ends. Errors are meant for the client, as in Answer.
 	// After an error that precedes the first part, the caller may retry at another node.
@@ -275,7 +275,7 @@ type ConsensusServer interface {
 	// ways. At most two batches are unacknowledged, so an idle stream sends at once and a
 	// loaded one fills a batch per round trip. Answers are sent as they complete, in any order.
 	Calls(grpc.BidiStreamingServer[CallBatch, AnswerBatch]) error
-	// Stream carries one client call with a streamed response (Snapshot, RangeStream), on its
+	// Stream carries one client call with a streamed response (Snapshot, RangeStream, or a large read in parts), on its
 	// own stream so that it delays no other call. The node sends as fast as the caller reads,
 	// and stops when the caller's context ends. Errors are meant for the client, as in Answer.
 	// After an error that precedes the first part, the caller may retry at another node.
