@@ -77,7 +77,7 @@ func TestConnectionsShareTheirIdentity(t *testing.T) {
 
 func TestClaimsThatTimeOutCostNothing(t *testing.T) {
 	got := shares(t, 10,
-		user{Claim{Client: Client{1, 1}, Cost: 10, Timeout: 205 * time.Millisecond}, 50},
+		user{Claim{Client: Client{1, 1}, Cost: 10, Timeout: 205*time.Millisecond + time.Nanosecond}, 50},
 		user{Claim{Client: Client{2, 2}, Cost: 10}, 3})
 	require.InDeltaSlice(t, []float64{0.5, 0.5}, got, 0.05)
 }

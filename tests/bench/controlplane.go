@@ -239,7 +239,7 @@ func (c *controlPlane) countAndList(ctx context.Context) error {
 		if err != nil || !page.More {
 			return err
 		}
-		list.Key, list.Revision = append(page.Kvs[len(page.Kvs)-1].Key, 0), page.Header.Revision
+		list.Key, list.Revision = append(bytes.Clone(page.Kvs[len(page.Kvs)-1].Key), 0), page.Header.Revision
 	}
 }
 

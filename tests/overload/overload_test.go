@@ -51,8 +51,11 @@ func fill(ctx context.Context, t *testing.T, client *clientv3.Client) {
 	group.SetLimit(20)
 	for n := range smallValues + largeValues {
 		group.Go(func() error {
-			_, err := client.Put(ctx, keyAt(n), string(valueAt(n)))
-			return err
+			for { // a slow disk or an election can fail a put, and repeating one does no harm
+				if _, err := client.Put(ctx, keyAt(n), string(valueAt(n))); err == nil || ctx.Err() != nil {
+					return err
+				}
+			}
 		})
 	}
 	require.NoError(t, group.Wait())
@@ -130,40 +133,50 @@ func TestLargeReads(t *testing.T) {
 	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{"standalone": framework.Standalone, "split": framework.Split} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
-			defer cancel()
 			c := start(t, framework.Options{})
 			endpoint := c.Endpoints()[0]
 			client := c.ClientAt(t, endpoint)
-			fill(ctx, t, client)
+			fill(bounded(t), t, client)
 
-			t.Run("responses are complete", func(t *testing.T) { completeResponses(ctx, t, client) })
-			t.Run("concurrent lists wait and none is refused", func(t *testing.T) {
-				var group errgroup.Group
-				for range 5 {
-					own := c.ClientAt(t, endpoint)
-					group.Go(func() error { return list(ctx, own) })
-				}
-				require.NoError(t, group.Wait())
-				require.Zero(t, metric(t, endpoint, `holdfast_queue_refused_total{queue="large_responses"}`))
-			})
-			t.Run("clients that stop reading block nothing for long", func(t *testing.T) {
-				startFrozenList(t, endpoint)
-				startFrozenList(t, endpoint)
-				_, err := client.Put(ctx, "other", "value")
-				require.NoError(t, err)
-				page, err := client.Get(ctx, keyAt(smallValues), clientv3.WithFromKey(), clientv3.WithLimit(4))
-				require.NoError(t, err)
-				require.Len(t, page.Kvs, 4)
-				require.NoError(t, list(ctx, client))
-				require.Positive(t, metric(t, endpoint, `holdfast_queue_wait_seconds_count{queue="large_responses"}`))
-				require.Eventually(t, func() bool { return metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total") > 0 }, timeout, 10*time.Millisecond)
-			})
+			t.Run("responses are complete", func(t *testing.T) { completeResponses(bounded(t), t, client) })
+			t.Run("concurrent lists wait and none is refused", func(t *testing.T) { concurrentLists(t, c, endpoint) })
+			t.Run("clients that stop reading block nothing for long", func(t *testing.T) { frozenReaders(t, client, endpoint) })
 			for _, queue := range []string{"writes", "page_responses", "large_responses", "overdue_responses"} {
 				require.Eventually(t, func() bool { return metric(t, endpoint, usedRatio(queue)) == 0 }, timeout, 10*time.Millisecond, queue)
 			}
 		})
 	}
+}
+
+func bounded(t *testing.T) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func concurrentLists(t *testing.T, c *framework.Cluster, endpoint string) {
+	var group errgroup.Group
+	for range 5 {
+		ctx, client := bounded(t), c.ClientAt(t, endpoint)
+		group.Go(func() error { return list(ctx, client) })
+	}
+	require.NoError(t, group.Wait())
+	require.Zero(t, metric(t, endpoint, `holdfast_queue_refused_total{queue="large_responses"}`))
+}
+
+// The first frozen list becomes overdue. The second then holds the budget until its connection is closed.
+func frozenReaders(t *testing.T, client *clientv3.Client, endpoint string) {
+	startFrozenList(t, endpoint)
+	startFrozenList(t, endpoint)
+	_, err := client.Put(bounded(t), "other", "value")
+	require.NoError(t, err)
+	page, err := client.Get(bounded(t), keyAt(smallValues), clientv3.WithFromKey(), clientv3.WithLimit(4))
+	require.NoError(t, err)
+	require.Len(t, page.Kvs, 4)
+	require.NoError(t, list(bounded(t), client))
+	require.Positive(t, metric(t, endpoint, `holdfast_queue_wait_seconds_count{queue="large_responses"}`))
+	require.Eventually(t, func() bool { return metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total") > 0 }, timeout, 10*time.Millisecond)
 }
 
 func completeResponses(ctx context.Context, t *testing.T, client *clientv3.Client) {
@@ -182,8 +195,6 @@ func TestLargeReadsWithTheReleasedBuild(t *testing.T) {
 	for name, upgraded := range map[string][]string{"nodes": {"n1", "n2", "n3"}, "proxy": {"proxy1"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
 			c := framework.Split(t, framework.Options{Released: true})
 			for _, process := range upgraded {
 				c.Kill(t, process, os.Kill)
@@ -192,8 +203,8 @@ func TestLargeReadsWithTheReleasedBuild(t *testing.T) {
 			}
 			c.StartAll(t, upgraded...)
 			client := c.ClientAt(t, c.Endpoints()[0])
-			fill(ctx, t, client)
-			require.NoError(t, list(ctx, client))
+			fill(bounded(t), t, client)
+			require.NoError(t, list(bounded(t), client))
 		})
 	}
 }

@@ -73,7 +73,6 @@ func (n *Node) compactStep() error {
 			gapsMax = gapsMin + n.written
 		}
 	}
-	n.written = 0
 	full := n.cfg.Full != nil && n.cfg.Full()
 	defer func() {
 		now := time.Now()
@@ -86,7 +85,7 @@ func (n *Node) compactStep() error {
 		n.waits++
 		pause = max(pause, DefaultCompactSleep)
 	} else if n.machine.Compacting() {
-		n.waits, n.behind = 0, max(0, n.behind-n.cfg.CompactBatch)
+		n.waits, n.written, n.behind = 0, 0, max(0, n.behind-n.cfg.CompactBatch)
 		before := n.machine.Compacted()
 		batch, done := n.machine.SmallCompactStep(n.cfg.CompactBatch, gapsMax)
 		if err := n.cfg.Store.Apply(batch); err != nil {

@@ -99,6 +99,7 @@ func TestStalledClientsDoNotBlockOthers(t *testing.T) {
 		require.False(t, first.evicted.Load() || second.evicted.Load(), "no client is closed while none waits")
 		parts, waited := third.send(t, b, 40)
 		require.LessOrEqual(t, waited, 2*checkInterval)
+		synctest.Wait()
 		require.True(t, second.evicted.Load())
 		parts.Free()
 

@@ -221,7 +221,7 @@ func (cs *clientStream) requestBarrier() {
 		current := cs.guard.Current(cs.core.Rights()) // the barrier has brought the proxy's auth version up to date
 		cs.mu.Unlock()
 		if err == nil && current && n <= createdInlineMax {
-			cs.create(n, barrier)
+			cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
 		} else {
 			go cs.createSlowly(ctx, n, barrier, err)
 		}
@@ -258,7 +258,7 @@ func (cs *clientStream) createSlowly(ctx context.Context, n int, barrier watch.B
 		cs.mu.Lock()
 		defer cs.mu.Unlock()
 		cs.awaitingBarrier = false
-		cs.requestBarrier()
+		cs.requestBarrier() //nolint:contextcheck // ctx is the stream's context
 	}
 }
 
