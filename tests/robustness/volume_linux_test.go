@@ -30,7 +30,7 @@ func TestSmallVolume(t *testing.T) {
 	value := strings.Repeat("x", 1_000_000)
 	var taken atomic.Int64
 	var writers sync.WaitGroup
-	for writer := range 32 { // together they have more in flight than the reserve
+	for writer := range 32 { // together they send more at once than the reserve holds
 		writers.Go(func() {
 			for i := 0; ; i++ {
 				switch _, err := c.Put(ctx, fmt.Sprintf("k%d-%d", writer, i), value); {

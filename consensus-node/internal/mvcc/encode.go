@@ -30,7 +30,7 @@ type Encoder struct {
 	// Ended, if set, returns an error once the request is abandoned, which aborts the read. It is
 	// called before each key-value is copied, because a copy may block on the disk.
 	Ended func() error
-	// BytesMax, if not 0, limits the key-values of a response. A larger one fails with a TooLargeError.
+	// BytesMax, if not 0, limits the key-values of a response. One that is larger, or likely to be, fails with a TooLargeError.
 	BytesMax int
 	// Send, if set, receives the response in parts instead of the caller, and owns them. total is the size of all parts.
 	Send func(part []byte, total int) error
@@ -100,6 +100,9 @@ func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded
 	return answer, Ops{Ranges: b.compared + len(b.ops)}.request(), err
 }
 
+// sampleValues is the number of values after which a read stops if their mean size predicts a response that is too large.
+const sampleValues = 32
+
 // read appends the key-values of a range to e.stored.
 func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, err error) {
 	f.from, e.revs = len(e.stored), e.revs[:0]
@@ -112,9 +115,12 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, er
 			return found{}, loadError(rev, err)
 		}
 		e.stored = append(e.stored, data)
-		if e.bytes += fieldSize(len(data)); e.BytesMax > 0 && e.bytes > e.BytesMax {
+		e.bytes += fieldSize(len(data))
+		if e.BytesMax > 0 && (e.bytes > e.BytesMax || i == sampleValues) {
 			left := int64(len(e.revs) - 1 - i)
-			return found{}, &TooLargeError{Bytes: int64(e.bytes) + left*int64(e.bytes/len(e.stored))}
+			if estimate := int64(e.bytes) + left*int64(e.bytes/len(e.stored)); estimate > int64(e.BytesMax) {
+				return found{}, &TooLargeError{Bytes: estimate}
+			}
 		}
 	}
 	f.to, f.size = len(e.stored), protofield.IntSize(int64(protowire.EncodeBool(f.more)))+protofield.IntSize(f.count)

@@ -2,7 +2,7 @@ package mvcc
 
 import "fmt"
 
-// TooLargeError means that a response would exceed Encoder.BytesMax.
+// TooLargeError means that a response is expected to exceed Encoder.BytesMax.
 type TooLargeError struct {
 	// Bytes is the size of the response, extrapolated from its first key-values.
 	Bytes int64
