@@ -161,7 +161,7 @@ groups:
           summary: "{{ $labels.instance }} has dropped lines of its audit log"
           description: The output is full, broken or too slow. Calls continue without being logged.
       - alert: HoldfastOverloaded
-        expr: rate(holdfast_queue_wait_seconds_sum[5m]) / rate(holdfast_queue_wait_seconds_count[5m]) > 1
+        expr: histogram_quantile(0.5, rate(holdfast_queue_wait_seconds_bucket[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:

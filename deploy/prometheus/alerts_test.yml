@@ -227,10 +227,11 @@ tests:
   # Calls wait for 2 s at a, which later refuses some, and for 10 ms at b.
   - interval: 1m
     input_series:
-      - {series: 'holdfast_queue_wait_seconds_sum{instance="a",queue="writes"}', values: "0+200x10"}
-      - {series: 'holdfast_queue_wait_seconds_count{instance="a",queue="writes"}', values: "0+100x10"}
-      - {series: 'holdfast_queue_wait_seconds_sum{instance="b",queue="writes"}', values: "0+1x10"}
-      - {series: 'holdfast_queue_wait_seconds_count{instance="b",queue="writes"}', values: "0+100x10"}
+      - {series: 'holdfast_queue_wait_seconds_bucket{instance="a",queue="writes",le="1.024"}', values: "0+0x10"}
+      - {series: 'holdfast_queue_wait_seconds_bucket{instance="a",queue="writes",le="4.096"}', values: "0+100x10"}
+      - {series: 'holdfast_queue_wait_seconds_bucket{instance="a",queue="writes",le="+Inf"}', values: "0+100x10"}
+      - {series: 'holdfast_queue_wait_seconds_bucket{instance="b",queue="writes",le="0.016"}', values: "0+100x10"}
+      - {series: 'holdfast_queue_wait_seconds_bucket{instance="b",queue="writes",le="+Inf"}', values: "0+100x10"}
       - {series: 'holdfast_queue_refused_total{instance="a",queue="writes"}', values: "0x5 3x4"}
     alert_rule_test:
       - {eval_time: 3m, alertname: HoldfastOverloaded, exp_alerts: []}
