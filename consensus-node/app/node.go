@@ -24,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/saturation"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storagehealth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/writeguard"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -166,8 +167,12 @@ func (n *Node) Close() error {
 	if n.transport != nil {
 		n.transport.Close() // does nothing if the Parts ran
 	}
+	var index store.Index
+	if keys := n.views.Keys(); keys != nil {
+		index = keys
+	}
 	n.views.Close()
-	if err := n.disk.Close(); err != nil {
+	if err := n.disk.CloseWithIndex(index); err != nil {
 		return failure.Wrap(failure.Storage, "the data directory was not closed cleanly", err)
 	}
 	return nil

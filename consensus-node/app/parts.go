@@ -33,6 +33,7 @@ func (n *Node) Parts() []lifecycle.Part {
 	return append([]lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
 		{Name: "startup memory", Run: freeStartMemory},
+		{Name: "database check", Run: n.verifySkipped},
 		{Name: "initial corruption check", Start: n.initialCheck},
 		{Name: "raft log", Run: n.disk.PrepareLog},
 		{Name: "transport", Stop: func(context.Context) error { n.transport.Close(); return nil }},
@@ -86,6 +87,18 @@ func (n *Node) extendTokens(ctx context.Context) error {
 func freeStartMemory(ctx context.Context) error {
 	if clock.Pause(ctx, time.Second) == nil {
 		debug.FreeOSMemory()
+	}
+	return nil
+}
+
+// verifySkipped checks the pages that a start from the index file did not read, which also brings them into
+// the page cache. It lets the member rejoin the cluster first. The storage health loop reports any damage.
+func (n *Node) verifySkipped(ctx context.Context) error {
+	if clock.Pause(ctx, time.Second) == nil {
+		began := time.Now()
+		if checked, err := n.disk.Store.VerifySkipped(ctx); checked && err == nil {
+			n.log.Info("database checked", "took", time.Since(began).Round(time.Millisecond).String())
+		}
 	}
 	return nil
 }

@@ -15,6 +15,8 @@ import (
 // rowLoader is a database of rows alone.
 type rowLoader []dbformat.Row
 
+func (rowLoader) Index(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) { return false, nil }
+
 func (rowLoader) Revisions(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
 
 func (l rowLoader) Rows(bucket string, fn func(key, value []byte) error) error {

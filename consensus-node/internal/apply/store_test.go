@@ -96,6 +96,9 @@ func (d *database) Revisions(fn func(mvcc.Revision, bool, *mvccpb.KeyValue) erro
 	return nil
 }
 
+// Index implements apply.Loader.
+func (*database) Index(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) { return false, nil }
+
 // Rows implements apply.Loader.
 func (d *database) Rows(bucket string, fn func(key, value []byte) error) error {
 	for _, key := range slices.Sorted(maps.Keys(d.rows[bucket])) {

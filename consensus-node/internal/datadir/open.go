@@ -145,14 +145,17 @@ func (d *Disk) PrepareLog(ctx context.Context) error {
 const CloseTimeout = 5 * time.Second
 
 // Close flushes the database and unlocks the directory.
-func (d *Disk) Close() error {
+func (d *Disk) Close() error { return d.CloseWithIndex(nil) }
+
+// CloseWithIndex is Close, but also saves the key index, if not nil, to shorten the next start.
+func (d *Disk) CloseWithIndex(index store.Index) error {
 	ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout) // the process's context has ended
 	defer cancel()
 	closed := make(chan error, 1)
 	go func() {
 		var err error
 		if d.Store != nil {
-			err = d.Store.Close(ctx)
+			err = d.Store.CloseWithIndex(ctx, index)
 		}
 		closed <- errors.Join(err, d.Log.Close())
 	}()

@@ -307,6 +307,15 @@ func (p *pair) restore() {
 	require.Equal(p.t, p.s.Revision(), s.Revision())
 	require.Equal(p.t, keys, s.View().Keys())
 	require.False(p.t, s.Compacting() && !compacting, "the restored State wants to drop more")
+	indexed := NewLoader(s.CompactRevision())
+	s.View().EachChange(func(rev Revision, tombstone bool, kv *mvccpb.KeyValue) bool {
+		indexed.AddIndexed(rev, tombstone, kv)
+		return true
+	})
+	if again := indexed.State(); s.Revision()%2 == 0 { // continue from either kind of restore
+		require.Equal(p.t, []any{s.Revision(), keys, s.Compacting()}, []any{again.Revision(), again.View().Keys(), again.Compacting()})
+		s = again
+	}
 	s.freed.max = most
 	p.s = s
 	require.Equal(p.t, before, p.hash())

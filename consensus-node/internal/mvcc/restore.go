@@ -66,7 +66,16 @@ func (l *Loader) Add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 	if err := CheckStored(l.last, rev, tombstone, kv); err != nil {
 		return err
 	}
-	l.last = rev
+	l.AddIndexed(rev, tombstone, kv)
+	return nil
+}
+
+// AddIndexed is Add for a change that is known to be valid, such as one from View.EachChange. Changes need
+// to be in revision order only within each key.
+func (l *Loader) AddIndexed(rev Revision, tombstone bool, kv *mvccpb.KeyValue) {
+	if l.last.Less(rev) {
+		l.last = rev
+	}
 	l.keys = append(l.keys, kv.Key...)
 	c := change{record: record{rev: rev}, hash: maphash.Bytes(l.seed, kv.Key) >> hashShift, keyEnd: len(l.keys)}
 	if !tombstone {
@@ -75,7 +84,6 @@ func (l *Loader) Add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
 	if l.waiting = append(l.waiting, c); len(l.waiting) == waitingMax {
 		l.lookUp()
 	}
-	return nil
 }
 
 // CheckStored returns ErrBucketOrder, wrapped, if a Loader would refuse the stored

@@ -38,6 +38,8 @@ type Reader interface {
 	mvcc.Changes
 	// Visit scans all revisions. fn must not retain its arguments.
 	Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
+	// VisitIndex is a faster Visit without values, and reports whether it was available.
+	VisitIndex(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error)
 	// Stored yields keys and values in their on-disk encoding.
 	Stored(err *error) iter.Seq2[[]byte, []byte]
 	// Generation counts the commits, snapshot installs and defragmentations before the Reader was opened.
@@ -83,6 +85,8 @@ func CheckRows(rows store.Rows) error {
 type rowsOnly struct{ rows store.Rows }
 
 func (rowsOnly) Revisions(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
+
+func (rowsOnly) Index(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) { return false, nil }
 
 func (l rowsOnly) Rows(bucket string, fn func(key, value []byte) error) error {
 	return l.rows(bucket, fn)

@@ -24,6 +24,10 @@ func (l loader) Revisions(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.
 	return l.reader.Visit(fn)
 }
 
+func (l loader) Index(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error) {
+	return l.reader.VisitIndex(fn)
+}
+
 func (l loader) Rows(bucket string, fn func(key, value []byte) error) error {
 	return l.store.ForEach(bucket, fn)
 }

@@ -286,6 +286,10 @@ func (r *pictureReader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvc
 	return nil
 }
 
+func (*pictureReader) VisitIndex(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) {
+	return false, nil
+}
+
 func (r *pictureReader) Stored(*error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for _, s := range r.p.revs {

@@ -23,7 +23,8 @@ type base struct {
 	tx         *bbolt.Tx
 	keys       *bbolt.Bucket
 	meta       Meta
-	sum        checksum // of the revision bucket
+	sum        checksum                 // of the revision bucket
+	index      atomic.Pointer[keyIndex] // see Reader.VisitIndex
 	generation uint64
 	refs       atomic.Int64
 	lookups    sync.Pool // of *lookup

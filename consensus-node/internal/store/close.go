@@ -44,7 +44,11 @@ func (s *Store) flush(ctx context.Context) error {
 // Close commits pending changes, waits for all Readers and DBSnapshots to be closed, and closes the
 // file. Scans in progress fail with ErrClosed. If ctx is done first, Close returns its error and
 // may be called again to keep waiting. The Store accepts no writes after the first call.
-func (s *Store) Close(ctx context.Context) error {
+func (s *Store) Close(ctx context.Context) error { return s.CloseWithIndex(ctx, nil) }
+
+// CloseWithIndex is Close, but also saves index, if not nil, so that the next Open of a large database need not
+// read the revision bucket. It only logs a failure to do so.
+func (s *Store) CloseWithIndex(ctx context.Context, index Index) error {
 	s.mu.Lock()
 	s.closing = true
 	s.file.ending.Store(true)
@@ -62,6 +66,9 @@ func (s *Store) Close(ctx context.Context) error {
 		<-s.copying
 	case <-ctx.Done():
 		return errors.Join(err, fmt.Errorf("close: a defragmentation is still running: %w", ctx.Err()))
+	}
+	if index != nil {
+		s.saveIndex(ctx, index)
 	}
 	f := s.letGo()
 	select {

@@ -200,10 +200,8 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 		return times, err
 	}
 	defer tx.Rollback() //nolint:errcheck // does nothing after Commit
-	if tx.ID() != lastTx+1 {
-		// bbolt falls back to the older meta page if the newer one is damaged. Writing
-		// on top of that would silently drop the last commit.
-		return times, f.markDamaged(fmt.Errorf("the meta page of transaction %d is lost: the file no longer shows the last commit", lastTx))
+	if err := f.checkFollows(tx, lastTx); err != nil {
+		return times, err
 	}
 	f.drops(!g.drops.empty())
 	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment, sum); err != nil {
@@ -221,6 +219,15 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 	}
 	stats := tx.Stats()
 	return CommitTimes{Rebalance: stats.GetRebalanceTime(), Spill: stats.GetSpillTime(), Write: stats.GetWriteTime()}, err
+}
+
+// checkFollows returns ErrCorrupt unless tx is the transaction after lastTx. bbolt falls back to the older meta page
+// if the newer one is damaged, and writing on top of that would silently drop the last commit.
+func (f *file) checkFollows(tx *bbolt.Tx, lastTx int) error {
+	if tx.ID() == lastTx+1 {
+		return nil
+	}
+	return f.markDamaged(fmt.Errorf("the meta page of transaction %d is lost: the file no longer shows the last commit", lastTx))
 }
 
 // yieldEvery is the number of deleted revisions or written rows after which the committer yields the CPU.
@@ -243,7 +250,7 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 		if err := keys.Put(key, r.data); err != nil {
 			return err
 		}
-		*sum += rowChecksum(key, r.data)
+		sum.add(key, r.data)
 	}
 	cursor := keys.Cursor()
 	for i, d := range s.drops.sorted() {
@@ -258,7 +265,7 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 		if !bytes.Equal(found, key) {
 			continue
 		}
-		*sum -= rowChecksum(key, value)
+		sum.remove(key, value)
 		if err := cursor.Delete(); err != nil {
 			return err
 		}

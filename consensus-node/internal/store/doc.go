@@ -48,11 +48,21 @@
 //
 // # Freelist
 //
-// The freelist is not persisted, because bbolt would write all of it with each commit. A database
+// Commits do not write the freelist, because bbolt would write all of it each time. A database
 // compacted from 8 GiB to 1 GiB has about two million free pages, or 14 MiB per commit. Instead,
-// Open rebuilds the list by scanning the pages in use, which startup reads anyway to build the
-// index. The list is a map keyed by run length, which finds a run of free pages without the linear
-// search of bbolt's array type.
+// it is derived from the pages in use at startup. The list is a map keyed by run length, which finds
+// a run of free pages without the linear search of bbolt's array type.
+//
+// # Startup
+//
+// A start needs checked pages, the freelist and the list of stored changes. For a small database each is a
+// separate pass. From Options.LargeBytes on there are two faster ways:
+//
+//   - CloseWithIndex stores the freelist in the database and the list of changes in an index file. If the
+//     database was not written since, Open reads neither the pages nor the rows of the revision bucket. The
+//     caller then runs VerifySkipped in the background.
+//   - Otherwise, as after a crash, the page check also collects the changes and the free pages, so that each
+//     page is read once.
 //
 // # Online defragmentation
 //

@@ -26,13 +26,13 @@ type file struct {
 	handle *os.File
 	// path is the file's name once it is the Store's database.
 	path string
-	// openedSum is the checksum of the content when the file was opened.
-	openedSum checksum
-	damage    atomic.Pointer[error] // see Store.Damage
-	onDamage  func()
-	refs      atomic.Int64
-	closed    chan struct{}
-	err       error // result of the close; valid once closed is closed
+	// opened describes the content when the file was opened.
+	opened   survey
+	damage   atomic.Pointer[error] // see Store.Damage
+	onDamage func()
+	refs     atomic.Int64
+	closed   chan struct{}
+	err      error // result of the close; valid once closed is closed
 	// mapBytes is the size of the memory map.
 	mapBytes int
 	// ending is set when the Store is closing, to abort long scans.
@@ -99,19 +99,21 @@ func (f *file) release() {
 }
 
 // openFile opens an existing Holdfast database and makes its content durable without changing it.
-// It checks every page first, because bbolt panics on a corrupt page in a goroutine of its own.
+// It checks the pages first, because bbolt panics on a corrupt page in a goroutine of its own.
 func openFile(path string, opts Options) (*file, error) {
-	var sum checksum
-	err := inspect(path, opts, func(tx *bbolt.Tx) error {
-		return checkPagesOf(path, tx, func(bucket string, key, value []byte) error {
-			if bucket == BucketKey {
-				sum += rowChecksum(key, value)
-			}
-			return nil
-		})
+	var found survey
+	err := inspect(path, opts, func(tx *bbolt.Tx) (err error) {
+		found, err = surveyFile(path, tx, opts)
+		return err
 	})
 	if err != nil {
 		return nil, err
+	}
+	if found.used != nil {
+		if err := writeFreelist(path, found, opts); err != nil {
+			return nil, fmt.Errorf("open database %s: %w", path, err)
+		}
+		found.used = nil
 	}
 	info, err := os.Stat(path)
 	if err != nil {
@@ -121,7 +123,7 @@ func openFile(path string, opts Options) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.openedSum = sum
+	f.opened = found
 	if opts.NoSync {
 		return f, nil
 	}
@@ -249,7 +251,7 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 		Timeout: opts.LockTimeout,
 		NoSync:  opts.NoSync,
 		Mlock:   opts.Mlock,
-		// The freelist is rebuilt at Open instead of written with each commit.
+		// See the package comment.
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: mapBytes,

@@ -52,9 +52,9 @@ func newRand(t *testing.T) *rand.Rand {
 // never is an interval after which no commit begins.
 const never = time.Duration(math.MaxInt64)
 
-// testOptions returns options with a small memory map and no periodic commits.
+// testOptions returns options with a small memory map and no periodic commits, with which every database counts as large.
 func testOptions() Options {
-	return Options{MapBytes: 256 << 20, CommitInterval: never, LockTimeout: 60 * time.Millisecond}
+	return Options{MapBytes: 256 << 20, CommitInterval: never, LockTimeout: 60 * time.Millisecond, LargeBytes: 1}
 }
 
 func open(tb testing.TB, path string, opts Options) *Store {

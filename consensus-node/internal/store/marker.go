@@ -9,7 +9,8 @@ import (
 
 // markerSuffix is the suffix of the damage marker, an empty file created beside a database whose values no
 // longer match their checksum. Without it a restart would forget that damage, because Open recomputes the
-// checksum from the changed content. Open detects all other damage by itself.
+// checksum from the changed content. Open detects all other damage by itself, because a damaged
+// database gets no index file.
 const markerSuffix = ".damaged"
 
 var (

@@ -16,6 +16,7 @@ const (
 	DefaultCommitOps       = 20_000
 	DefaultCommitBytes     = 8 << 20
 	DefaultMaxPendingBytes = 64 << 20
+	DefaultLargeBytes      = 64 << 20
 	DefaultLockTimeout     = time.Second
 )
 
@@ -35,6 +36,8 @@ type Options struct {
 	MaxPendingBytes int
 	// LockTimeout is how long Open waits for the file lock before returning ErrInUse.
 	LockTimeout time.Duration
+	// LargeBytes is the size from which a database is opened as the package comment describes under Startup.
+	LargeBytes int64
 	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool
 	// Mlock locks the file's pages in memory.
@@ -76,6 +79,7 @@ func (o Options) withDefaults() Options {
 	if o.LockTimeout <= 0 {
 		o.LockTimeout = DefaultLockTimeout
 	}
+	o.LargeBytes = cmp.Or(o.LargeBytes, DefaultLargeBytes)
 	if o.OnDurable == nil {
 		o.OnDurable = func(uint64) {}
 	}

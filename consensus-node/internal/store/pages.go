@@ -48,7 +48,7 @@ const (
 // checkPages validates the structure of every page reachable from tx, because bbolt has no page
 // checksums and trusts what it reads. bbolt leaves no gaps between elements' data, so a changed
 // count, offset or length is detected, as are keys out of order. Changed bytes within a value are
-// not. checkPages reads each page in use once, as startup does anyway, and returns a *PageError or
+// not. checkPages reads each page in use once, and returns a *PageError or
 // an I/O error.
 //
 // row, if not nil, is called for each row, in key order within its bucket. Its error is reported as
@@ -56,24 +56,26 @@ const (
 func checkPages(file io.ReaderAt, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
 	c := newPageCheck(file, tx)
 	c.row = row
-	return c.tree(uint64(tx.Cursor().Bucket().Root()), nil, nil)
+	return c.tree(rootPage(tx), nil, nil)
 }
 
 // visitBucket is checkPages for the pages and rows of one bucket. A missing bucket has none.
 func visitBucket(file io.ReaderAt, tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) error {
 	c := newPageCheck(file, tx)
 	c.row = func(_ string, key, value []byte) error { return fn(key, value) }
-	id, value, err := c.find(uint64(tx.Cursor().Bucket().Root()), []byte(bucket))
+	id, value, err := c.find(rootPage(tx), []byte(bucket))
 	if err != nil || value == nil {
 		return err
 	}
 	return c.bucketTree(id, bucket, value)
 }
 
+func rootPage(tx *bbolt.Tx) uint64 { return uint64(tx.Cursor().Bucket().Root()) }
+
 func newPageCheck(file io.ReaderAt, tx *bbolt.Tx) *pageCheck {
 	size := int64(tx.DB().Info().PageSize)
 	c := &pageCheck{file: file, size: size, pages: uint64(tx.Size() / size)}
-	c.seen, c.fetched = make([]uint64, c.pages/64+1), make([]bool, tx.Size()/prefetchBytes+1)
+	c.seen, c.fetched = make(pageSet, c.pages/64+1), make([]bool, tx.Size()/prefetchBytes+1)
 	return c
 }
 
@@ -81,7 +83,7 @@ type pageCheck struct {
 	file  io.ReaderAt
 	size  int64  // page size
 	pages uint64 // number of pages in the database
-	seen  []uint64
+	seen  pageSet
 	// window holds the bytes last read, from offset at. ahead is the size requested for that read.
 	window []byte
 	at     int64
@@ -91,6 +93,8 @@ type pageCheck struct {
 	// row, if set, receives the rows of bucket, which is the one being checked.
 	row    func(bucket string, key, value []byte) error
 	bucket string
+	// except names a bucket that is not checked.
+	except string
 }
 
 func (c *pageCheck) bad(id uint64, format string, args ...any) error {
@@ -147,7 +151,7 @@ func (c *pageCheck) below(id uint64, p page, i int, high []byte) error {
 		}
 		return c.tree(p.child(i), p.key(i), high)
 	}
-	if !p.bucket(i) {
+	if !p.bucket(i) || string(p.key(i)) == c.except {
 		return nil
 	}
 	return c.bucketTree(id, string(p.key(i)), p.value(i))
@@ -218,7 +222,7 @@ func (c *pageCheck) locate(root uint64, bucket string, key []byte) (uint64, erro
 // damaged records that a row is corrupt and returns an error that names its page and the cause.
 func (b *base) damaged(bucket string, key []byte, wrong error) error {
 	c := newPageCheck(b.file.handle, b.tx)
-	id, err := c.locate(uint64(b.tx.Cursor().Bucket().Root()), bucket, key)
+	id, err := c.locate(rootPage(b.tx), bucket, key)
 	if err != nil {
 		return b.file.markDamaged(err)
 	}
@@ -239,10 +243,10 @@ func (c *pageCheck) page(id uint64) ([]byte, error) {
 		return nil, c.bad(id, "its length of %d pages extends beyond the last page, %d", pages, c.pages-1)
 	}
 	for n := id; n < id+pages; n++ {
-		if c.seen[n/64]&(1<<(n%64)) != 0 {
+		if c.seen.has(n) {
 			return nil, c.bad(n, "it is referenced twice")
 		}
-		c.seen[n/64] |= 1 << (n % 64)
+		c.seen.add(n)
 	}
 	return c.bytes(id, pages)
 }

@@ -134,7 +134,7 @@ func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 }
 
 // forgetBytes is how much Visit reads before releasing the mapped pages up to the highest address
-// read. Later pages stay mapped: bbolt has just faulted them in to build its freelist, and doing so
+// read. Later pages stay mapped: bbolt may just have faulted them in to build its freelist, and doing so
 // again would cost a tenth of the startup time.
 const forgetBytes = 32 << 20
 

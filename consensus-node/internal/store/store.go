@@ -61,7 +61,7 @@ type Store struct {
 
 // Open opens the database at path, creating it if needed. The caller must close it. Open returns
 // ErrInUse, ErrForeign, ErrFormat, ErrCorrupt or an os error, wrapped with the path. On error the
-// database is unchanged.
+// database's content is unchanged.
 func Open(path string, opts Options) (*Store, error) {
 	opts = opts.withDefaults()
 	// A relative path would break if the working directory changed.
@@ -83,7 +83,7 @@ func Open(path string, opts Options) (*Store, error) {
 		changed: make(chan struct{}), kick: make(chan struct{}, 1), stopped: make(chan struct{}),
 		copying: make(chan struct{}, 1),
 	}
-	if err := removeStale(path + copySuffix); err != nil {
+	if err := errors.Join(removeStale(path+copySuffix), removeStale(path+indexSuffix)); err != nil {
 		f.release()
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
@@ -134,7 +134,9 @@ func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) 
 	if b, err = openBase(f, generation); err != nil {
 		return nil, last, err
 	}
-	b.sum = f.openedSum
+	b.sum = f.opened.sum
+	b.index.Store(f.opened.index)
+	f.opened.index = nil
 	if last, err = b.last(); err != nil {
 		b.release()
 		return nil, last, fmt.Errorf("%w: %w", ErrCorrupt, err)

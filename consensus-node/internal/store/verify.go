@@ -10,9 +10,6 @@ import (
 	"runtime/debug"
 
 	"go.etcd.io/bbolt"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
 )
 
 // Rows calls fn for each row of a bucket in key order. A missing bucket has no rows. The key and
@@ -23,15 +20,29 @@ type Rows func(bucket string, fn func(key, value []byte) error) error
 // malformed.
 type RowCheck func(Rows) error
 
-// checksum is the sum of the CRCs of all rows in the revision bucket. bbolt stores no checksums, so
-// this is the only way to notice changed bytes inside a value. It is computed when a file is opened,
-// updated by each commit and kept in memory only.
-type checksum uint64
+// checksum holds sums of CRCs over the revision bucket. bbolt stores no checksums, so this is the only way to
+// notice changed bytes inside a value. It is computed when a file is opened, or taken from the index file,
+// and updated by each commit.
+type checksum struct {
+	Rows uint64 // of keys and values
+	Keys uint64 // of the keys alone, which identifies the set of revisions
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func rowChecksum(key, value []byte) checksum {
-	return checksum(crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value))
+	ofKey := crc32.Checksum(key, castagnoli)
+	return checksum{Rows: uint64(crc32.Update(ofKey, castagnoli, value)), Keys: uint64(ofKey)}
+}
+
+func (c *checksum) add(key, value []byte) {
+	row := rowChecksum(key, value)
+	c.Rows, c.Keys = c.Rows+row.Rows, c.Keys+row.Keys
+}
+
+func (c *checksum) remove(key, value []byte) {
+	row := rowChecksum(key, value)
+	c.Rows, c.Keys = c.Rows-row.Rows, c.Keys-row.Keys
 }
 
 // Damage returns the damage that was found in the current database file, or nil. The error wraps
@@ -114,8 +125,7 @@ func VerifyFile(path string, checkRows RowCheck) (meta Meta, err error) {
 // verify checks the pages and rows that tx sees. It reads them from file and not through the memory
 // map, so that damage is an error and never a panic.
 func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (sum checksum, err error) {
-	var kv mvccpb.KeyValue
-	last := mvcc.Revision{Sub: -1}
+	rows := newRowDecoder()
 	err = checkPages(file, tx, func(bucket string, key, value []byte) error {
 		if bucket == BucketMeta && string(key) == keyConfState {
 			_, err := parseConfState(value)
@@ -124,17 +134,9 @@ func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (sum checksum, e
 		if bucket != BucketKey {
 			return nil
 		}
-		sum += rowChecksum(key, value)
-		rev, tombstone, err := mvcc.ParseBucketKey(key)
-		if err != nil {
-			return err
-		}
-		if _, err := (&record{data: value}).decoded(&kv); err != nil {
-			return err
-		}
-		before := last
-		last = rev
-		return mvcc.CheckStored(before, rev, tombstone, &kv)
+		sum.add(key, value)
+		_, _, err := rows.decode(key, value)
+		return err
 	})
 	if err != nil || checkRows == nil {
 		return sum, err

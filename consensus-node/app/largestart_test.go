@@ -1,0 +1,44 @@
+package app
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// A node with a large database starts from its index file, and then finds a value that changed while it was stopped.
+func TestALargeDatabaseIsCheckedAfterTheStart(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t, t.TempDir())
+	cfg.tuneStore = func(o *store.Options) { o.LargeBytes = 1 }
+	node := runNode(t, cfg)
+	c := newCaller(t, node.direct)
+	for i := range 20 {
+		c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: bytes.Repeat([]byte("v"), 3000)}))
+	}
+	node.stop()
+
+	path := cfg.dir().DatabasePath()
+	info, err := os.Stat(path)
+	require.NoError(t, err)
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(path, bytes.ReplaceAll(data, []byte("vvvv"), []byte("wwww")), 0o600))
+	require.NoError(t, os.Chtimes(path, time.Time{}, info.ModTime()))
+
+	n, err := Open(cfg, discarding())
+	require.NoError(t, err)
+	require.EqualValues(t, 20, n.views.Keys().Keys())
+	require.NoError(t, n.disk.Store.Damage())
+	require.NoError(t, n.verifySkipped(t.Context()))
+	require.ErrorContains(t, n.disk.Store.Damage(), "changed on disk")
+	require.NoError(t, n.Close())
+}

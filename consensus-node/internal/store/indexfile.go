@@ -1,0 +1,180 @@
+package store
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"os"
+	"time"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+)
+
+// indexSuffix is the suffix of the index file, which CloseWithIndex writes beside a large database and Open
+// consumes. It is a cache: Open ignores one that is incomplete, damaged, of another layout or of another
+// state of the database. It holds an indexHeader, the blocks of a keyIndex, each after its length as a
+// uint32, and the CRC-32C of all that. Integers are little-endian.
+const indexSuffix = ".index"
+
+// indexMagic identifies the layout of the index file.
+const indexMagic = 0x31_58_44_4e_49_46_48 // "HFINDX1"
+
+type indexHeader struct {
+	Magic    uint64
+	Database fingerprint
+	Sum      checksum
+	Blocks   uint64
+}
+
+// fingerprint identifies one state of a database file. Any write to the file changes ModifiedNs.
+type fingerprint struct {
+	Tx, Bytes, ModifiedNs int64
+	// Freelist is the CRC of the stored freelist, which bbolt trusts.
+	Freelist uint32
+}
+
+func fingerprintOf(file *os.File, tx *bbolt.Tx) (fingerprint, error) {
+	info, err := file.Stat()
+	if err != nil {
+		return fingerprint{}, err
+	}
+	meta, err := readMetaPage(file, tx.DB().Info().PageSize)
+	if err != nil {
+		return fingerprint{}, err
+	}
+	first, pages := meta.freelistPages(file)
+	if pages == 0 {
+		return fingerprint{}, errors.New("the database has no stored freelist")
+	}
+	sum, size := crc32.New(castagnoli), int64(len(meta))
+	_, err = io.Copy(sum, io.NewSectionReader(file, int64(first)*size, int64(pages)*size))
+	return fingerprint{Tx: int64(tx.ID()), Bytes: info.Size(), ModifiedNs: info.ModTime().UnixNano(), Freelist: sum.Sum32()}, err
+}
+
+// loadIndexFile returns the content of the index file if it describes the database as tx sees it.
+func loadIndexFile(database *os.File, tx *bbolt.Tx) (saved survey, ok bool) {
+	file, err := os.Open(database.Name() + indexSuffix)
+	if err != nil {
+		return survey{}, false
+	}
+	defer file.Close()
+	sum := crc32.New(castagnoli)
+	in := io.TeeReader(file, sum)
+	var header indexHeader
+	now, err := fingerprintOf(database, tx)
+	if err != nil || binary.Read(in, binary.LittleEndian, &header) != nil || header.Magic != indexMagic || header.Database != now {
+		return survey{}, false
+	}
+	index := &keyIndex{}
+	for range header.Blocks {
+		var size uint32
+		if binary.Read(in, binary.LittleEndian, &size) != nil || int64(size) > max(now.Bytes, blockBytes) {
+			return survey{}, false
+		}
+		block := make([]byte, size)
+		if _, err := io.ReadFull(in, block); err != nil {
+			return survey{}, false
+		}
+		index.blocks = append(index.blocks, block)
+	}
+	var stored uint32
+	ok = binary.Read(file, binary.LittleEndian, &stored) == nil && stored == sum.Sum32()
+	return survey{sum: header.Sum, index: index, skipped: true}, ok
+}
+
+// Index lists the changes that the caller holds in memory; see mvcc.View.EachChange.
+type Index interface {
+	EachChange(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) bool)
+}
+
+// closeReserve is the part of Close's time limit that is not spent on the index.
+const closeReserve = 2 * time.Second
+
+// saveIndex writes the index file if the database is large and intact. The committer must have stopped.
+func (s *Store) saveIndex(ctx context.Context, source Index) {
+	s.commitMu.Lock() // excludes an install
+	defer s.commitMu.Unlock()
+	s.mu.Lock()
+	b, failed := s.base, s.err != nil
+	s.mu.Unlock()
+	if b == nil || failed || b.tx.Size() < s.opts.LargeBytes || b.file.damage.Load() != nil {
+		return
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))
+		defer cancel()
+	}
+	index, err := collectIndex(ctx, source, b.sum)
+	if err == nil {
+		err = b.storeFreelist()
+	}
+	if err == nil {
+		err = b.file.db.View(func(tx *bbolt.Tx) error { return b.file.writeIndexFile(tx, b.sum, index) })
+	}
+	if err != nil {
+		s.opts.Logger.Info("the key index was not saved, so the next start reads the whole database", "reason", err)
+		_ = os.Remove(s.path + indexSuffix) // Open ignores a partial file
+	}
+}
+
+// collectIndex encodes source and checks that it lists exactly the revisions that sum covers.
+func collectIndex(ctx context.Context, source Index, sum checksum) (*keyIndex, error) {
+	var (
+		index keyIndex
+		keys  uint64
+		key   []byte
+	)
+	source.EachChange(func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) bool {
+		key = mvcc.AppendBucketKey(key[:0], rev, tombstone)
+		keys += uint64(crc32.Checksum(key, castagnoli))
+		index.add(rev, tombstone, kv)
+		return ctx.Err() == nil
+	})
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if keys != sum.Keys {
+		return nil, errors.New("it differs from the stored revisions, as it does during a compaction")
+	}
+	return &index, nil
+}
+
+// writeIndexFile does not sync the file, because its checksum reveals one that a power failure cut short.
+func (f *file) writeIndexFile(tx *bbolt.Tx, sum checksum, index *keyIndex) error {
+	state, err := fingerprintOf(f.handle, tx)
+	if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(f.path+indexSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	buffer, crc := bufio.NewWriter(file), crc32.New(castagnoli)
+	out := io.MultiWriter(buffer, crc) // Flush reports a failed write
+	_ = binary.Write(out, binary.LittleEndian, indexHeader{Magic: indexMagic, Database: state, Sum: sum, Blocks: uint64(len(index.blocks))})
+	for _, block := range index.blocks {
+		_ = binary.Write(out, binary.LittleEndian, uint32(len(block)))
+		_, _ = out.Write(block)
+	}
+	_ = binary.Write(buffer, binary.LittleEndian, crc.Sum32())
+	return errors.Join(buffer.Flush(), file.Close())
+}
+
+// VerifySkipped checks the whole database if Open did not, because it found an index file. It reports whether
+// it did so, and returns the errors of DBSnapshot.Verify.
+func (s *Store) VerifySkipped(ctx context.Context) (bool, error) {
+	s.mu.Lock()
+	skipped := s.file.opened.skipped
+	s.mu.Unlock()
+	if !skipped {
+		return false, nil
+	}
+	return true, s.verifyCurrent(ctx)
+}

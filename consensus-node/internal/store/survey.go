@@ -1,0 +1,103 @@
+package store
+
+import (
+	"bytes"
+	"io"
+	"os"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
+)
+
+// survey is the result of checking a database before it is opened for writing.
+type survey struct {
+	tx       int // ID of the transaction that was checked
+	pageSize int
+	sum      checksum
+	// index lists the stored changes. It is nil for a small database, and if a row is malformed: Reader.Visit
+	// then reads the rows again and reports it.
+	index *keyIndex
+	// used is the set of pages in use, if the database is large and all its pages were read.
+	used pageSet
+	// skipped is set if sum and index come from the index file, and the revision bucket was not read.
+	skipped bool
+}
+
+// surveyFile checks the pages of the database at path, as tx sees them. It bypasses the memory map, so that an
+// unreadable page is an error instead of a memory fault. It returns a *PageError or an I/O error.
+func surveyFile(path string, tx *bbolt.Tx, opts Options) (survey, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return survey{}, err
+	}
+	defer file.Close()
+	if tx.Size() < opts.LargeBytes {
+		found, _, err := readAllPages(file, tx, nil)
+		return found, err
+	}
+	if saved, ok := loadIndexFile(file, tx); ok {
+		return saved, checkOtherBuckets(file, tx)
+	}
+	found, used, err := readAllPages(file, tx, &keyIndex{})
+	if found.index != nil { // a file that will be refused is not written to
+		found.used = used
+	}
+	return found, err
+}
+
+// readAllPages checks every page in use and returns their set. It fills index unless that is nil.
+func readAllPages(file io.ReaderAt, tx *bbolt.Tx, index *keyIndex) (survey, pageSet, error) {
+	found, rows := survey{tx: tx.ID(), pageSize: tx.DB().Info().PageSize, index: index}, newRowDecoder()
+	c := newPageCheck(file, tx)
+	c.row = func(bucket string, key, value []byte) error {
+		if bucket != BucketKey {
+			return nil
+		}
+		found.sum.add(key, value)
+		if found.index == nil {
+			return nil
+		}
+		if rev, tombstone, err := rows.decode(key, value); err == nil {
+			found.index.add(rev, tombstone, &rows.kv)
+		} else {
+			found.index = nil
+		}
+		return nil
+	}
+	err := c.tree(rootPage(tx), nil, nil)
+	return found, c.seen, err
+}
+
+// checkOtherBuckets checks the pages that a start reads through the memory map if it has an index: all those
+// outside the revision bucket, and the path to the last revision.
+func checkOtherBuckets(file io.ReaderAt, tx *bbolt.Tx) error {
+	c := newPageCheck(file, tx)
+	c.except = BucketKey
+	if err := c.tree(rootPage(tx), nil, nil); err != nil {
+		return err
+	}
+	_, err := newPageCheck(file, tx).locate(rootPage(tx), BucketKey, bytes.Repeat([]byte{0xff}, bucketKeyLen))
+	return err
+}
+
+// rowDecoder decodes and validates the rows of the revision bucket, which it must be given in order.
+type rowDecoder struct {
+	kv   mvccpb.KeyValue // the last row's key-value, which aliases the row
+	last mvcc.Revision
+}
+
+func newRowDecoder() *rowDecoder { return &rowDecoder{last: mvcc.Revision{Sub: -1}} }
+
+func (d *rowDecoder) decode(key, value []byte) (rev mvcc.Revision, tombstone bool, err error) {
+	if rev, tombstone, err = mvcc.ParseBucketKey(key); err != nil {
+		return rev, false, err
+	}
+	if _, err := (&record{data: value}).decoded(&d.kv); err != nil {
+		return rev, false, err
+	}
+	before := d.last
+	d.last = rev
+	return rev, tombstone, mvcc.CheckStored(before, rev, tombstone, &d.kv)
+}
