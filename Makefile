@@ -270,6 +270,11 @@ compose-check:
 bench: build bin/cluster bin/nats-server bin/etcd bin/released
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
+## bench-large: Benchmark a 10 GB database against etcd, once; needs 50 GB of disk
+.PHONY: bench-large
+bench-large: build bin/nats-server bin/etcd
+	cd tests && go run ./bench -row=large -runs=1 $(BENCH_FLAGS)
+
 ## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose
 test-compose: images bin/certs

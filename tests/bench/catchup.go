@@ -126,7 +126,11 @@ func save(ctx context.Context, endpoint string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.close()) }()
-	stream, err := pb.NewMaintenanceClient(t.conn(0)).Snapshot(ctx, &pb.SnapshotRequest{})
+	return readSnapshot(ctx, pb.NewMaintenanceClient(t.conn(0)))
+}
+
+func readSnapshot(ctx context.Context, client pb.MaintenanceClient) error {
+	stream, err := client.Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
 		return err
 	}

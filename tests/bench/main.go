@@ -52,6 +52,7 @@ type settings struct {
 	measured    time.Duration
 	warmup      time.Duration
 	connections int // 0: use the row's value
+	largeGB     float64
 	bin         string
 	data        string
 	tmpfs       string
@@ -84,6 +85,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	warmup := set.Float64("warmup", 1, "seconds of load before measurement starts")
 	set.IntVar(&s.runs, "runs", 5, "runs of each row on each system")
 	set.IntVar(&s.connections, "connections", 0, "number of client connections (default set by the row)")
+	set.Float64Var(&s.largeGB, "large-gb", 10, "size of the database in the row large")
 	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "directory that contains the programs")
 	set.StringVar(&s.data, "data", "", "directory for the servers' data (default the temporary directory)")
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
@@ -117,8 +119,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 }
 
 func (s settings) check() error {
-	if s.runs < 1 || s.measured <= 0 || s.warmup < 0 || s.connections < 0 {
-		return errors.New("-runs and -seconds must be positive, and -warmup and -connections must not be negative")
+	if s.runs < 1 || s.measured <= 0 || s.largeGB < 0.001 || s.warmup < 0 || s.connections < 0 {
+		return errors.New("-runs, -seconds and -large-gb must be positive, and -warmup and -connections must not be negative")
 	}
 	for _, name := range s.systems {
 		if _, err := systemNamed(name); err != nil {

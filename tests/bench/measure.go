@@ -41,6 +41,7 @@ type stage struct {
 	bytesEach float64                            // memory growth per item that the load created
 	restarted restarted
 	backup    backupFigures
+	large     largeFigures
 	highest   int64  // calls per second; see rising
 	owner     string // a lease-service process; empty if the nodes own the leases
 }

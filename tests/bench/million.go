@@ -29,12 +29,7 @@ func fillMany(revisions, over int) func(ctx context.Context, t *target) error {
 			group.Go(func() error {
 				kv, v := pb.NewKVClient(t.conn(client)), value(rand.New(rand.NewPCG(2, uint64(client))), valueBytes)
 				for n := client * txnPuts; n < revisions; n += loadClients * txnPuts {
-					txn := &pb.TxnRequest{}
-					for i := n; i < min(n+txnPuts, revisions); i++ {
-						put := &pb.PutRequest{Key: keyAt(i % over), Value: v}
-						txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
-					}
-					if _, err := kv.Txn(ctx, txn); err != nil {
+					if _, err := kv.Txn(ctx, putsOf(n, min(n+txnPuts, revisions), over, v)); err != nil {
 						return err
 					}
 				}
@@ -43,6 +38,16 @@ func fillMany(revisions, over int) func(ctx context.Context, t *target) error {
 		}
 		return group.Wait()
 	}
+}
+
+// putsOf returns a transaction that puts value under the keys numbered from up to to, modulo over.
+func putsOf(from, to, over int, value []byte) *pb.TxnRequest {
+	txn := &pb.TxnRequest{}
+	for i := from; i < to; i++ {
+		put := &pb.PutRequest{Key: keyAt(i % over), Value: value}
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+	}
+	return txn
 }
 
 // fillOneByOne writes a million 256-byte values to the small key set, each in its own main

@@ -24,6 +24,8 @@ type nodes struct {
 	names  []string
 	status func(ctx context.Context, name string) (*pb.StatusResponse, error)
 	kill   func(ctx context.Context, name string) error // sends SIGKILL and waits for the exit
+	stop   func(ctx context.Context, name string) error // sends SIGTERM and waits for the exit
+	reset  func(name string) error                      // empties the data directory, so that the next start joins as a new member
 	start  func(ctx context.Context, name string) error // restarts with the same data and waits until ready
 }
 
@@ -107,8 +109,10 @@ func (n nodes) ask(ctx context.Context, name string) (*pb.StatusResponse, error)
 }
 
 // await polls ask until it succeeds. On timeout, the error wraps ask's last error.
-func await(ctx context.Context, ask func() error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("waited %v", waitTimeout))
+func await(ctx context.Context, ask func() error) error { return awaitFor(ctx, waitTimeout, ask) }
+
+func awaitFor(ctx context.Context, timeout time.Duration, ask func() error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("waited %v", timeout))
 	defer cancel()
 	for {
 		err := ask()

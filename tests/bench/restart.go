@@ -46,15 +46,8 @@ func restart(ctx context.Context, st *stage) error {
 	if err := st.open(); err != nil {
 		return err
 	}
-	began := time.Now()
-	group, starting := errgroup.WithContext(ctx)
-	group.Go(func() error { return st.nodes.start(starting, name) })
-	if err := await(starting, func() error { return st.firstAnswer(starting, name) }); err != nil {
-		return errors.Join(err, group.Wait())
-	}
-	took := time.Since(began)
-	st.meter.record(took)
-	if err := group.Wait(); err != nil {
+	took, err := st.startUntilAnswer(ctx, name, keyAt(million-1), waitTimeout)
+	if err != nil {
 		return err
 	}
 	peak, err := st.held(name)
@@ -72,10 +65,21 @@ type restarted struct {
 	peakBytes   int64
 }
 
-func (st *stage) firstAnswer(ctx context.Context, name string) error {
+// startUntilAnswer starts a node and returns the time until it first serves key. It also waits until the node is ready.
+func (st *stage) startUntilAnswer(ctx context.Context, name string, key []byte, timeout time.Duration) (time.Duration, error) {
+	began := time.Now()
+	group, starting := errgroup.WithContext(ctx)
+	group.Go(func() error { return st.nodes.start(starting, name) })
+	err := awaitFor(starting, timeout, func() error { return st.firstAnswer(starting, name, key) })
+	took := time.Since(began)
+	st.meter.record(took)
+	return took, errors.Join(err, group.Wait())
+}
+
+func (st *stage) firstAnswer(ctx context.Context, name string, key []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	resp, err := pb.NewKVClient(st.admin(name)).Range(ctx, &pb.RangeRequest{Key: keyAt(million - 1), Serializable: true})
+	resp, err := pb.NewKVClient(st.admin(name)).Range(ctx, &pb.RangeRequest{Key: key, Serializable: true})
 	if err == nil && len(resp.GetKvs()) != 1 {
 		err = fmt.Errorf("%s has lost a key", name)
 	}

@@ -49,6 +49,7 @@ type result struct {
 	StartMs   float64 `json:"start_ms,omitempty"`
 	StartedMB float64 `json:"started_mb,omitempty"`
 	backupFigures
+	largeFigures
 	trafficFigures
 	// NodesUsPerOp is CPUUsPerOp for the consensus nodes alone. It is set only for the split
 	// system.
@@ -83,7 +84,7 @@ func (r *result) maintenanceFigures(st *stage) {
 		r.XQuiet = r.P99Ms / r.QuietP99Ms
 		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
-	r.BytesEach, r.backupFigures, r.HighestPerS = st.bytesEach, st.backup, st.highest
+	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
 	if st.restarted.start > 0 {
 		r.LoadedMB, r.StartedMB = float64(st.restarted.loadedBytes)/1e6, float64(st.restarted.peakBytes)/1e6
 		r.StartMs = milliseconds(st.restarted.start)
@@ -119,7 +120,7 @@ func (r result) String() string {
 	if r.StartMs > 0 {
 		line += fmt.Sprintf("  loaded %.0f MB, started in %.0f ms with %.0f MB", r.LoadedMB, r.StartMs, r.StartedMB)
 	}
-	line += r.backupFigures.describe() + r.trafficFigures.describe()
+	line += r.backupFigures.describe() + r.largeFigures.describe() + r.trafficFigures.describe()
 	if r.loadLimited() {
 		line += "  THE LOAD WAS THE LIMIT"
 	}

@@ -27,6 +27,7 @@ type row struct {
 	freshPeak   bool                      // reset peak memory when measurement starts
 	starts      bool                      // the load signals when its setup is done
 	floor       bool                      // also run on the bare gRPC server
+	onRequest   bool                      // takes too long to run with all rows
 	oursOnly    bool                      // exceeds etcd's capacity
 }
 
@@ -88,7 +89,7 @@ func rows() []row {
 			about: "one client that writes and retries continuously while the leader is killed repeatedly; " +
 				"gap_ms is the longest time between two acknowledged writes",
 		})
-	three = append(three, cutoverRow())
+	three = append(three, cutoverRow(), largeRow())
 	three = append(three, leaseRows()...)
 	three = append(three, backupRows()...)
 	three = append(three, secureRows()...)
@@ -109,9 +110,9 @@ func rows() []row {
 	return all
 }
 
-// chooseRows returns the rows whose names match.
+// chooseRows returns the rows whose names match. A pattern that matches everything leaves out those that run on request.
 func chooseRows(name *regexp.Regexp) []row {
-	return slices.DeleteFunc(rows(), func(r row) bool { return !name.MatchString(r.name) })
+	return slices.DeleteFunc(rows(), func(r row) bool { return !name.MatchString(r.name) || r.onRequest && name.MatchString("") })
 }
 
 // trial is one scheduled measurement.

@@ -27,6 +27,13 @@ func TestFiveRunsByDefault(t *testing.T) {
 	require.Equal(t, 5, s.runs)
 }
 
+func TestTheLargeRowRunsOnlyOnRequest(t *testing.T) {
+	s, err := parse(nil, &bytes.Buffer{})
+	require.NoError(t, err)
+	require.False(t, slices.ContainsFunc(chooseRows(s.row), func(r row) bool { return r.name == "large" }))
+	require.Equal(t, systemNames(), rowNamed(t, "large").systems(systemNames()))
+}
+
 func TestOneClientAsksTheLeader(t *testing.T) {
 	for _, r := range rows() {
 		if strings.HasPrefix(r.name, "put-1-") || r.name == "put-1" {

@@ -161,15 +161,17 @@ func placed(where placement, all, names []string, leader string, direct bool) (e
 // nodes returns the system's members, for use by steps.
 func (r *running) nodes() nodes {
 	return nodes{
-		names: r.names, kill: r.kill, start: r.startAgain,
+		names: r.names, start: r.startAgain, reset: r.reset,
+		kill: func(ctx context.Context, name string) error { return r.end(ctx, name, syscall.SIGKILL) },
+		stop: func(ctx context.Context, name string) error { return r.end(ctx, name, syscall.SIGTERM) },
 		status: func(ctx context.Context, name string) (*pb.StatusResponse, error) {
 			return pb.NewMaintenanceClient(r.admins[name]).Status(ctx, &pb.StatusRequest{})
 		},
 	}
 }
 
-// kill saves a process's resource usage and sends it SIGKILL.
-func (r *running) kill(ctx context.Context, name string) error {
+// end saves a process's resource usage, sends it a signal and waits for its exit.
+func (r *running) end(ctx context.Context, name string, signal os.Signal) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, p := range r.cluster.Processes() {
@@ -184,12 +186,24 @@ func (r *running) kill(ctx context.Context, name string) error {
 		r.past[name] = usage{cpuSeconds: past.cpuSeconds + last.cpuSeconds, peakBytes: max(past.peakBytes, last.peakBytes)}
 	}
 	r.down[name] = true
-	return r.cluster.Kill(ctx, name, syscall.SIGKILL)
+	if err := r.cluster.Kill(ctx, name, signal); err != nil {
+		return err
+	}
+	return r.cluster.Wait(ctx, name)
+}
+
+// reset deletes the data of a node that is down, and makes it join the existing cluster at its next start.
+func (r *running) reset(name string) error {
+	r.cluster.Replace(name, func(p *runner.Process) {
+		p.Args = slices.Clone(p.Args)
+		p.Args[slices.Index(p.Args, "--initial-cluster-state")+1] = "existing"
+	})
+	return os.RemoveAll(filepath.Join(r.data, name))
 }
 
 // startAgain restarts a killed process and waits until it is ready.
 func (r *running) startAgain(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := context.WithTimeout(ctx, largeTimeout)
 	defer cancel()
 	if _, err := r.cluster.StartAgain(ctx, name); err != nil {
 		return err

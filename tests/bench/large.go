@@ -1,0 +1,187 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	largeValueBytes = 5 << 10
+	// largeStoredBytes is the space that such a value takes in the database.
+	largeStoredBytes = 6 << 10
+	largeWriters     = 4
+	// largeRestarts is the number of restarts of each kind, of which the median counts.
+	largeRestarts = 5
+	// largeTimeout limits each step of the row.
+	largeTimeout = 15 * time.Minute
+)
+
+// largeRow returns the row of `make bench-large`.
+func largeRow() row {
+	return row{
+		name: "large", about: "a database of -large-gb: replacing a member, restarting it after a kill and after a stop, a snapshot " +
+			"and a defragmentation; runs only if -row names it",
+		clients: largeWriters, connections: largeWriters, place: besideAMember, load: idle, steps: large, threeOnly: true, onRequest: true,
+		args: append(shortLogs(), "--quota-backend-bytes", "34359738368"),
+	}
+}
+
+// largeFigures holds the results of the large row, besides those of restarted.
+type largeFigures struct {
+	DatabaseGB   float64 `json:"database_gb,omitempty"`
+	ReplaceS     float64 `json:"replace_s,omitempty"`
+	CleanStopMs  float64 `json:"clean_stop_ms,omitempty"`
+	CleanStartMs float64 `json:"clean_start_ms,omitempty"`
+	SnapshotS    float64 `json:"snapshot_s,omitempty"`
+	DefragmentS  float64 `json:"defragment_s,omitempty"`
+}
+
+func (f largeFigures) describe() string {
+	if f.DatabaseGB == 0 {
+		return ""
+	}
+	return fmt.Sprintf("  %.1f GB: replaced in %.0f s, stopped in %.0f ms and started in %.0f ms, snapshot %.0f s, defragmentation %.0f s",
+		f.DatabaseGB, f.ReplaceS, f.CleanStopMs, f.CleanStartMs, f.SnapshotS, f.DefragmentS)
+}
+
+// largeRun is one run of the large row. All its operations concern the follower st.away.
+type largeRun struct {
+	*stage
+
+	keys int
+}
+
+// large fills two members while the third is down, replaces that one, and then measures operations on it.
+func large(ctx context.Context, st *stage) error {
+	l := largeRun{stage: st, keys: int(st.largeGB * 1e9 / largeStoredBytes)}
+	status, err := st.nodes.ask(ctx, st.away)
+	if err != nil {
+		return err
+	}
+	if err := st.nodes.kill(ctx, st.away); err != nil {
+		return err
+	}
+	if err := l.fill(ctx); err != nil {
+		return fmt.Errorf("fill: %w", err)
+	}
+	if err := st.open(); err != nil {
+		return err
+	}
+	if err := l.replace(ctx, status.GetHeader().GetMemberId()); err != nil {
+		return fmt.Errorf("replace %s: %w", st.away, err)
+	}
+	if err := l.restart(ctx); err != nil {
+		return fmt.Errorf("restart %s: %w", st.away, err)
+	}
+	if err := l.maintain(ctx); err != nil {
+		return err
+	}
+	return st.shut()
+}
+
+func (l largeRun) fill(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for client := range largeWriters {
+		group.Go(func() error {
+			kv, v := pb.NewKVClient(l.target.conn(client)), value(rand.New(rand.NewPCG(2, uint64(client))), largeValueBytes)
+			for n := client * txnPuts; n < l.keys; n += largeWriters * txnPuts {
+				txn := putsOf(n, min(n+txnPuts, l.keys), l.keys, v)
+				if err := await(ctx, func() error { _, err := kv.Txn(ctx, txn); return err }); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
+// replace removes the member id and adds it again with an empty data directory.
+func (l largeRun) replace(ctx context.Context, id uint64) error {
+	cluster := pb.NewClusterClient(l.admin(l.nodes.but(l.away)[0]))
+	list, err := cluster.MemberList(ctx, &pb.MemberListRequest{})
+	if err != nil {
+		return err
+	}
+	add := &pb.MemberAddRequest{}
+	for _, m := range list.GetMembers() {
+		if m.GetID() == id {
+			add.PeerURLs = m.GetPeerURLs()
+		}
+	}
+	if _, err := cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id}); err != nil {
+		return err
+	}
+	if err := await(ctx, func() error { _, err := cluster.MemberAdd(ctx, add); return err }); err != nil {
+		return err
+	}
+	if err := l.nodes.reset(l.away); err != nil {
+		return err
+	}
+	took, err := l.startUntilAnswer(ctx, l.away, keyAt(l.keys-1), largeTimeout)
+	l.large.ReplaceS = took.Seconds()
+	return err
+}
+
+// restart kills and starts the member several times, and then stops and starts it as often.
+func (l largeRun) restart(ctx context.Context) error {
+	_, start, err := l.restartAfter(ctx, l.nodes.kill)
+	if err != nil {
+		return err
+	}
+	peak, err := l.held(l.away)
+	if err != nil {
+		return err
+	}
+	held, err := l.idleMemory(ctx)
+	if err != nil {
+		return err
+	}
+	l.restarted = restarted{loadedBytes: held.residentBytes, start: time.Duration(start * float64(time.Millisecond)), peakBytes: peak.peakBytes}
+	l.large.CleanStopMs, l.large.CleanStartMs, err = l.restartAfter(ctx, l.nodes.stop)
+	return err
+}
+
+// restartAfter returns the median times of end and of the start that follows it, in milliseconds.
+func (l largeRun) restartAfter(ctx context.Context, end func(context.Context, string) error) (endMs, startMs float64, err error) {
+	var ends, starts []float64
+	for range largeRestarts {
+		began := time.Now()
+		if err := end(ctx, l.away); err != nil {
+			return 0, 0, err
+		}
+		ends = append(ends, milliseconds(time.Since(began)))
+		took, err := l.startUntilAnswer(ctx, l.away, keyAt(l.keys-1), largeTimeout)
+		if err != nil {
+			return 0, 0, err
+		}
+		starts = append(starts, milliseconds(took))
+	}
+	return spreadOf(ends).median, spreadOf(starts).median, nil
+}
+
+// maintain saves a snapshot from the member and defragments it.
+func (l largeRun) maintain(ctx context.Context) error {
+	status, err := l.nodes.ask(ctx, l.away)
+	if err != nil {
+		return err
+	}
+	l.large.DatabaseGB = float64(status.GetDbSize()) / 1e9
+	if err := pause(ctx, idleTime); err != nil { // lets the work that follows a start finish
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, largeTimeout)
+	defer cancel()
+	began, member := time.Now(), pb.NewMaintenanceClient(l.admin(l.away))
+	saved := readSnapshot(ctx, member)
+	l.large.SnapshotS, began = time.Since(began).Seconds(), time.Now()
+	_, defragmented := member.Defragment(ctx, &pb.DefragmentRequest{})
+	l.large.DefragmentS = time.Since(began).Seconds()
+	return errors.Join(saved, defragmented)
+}
