@@ -14,9 +14,9 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// A node with a large database starts from its index file, and then finds a value that changed while it was stopped.
-func TestALargeDatabaseIsCheckedAfterTheStart(t *testing.T) {
-	t.Parallel()
+// damagedWhileStopped returns the configuration of a stopped node that has an index file, and values that a disk has changed.
+func damagedWhileStopped(t *testing.T) *Config {
+	t.Helper()
 	cfg := testConfig(t, t.TempDir())
 	cfg.tuneStore = func(o *store.Options) { o.LargeBytes = 1 }
 	node := runNode(t, cfg)
@@ -33,8 +33,20 @@ func TestALargeDatabaseIsCheckedAfterTheStart(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, bytes.ReplaceAll(data, []byte("vvvv"), []byte("wwww")), 0o600))
 	require.NoError(t, os.Chtimes(path, time.Time{}, info.ModTime()))
+	return cfg
+}
 
-	n, err := Open(cfg, discarding())
+func TestALargeDatabaseIsCheckedBeforeANewClusterIsForced(t *testing.T) {
+	t.Parallel()
+	cfg := damagedWhileStopped(t)
+	cfg.ForceNewCluster = true
+	_, err := Open(cfg, discarding())
+	require.ErrorContains(t, err, "changed on disk")
+}
+
+func TestALargeDatabaseIsCheckedAfterTheStart(t *testing.T) {
+	t.Parallel()
+	n, err := Open(damagedWhileStopped(t), discarding())
 	require.NoError(t, err)
 	require.EqualValues(t, 20, n.views.Keys().Keys())
 	require.NoError(t, n.disk.Store.Damage())

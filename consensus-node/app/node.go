@@ -168,7 +168,7 @@ func (n *Node) Close() error {
 		n.transport.Close() // does nothing if the Parts ran
 	}
 	var index store.Index
-	if keys := n.views.Keys(); keys != nil {
+	if keys := n.views.Keys(); keys != nil && !n.volume.State().Low {
 		index = keys
 	}
 	n.views.Close()

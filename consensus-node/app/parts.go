@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storagehealth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/store"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -94,10 +95,14 @@ func freeStartMemory(ctx context.Context) error {
 // verifySkipped checks the pages that a start from the index file did not read, which also brings them into
 // the page cache. It lets the member rejoin the cluster first. The storage health loop reports any damage.
 func (n *Node) verifySkipped(ctx context.Context) error {
-	if clock.Pause(ctx, time.Second) == nil {
+	for clock.Pause(ctx, time.Second) == nil { // a full disk delays the check
 		began := time.Now()
-		if checked, err := n.disk.Store.VerifySkipped(ctx); checked && err == nil {
+		checked, err := n.disk.Store.VerifySkipped(ctx)
+		if checked && err == nil {
 			n.log.Info("database checked", "took", time.Since(began).Round(time.Millisecond).String())
+		}
+		if !errors.Is(err, store.ErrDiskFull) {
+			break
 		}
 	}
 	return nil

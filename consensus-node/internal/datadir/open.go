@@ -68,6 +68,11 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	if err == nil {
 		err = d.identify(opts.Member)
 	}
+	if err == nil && opts.Force { // do not change the log of a member that then cannot start
+		if _, err = d.Store.VerifySkipped(context.Background()); err != nil {
+			err = dir.openError("database", err)
+		}
+	}
 	if err == nil && opts.Force {
 		err = d.forceNewCluster(opts.Store)
 	}

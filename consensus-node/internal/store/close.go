@@ -47,7 +47,7 @@ func (s *Store) flush(ctx context.Context) error {
 func (s *Store) Close(ctx context.Context) error { return s.CloseWithIndex(ctx, nil) }
 
 // CloseWithIndex is Close, but also saves index, if not nil, so that the next Open of a large database need not
-// read the revision bucket. It only logs a failure to do so.
+// read the revision bucket. It only logs a failure to write the index file.
 func (s *Store) CloseWithIndex(ctx context.Context, index Index) error {
 	s.mu.Lock()
 	s.closing = true
@@ -68,15 +68,18 @@ func (s *Store) CloseWithIndex(ctx context.Context, index Index) error {
 		return errors.Join(err, fmt.Errorf("close: a defragmentation is still running: %w", ctx.Err()))
 	}
 	if index != nil {
-		s.saveIndex(ctx, index)
+		err = errors.Join(err, s.saveIndex(ctx, index))
 	}
 	f := s.letGo()
 	select {
 	case <-f.closed:
-		return errors.Join(err, f.err)
 	case <-ctx.Done():
-		return errors.Join(err, fmt.Errorf("close: readers are still open: %w", ctx.Err()))
+		if f.refs.Load() > 0 {
+			return errors.Join(err, fmt.Errorf("close: readers are still open: %w", ctx.Err()))
+		}
+		<-f.closed
 	}
+	return errors.Join(err, f.err)
 }
 
 // letGo prevents new Readers and releases the Store's own references. It is idempotent.

@@ -98,7 +98,7 @@ func (f *file) release() {
 	}
 }
 
-// openFile opens an existing Holdfast database and makes its content durable without changing it.
+// openFile opens an existing Holdfast database and makes its content durable without changing that.
 // It checks the pages first, because bbolt panics on a corrupt page in a goroutine of its own.
 func openFile(path string, opts Options) (*file, error) {
 	var found survey

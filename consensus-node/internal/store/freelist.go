@@ -1,13 +1,17 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
+	"math"
 	"os"
+	"slices"
 	"syscall"
+	"time"
 
 	"go.etcd.io/bbolt"
 )
@@ -18,6 +22,7 @@ const (
 	// longFreelist as the element count means that the first element holds the count.
 	longFreelist = 0xffff
 	pageIDBytes  = 8
+	noFreelist   = math.MaxUint64
 
 	// Offsets in a meta page.
 	metaFreelist = pageHeader + 32
@@ -46,22 +51,27 @@ func (m metaPage) checksum() uint64 {
 	return sum.Sum64()
 }
 
+// advance turns m into the meta page of the next transaction, with the given freelist and at least that many pages.
+func (m metaPage) advance(freelist, pages uint64) {
+	tx := m.get(metaTx) + 1
+	m.set(0, tx%2)
+	m.set(metaFreelist, freelist)
+	m.set(metaPages, max(m.get(metaPages), pages))
+	m.set(metaTx, tx)
+	m.set(metaChecksum, m.checksum())
+}
+
 // readMetaPage returns the meta page that bbolt uses: the valid one with the higher transaction ID.
-func readMetaPage(file io.ReaderAt, pageSize int) (metaPage, error) {
+func readMetaPage(file io.ReaderAt, pageSize int) (newest metaPage, bothValid bool, err error) {
 	both := make([]byte, 2*pageSize)
 	if _, err := file.ReadAt(both, 0); err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	var newest metaPage
-	for _, m := range []metaPage{both[:pageSize], both[pageSize:]} {
-		if m.checksum() == m.get(metaChecksum) && (newest == nil || m.get(metaTx) > newest.get(metaTx)) {
-			newest = m
-		}
+	valid := slices.DeleteFunc([]metaPage{both[:pageSize], both[pageSize:]}, func(m metaPage) bool { return m.checksum() != m.get(metaChecksum) })
+	if len(valid) == 0 {
+		return nil, false, errors.New("meta pages 0 and 1 are both invalid")
 	}
-	if newest == nil {
-		return nil, errors.New("meta pages 0 and 1 are both invalid")
-	}
-	return newest, nil
+	return slices.MaxFunc(valid, func(a, b metaPage) int { return cmp.Compare(a.get(metaTx), b.get(metaTx)) }), len(valid) == 2, nil
 }
 
 // freelistPages returns the pages that hold the stored freelist. There are none if it is missing or unreadable.
@@ -92,18 +102,19 @@ func (b *base) storeFreelist() (err error) {
 // bbolt would derive it by reading all pages several more times, and it has no API to supply one.
 //
 // The write follows bbolt's commit protocol, so a crash leaves the old or the new transaction, which have the same
-// content. It does nothing if the file is in use or the disk is full.
+// content.
 func writeFreelist(path string, found survey, opts Options) (err error) {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	if syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
-		return nil //nolint:nilerr // opening the database waits for the lock, or reports it
+	if err := lockExclusively(file, opts.LockTimeout); err != nil {
+		return err
 	}
-	meta, err := readMetaPage(file, found.pageSize)
-	if err != nil || meta.get(metaTx) != uint64(found.tx) {
+	meta, bothValid, err := readMetaPage(file, found.pageSize)
+	// The transaction of an invalid meta page may be the newer one. A repair needs it if the start is refused.
+	if err != nil || !bothValid || meta.get(metaTx) != uint64(found.tx) {
 		return err
 	}
 	sync := file.Sync
@@ -112,24 +123,41 @@ func writeFreelist(path string, found survey, opts Options) (err error) {
 	} else if err := confirmRoots(path, found.pageSize); err != nil { // the previous transaction is about to be overwritten
 		return err
 	}
-	list := planFreelist(file, meta, found.used)
-	if _, err := file.WriteAt(list, int64(meta.get(metaFreelist))*int64(len(meta))); errors.Is(err, syscall.ENOSPC) {
-		return nil
-	} else if err != nil {
+	size := int64(len(meta))
+	first, list := planFreelist(file, meta, found.used)
+	switch _, err := file.WriteAt(list, int64(first)*size); {
+	case errors.Is(err, syscall.ENOSPC): // bbolt must then rebuild the list, because a stored one was not checked
+		meta.advance(noFreelist, 0)
+	case err != nil:
 		return fmt.Errorf("write the freelist: %w", err)
+	default:
+		meta.advance(first, first+uint64(int64(len(list))/size))
 	}
 	if err := sync(); err != nil {
 		return err
 	}
-	if _, err := file.WriteAt(meta, int64(meta.get(0))*int64(len(meta))); err != nil {
+	if _, err := file.WriteAt(meta, int64(meta.get(0))*size); err != nil {
 		return fmt.Errorf("write the meta page: %w", err)
 	}
 	return sync()
 }
 
-// planFreelist returns the freelist's pages and changes meta into that of the next transaction, which refers to them.
-// They take the first free pages that fit, except those of a previously stored freelist, or else extend the file.
-func planFreelist(file io.ReaderAt, meta metaPage, used pageSet) []byte {
+// lockExclusively takes the lock that bbolt takes for writing, or returns ErrInUse after timeout.
+func lockExclusively(file *os.File, timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(timeout / 20) {
+		err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if !errors.Is(err, syscall.EWOULDBLOCK) {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return ErrInUse
+		}
+	}
+}
+
+// planFreelist returns the ID and the content of the freelist's pages. They take the first free pages that fit,
+// except those of a previously stored freelist, or else extend the file.
+func planFreelist(file io.ReaderAt, meta metaPage, used pageSet) (first uint64, list []byte) {
 	size, end := uint64(len(meta)), meta.get(metaPages)
 	var free []uint64
 	for id := uint64(firstPage); id < end; id++ {
@@ -139,20 +167,14 @@ func planFreelist(file io.ReaderAt, meta metaPage, used pageSet) []byte {
 	}
 	pages := (pageHeader+(uint64(len(free))+1)*pageIDBytes)/size + 1
 	old, oldPages := meta.freelistPages(file)
-	first := end
+	first = end
 	for i := 0; i+int(pages) <= len(free); i++ {
 		if id := free[i]; free[i+int(pages)-1] == id+pages-1 && (id+pages <= old || id >= old+oldPages) {
 			first, free = id, append(free[:i], free[i+int(pages):]...)
 			break
 		}
 	}
-	tx := meta.get(metaTx) + 1
-	meta.set(0, tx%2)
-	meta.set(metaFreelist, first)
-	meta.set(metaPages, max(end, first+pages))
-	meta.set(metaTx, tx)
-	meta.set(metaChecksum, meta.checksum())
-	return encodeFreelist(first, pages, size, free)
+	return first, encodeFreelist(first, pages, size, free)
 }
 
 func encodeFreelist(id, pages, pageSize uint64, free []uint64) []byte {

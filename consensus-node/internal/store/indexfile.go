@@ -1,16 +1,20 @@
 package store
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"os"
+	"slices"
+	"syscall"
 	"time"
 
 	"go.etcd.io/bbolt"
+	berrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/mvcc"
@@ -19,7 +23,7 @@ import (
 // indexSuffix is the suffix of the index file, which CloseWithIndex writes beside a large database and Open
 // consumes. It is a cache: Open ignores one that is incomplete, damaged, of another layout or of another
 // state of the database. It holds an indexHeader, the blocks of a keyIndex, each after its length as a
-// uint32, and the CRC-32C of all that. Integers are little-endian.
+// uint32, an empty block, and the CRC-32C of all that. Integers are little-endian.
 const indexSuffix = ".index"
 
 // indexMagic identifies the layout of the index file.
@@ -29,7 +33,6 @@ type indexHeader struct {
 	Magic    uint64
 	Database fingerprint
 	Sum      checksum
-	Blocks   uint64
 }
 
 // fingerprint identifies one state of a database file. Any write to the file changes ModifiedNs.
@@ -44,7 +47,7 @@ func fingerprintOf(file *os.File, tx *bbolt.Tx) (fingerprint, error) {
 	if err != nil {
 		return fingerprint{}, err
 	}
-	meta, err := readMetaPage(file, tx.DB().Info().PageSize)
+	meta, _, err := readMetaPage(file, tx.DB().Info().PageSize)
 	if err != nil {
 		return fingerprint{}, err
 	}
@@ -72,10 +75,13 @@ func loadIndexFile(database *os.File, tx *bbolt.Tx) (saved survey, ok bool) {
 		return survey{}, false
 	}
 	index := &keyIndex{}
-	for range header.Blocks {
+	for {
 		var size uint32
 		if binary.Read(in, binary.LittleEndian, &size) != nil || int64(size) > max(now.Bytes, blockBytes) {
 			return survey{}, false
+		}
+		if size == 0 {
+			break
 		}
 		block := make([]byte, size)
 		if _, err := io.ReadFull(in, block); err != nil {
@@ -96,58 +102,40 @@ type Index interface {
 // closeReserve is the part of Close's time limit that is not spent on the index.
 const closeReserve = 2 * time.Second
 
-// saveIndex writes the index file if the database is large and intact. The committer must have stopped.
-func (s *Store) saveIndex(ctx context.Context, source Index) {
+// saveIndex writes the index file if the database is large and intact. The committer must have stopped. It returns
+// an error only if the database itself could not be written.
+func (s *Store) saveIndex(ctx context.Context, source Index) error {
 	s.commitMu.Lock() // excludes an install
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
 	b, failed := s.base, s.err != nil
 	s.mu.Unlock()
 	if b == nil || failed || b.tx.Size() < s.opts.LargeBytes || b.file.damage.Load() != nil {
-		return
+		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))
 		defer cancel()
 	}
-	index, err := collectIndex(ctx, source, b.sum)
+	err := ctx.Err()
 	if err == nil {
-		err = b.storeFreelist()
+		if err = b.storeFreelist(); err != nil && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, berrors.ErrMaxSizeReached) {
+			return fmt.Errorf("commit the freelist to %s: %w", s.path, err)
+		}
 	}
 	if err == nil {
-		err = b.file.db.View(func(tx *bbolt.Tx) error { return b.file.writeIndexFile(tx, b.sum, index) })
+		err = b.file.db.View(func(tx *bbolt.Tx) error { return b.file.writeIndexFile(ctx, tx, b.sum, source) })
 	}
 	if err != nil {
 		s.opts.Logger.Info("the key index was not saved, so the next start reads the whole database", "reason", err)
 		_ = os.Remove(s.path + indexSuffix) // Open ignores a partial file
 	}
-}
-
-// collectIndex encodes source and checks that it lists exactly the revisions that sum covers.
-func collectIndex(ctx context.Context, source Index, sum checksum) (*keyIndex, error) {
-	var (
-		index keyIndex
-		keys  uint64
-		key   []byte
-	)
-	source.EachChange(func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) bool {
-		key = mvcc.AppendBucketKey(key[:0], rev, tombstone)
-		keys += uint64(crc32.Checksum(key, castagnoli))
-		index.add(rev, tombstone, kv)
-		return ctx.Err() == nil
-	})
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	if keys != sum.Keys {
-		return nil, errors.New("it differs from the stored revisions, as it does during a compaction")
-	}
-	return &index, nil
+	return nil
 }
 
 // writeIndexFile does not sync the file, because its checksum reveals one that a power failure cut short.
-func (f *file) writeIndexFile(tx *bbolt.Tx, sum checksum, index *keyIndex) error {
+func (f *file) writeIndexFile(ctx context.Context, tx *bbolt.Tx, sum checksum, source Index) (err error) {
 	state, err := fingerprintOf(f.handle, tx)
 	if err != nil {
 		return err
@@ -156,15 +144,44 @@ func (f *file) writeIndexFile(tx *bbolt.Tx, sum checksum, index *keyIndex) error
 	if err != nil {
 		return err
 	}
-	buffer, crc := bufio.NewWriter(file), crc32.New(castagnoli)
-	out := io.MultiWriter(buffer, crc) // Flush reports a failed write
-	_ = binary.Write(out, binary.LittleEndian, indexHeader{Magic: indexMagic, Database: state, Sum: sum, Blocks: uint64(len(index.blocks))})
-	for _, block := range index.blocks {
-		_ = binary.Write(out, binary.LittleEndian, uint32(len(block)))
-		_, _ = out.Write(block)
+	defer func() { err = errors.Join(err, file.Close()) }()
+	crc := crc32.New(castagnoli)
+	out := io.MultiWriter(file, crc)
+	if err := binary.Write(out, binary.LittleEndian, indexHeader{Magic: indexMagic, Database: state, Sum: sum}); err != nil {
+		return err
 	}
-	_ = binary.Write(buffer, binary.LittleEndian, crc.Sum32())
-	return errors.Join(buffer.Flush(), file.Close())
+	keys, err := writeBlocks(ctx, out, source)
+	if err != nil {
+		return err
+	}
+	if keys != sum.Keys {
+		return errors.New("it differs from the stored revisions, as it does during a compaction")
+	}
+	return binary.Write(file, binary.LittleEndian, crc.Sum32())
+}
+
+// writeBlocks encodes source one block at a time, and returns checksum.Keys of its revisions.
+func writeBlocks(ctx context.Context, out io.Writer, source Index) (keys uint64, err error) {
+	write := func(block []byte) {
+		if err = cmp.Or(err, ctx.Err(), binary.Write(out, binary.LittleEndian, uint32(len(block)))); err == nil {
+			_, err = out.Write(block)
+		}
+	}
+	var index keyIndex
+	var key []byte
+	source.EachChange(func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) bool {
+		key = mvcc.AppendBucketKey(key[:0], rev, tombstone)
+		keys += uint64(crc32.Checksum(key, castagnoli))
+		if index.add(rev, tombstone, kv); len(index.blocks) > 1 {
+			write(index.blocks[0])
+			index.blocks = slices.Delete(index.blocks, 0, 1)
+		}
+		return err == nil
+	})
+	for _, block := range append(index.blocks, nil) {
+		write(block)
+	}
+	return keys, err
 }
 
 // VerifySkipped checks the whole database if Open did not, because it found an index file. It reports whether

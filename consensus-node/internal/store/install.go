@@ -12,7 +12,7 @@ import (
 // Readers and DBSnapshots keep the old file until the last one is closed. Install must be called from
 // the goroutine that calls Apply.
 //
-// An error before the rename leaves the Store and the file unchanged: ErrForeign, ErrFormat,
+// An error before the rename leaves the Store and the file's content unchanged: ErrForeign, ErrFormat,
 // ErrCorrupt, ErrInUse, ErrStale if the snapshot is not ahead of the applied index, ErrClosed, or
 // an os error. A failure after the rename is fatal to the Store.
 func (s *Store) Install(path string) error {

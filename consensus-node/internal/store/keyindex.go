@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 
@@ -14,35 +15,50 @@ import (
 // blockBytes is the size at which a keyIndex starts a new block.
 const blockBytes = 1 << 20
 
+// Flags in the lowest bits of a record's sub revision.
+const (
+	isTombstone = 1 << iota
+	sameKey     // the key is omitted, because it is that of the previous record
+	flagBits    = iota
+)
+
 var errIndexRecord = errors.New("malformed record in the key index")
 
 // keyIndex lists the changes in the revision bucket without their values, which is all that a restore needs.
-// Each record is the main revision, the sub revision shifted left with the tombstone flag as its lowest bit, and
-// the length of the encoded key-value, all as varints, followed by that key-value.
-type keyIndex struct{ blocks [][]byte }
+// Each record is the main revision, the sub revision with flags, and the length of the encoded key-value, all as
+// varints, followed by that key-value.
+type keyIndex struct {
+	blocks  [][]byte
+	lastKey []byte
+	scratch mvccpb.KeyValue
+}
 
-// add appends a change and clears kv.Value.
 func (x *keyIndex) add(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) {
-	kv.Value = nil
-	size := dbformat.EncodedSize(kv)
+	sub, stored := uint64(rev.Sub)<<flagBits, &x.scratch
+	stored.Key, stored.CreateRevision, stored.Version, stored.Lease = kv.Key, kv.CreateRevision, kv.Version, kv.Lease
+	if bytes.Equal(kv.Key, x.lastKey) {
+		sub, stored.Key = sub|sameKey, nil
+	} else {
+		x.lastKey = append(x.lastKey[:0], kv.Key...)
+	}
+	if tombstone {
+		sub |= isTombstone
+	}
+	size := dbformat.EncodedSize(stored)
 	need := 3*binary.MaxVarintLen64 + size
 	if n := len(x.blocks); n == 0 || cap(x.blocks[n-1])-len(x.blocks[n-1]) < need {
 		x.blocks = append(x.blocks, make([]byte, 0, max(blockBytes, need)))
-	}
-	sub := uint64(rev.Sub) << 1
-	if tombstone {
-		sub |= 1
 	}
 	block := &x.blocks[len(x.blocks)-1]
 	for _, n := range [...]uint64{uint64(rev.Main), sub, uint64(size)} {
 		*block = binary.AppendUvarint(*block, n)
 	}
-	*block = dbformat.AppendEncoded(*block, kv)
+	*block = dbformat.AppendEncoded(*block, stored)
 }
 
 // drain calls fn for each change and releases the blocks as it goes. fn must not retain any part of kv.
 func (x *keyIndex) drain(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) error {
-	var scratch mvccpb.KeyValue
+	var key []byte
 	for i, block := range x.blocks {
 		x.blocks[i] = nil
 		for len(block) > 0 {
@@ -52,11 +68,15 @@ func (x *keyIndex) drain(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.K
 			if min(a, b, c) < 0 {
 				return errIndexRecord
 			}
-			kv, err := (&record{data: data}).decoded(&scratch)
+			kv, err := (&record{data: data}).decoded(&x.scratch)
 			if err != nil {
 				return errors.Join(errIndexRecord, err)
 			}
-			fn(mvcc.Revision{Main: int64(main), Sub: int64(sub >> 1)}, sub&1 == 1, kv)
+			if sub&sameKey != 0 {
+				kv.Key = key
+			}
+			key = kv.Key
+			fn(mvcc.Revision{Main: int64(main), Sub: int64(sub >> flagBits)}, sub&isTombstone != 0, kv)
 			block = block[a+b+c:]
 		}
 	}
@@ -64,13 +84,14 @@ func (x *keyIndex) drain(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.K
 }
 
 // VisitIndex is a faster Visit for the first restore after Open or Install of a large database. It omits the
-// values and orders changes only within each key, and only a key's last change is sure to have its lease. The
-// changes have been validated. If it returns false, it has not called fn, and the caller must use Visit.
+// values and mod revisions, orders changes only within each key, and may give a lease only for a key's last change.
+// The changes have been validated. If it returns false, it has not called fn, and the caller must use Visit.
 func (r *Reader) VisitIndex(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error) {
 	index := r.v.base.index.Swap(nil)
 	if index == nil || !r.v.cur.empty() || !r.v.frozen.empty() {
 		return false, nil
 	}
+	r.v.base.file.forgetPages() // in case bbolt had to rebuild its freelist
 	return true, index.drain(fn)
 }
 

@@ -48,8 +48,7 @@ const (
 // checkPages validates the structure of every page reachable from tx, because bbolt has no page
 // checksums and trusts what it reads. bbolt leaves no gaps between elements' data, so a changed
 // count, offset or length is detected, as are keys out of order. Changed bytes within a value are
-// not. checkPages reads each page in use once, and returns a *PageError or
-// an I/O error.
+// not. checkPages reads each page in use once, and returns a *PageError or an I/O error.
 //
 // row, if not nil, is called for each row, in key order within its bucket. Its error is reported as
 // corruption of the row's page.

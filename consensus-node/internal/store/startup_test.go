@@ -2,10 +2,12 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -182,7 +184,7 @@ func TestAnIndexFileThatDoesNotFitIsIgnored(t *testing.T) {
 		"changed freelist": func(path string, _ []byte) {
 			data, err := os.ReadFile(path)
 			require.NoError(t, err)
-			meta, err := readMetaPage(bytes.NewReader(data), os.Getpagesize())
+			meta, _, err := readMetaPage(bytes.NewReader(data), os.Getpagesize())
 			require.NoError(t, err)
 			root := meta[pageHeader+16:][:pageIDBytes]
 			unnoticed(t, path, func() { overwrite(t, path, int(meta.get(metaFreelist))*len(meta)+pageHeader, root) })
@@ -244,7 +246,7 @@ func TestDamageOutsideTheRevisionsPreventsAStartFromTheIndexFile(t *testing.T) {
 	path, _ := stopped(t)
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
-	meta, err := readMetaPage(bytes.NewReader(data), os.Getpagesize())
+	meta, _, err := readMetaPage(bytes.NewReader(data), os.Getpagesize())
 	require.NoError(t, err)
 	root := binary.NativeEndian.Uint64(meta[pageHeader+16:])
 	unnoticed(t, path, func() { overwrite(t, path, int(root)*len(meta), []byte("damage")) })
@@ -273,6 +275,32 @@ func TestVisitIndexIsNotUsedAfterAChange(t *testing.T) {
 	require.False(t, used)
 }
 
+// An index of several blocks, with a key that repeats across their boundaries.
+func TestALongIndexFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	s := openIndexed(t, path, testOptions())
+	for i := range 60 {
+		_, eff, err := s.state.Put(&pb.PutRequest{Key: bytes.Repeat([]byte{byte(i / 2)}, blockBytes/10)}, mvcc.Env{})
+		require.NoError(t, err)
+		require.NoError(t, s.Apply(Batch{Index: uint64(i + 1), Term: 1, Writes: eff.Writes}))
+	}
+	s.stop()
+	again := openIndexed(t, path, testOptions())
+	require.True(t, again.verifySkipped())
+	require.True(t, slices.Equal(s.describe(), again.describe()))
+}
+
+func TestCloseSkipsTheIndexWhenTimeIsShort(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	s := openIndexed(t, path, testOptions())
+	s.write(10)
+	require.NoError(t, s.Flush(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), closeReserve)
+	defer cancel()
+	require.NoError(t, s.CloseWithIndex(ctx, s.state.View()))
+	require.NoFileExists(t, path+indexSuffix)
+}
+
 // The lengths cover a freelist that extends the file, one of several pages, and bbolt's encoding of a long one.
 func TestWrittenFreelist(t *testing.T) {
 	const pageSize = 1024
@@ -290,7 +318,7 @@ func TestWrittenFreelist(t *testing.T) {
 			require.GreaterOrEqual(t, requireConsistent(t, path), pages-pages/32)
 			data, err := os.ReadFile(path)
 			require.NoError(t, err)
-			meta, err := readMetaPage(bytes.NewReader(data), pageSize)
+			meta, _, err := readMetaPage(bytes.NewReader(data), pageSize)
 			require.NoError(t, err)
 			_, stored := meta.freelistPages(bytes.NewReader(data))
 			require.Positive(t, stored)

@@ -16,8 +16,7 @@ type survey struct {
 	tx       int // ID of the transaction that was checked
 	pageSize int
 	sum      checksum
-	// index lists the stored changes. It is nil for a small database, and if a row is malformed: Reader.Visit
-	// then reads the rows again and reports it.
+	// index lists the stored changes. If it is nil, a restore reads the rows again.
 	index *keyIndex
 	// used is the set of pages in use, if the database is large and all its pages were read.
 	used pageSet
@@ -34,40 +33,45 @@ func surveyFile(path string, tx *bbolt.Tx, opts Options) (survey, error) {
 	}
 	defer file.Close()
 	if tx.Size() < opts.LargeBytes {
-		found, _, err := readAllPages(file, tx, nil)
-		return found, err
+		return readAllPages(file, tx, false)
 	}
 	if saved, ok := loadIndexFile(file, tx); ok {
 		return saved, checkOtherBuckets(file, tx)
 	}
-	found, used, err := readAllPages(file, tx, &keyIndex{})
-	if found.index != nil { // a file that will be refused is not written to
-		found.used = used
-	}
-	return found, err
+	return readAllPages(file, tx, true)
 }
 
-// readAllPages checks every page in use and returns their set. It fills index unless that is nil.
-func readAllPages(file io.ReaderAt, tx *bbolt.Tx, index *keyIndex) (survey, pageSet, error) {
-	found, rows := survey{tx: tx.ID(), pageSize: tx.DB().Info().PageSize, index: index}, newRowDecoder()
+// collectedBlocksMax limits the memory of an index that is collected from the pages. It repeats a key for each of
+// its changes, so it can be much larger than the index that is built from it.
+const collectedBlocksMax = 256
+
+// readAllPages checks every page in use. If collect is set, it also fills in index and used.
+func readAllPages(file io.ReaderAt, tx *bbolt.Tx, collect bool) (survey, error) {
+	found, rows := survey{tx: tx.ID(), pageSize: tx.DB().Info().PageSize}, newRowDecoder()
 	c := newPageCheck(file, tx)
+	if collect {
+		found.index, found.used = &keyIndex{}, c.seen
+	}
 	c.row = func(bucket string, key, value []byte) error {
 		if bucket != BucketKey {
 			return nil
 		}
 		found.sum.add(key, value)
-		if found.index == nil {
+		if found.used == nil {
 			return nil
 		}
-		if rev, tombstone, err := rows.decode(key, value); err == nil {
-			found.index.add(rev, tombstone, &rows.kv)
-		} else {
+		switch rev, tombstone, err := rows.decode(key, value); {
+		case err != nil: // Reader.Visit reports it, and the file is not written to before that
+			found.index, found.used = nil, nil
+		case found.index == nil, len(found.index.blocks) > collectedBlocksMax:
 			found.index = nil
+		default:
+			found.index.add(rev, tombstone, &rows.kv)
 		}
 		return nil
 	}
 	err := c.tree(rootPage(tx), nil, nil)
-	return found, c.seen, err
+	return found, err
 }
 
 // checkOtherBuckets checks the pages that a start reads through the memory map if it has an index: all those
