@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -115,6 +114,10 @@ func (l largeRun) replace(ctx context.Context, id uint64) error {
 			add.PeerURLs = m.GetPeerURLs()
 		}
 	}
+	filled, err := l.nodes.ask(ctx, l.nodes.but(l.away)[0])
+	if err != nil {
+		return err
+	}
 	if _, err := cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id}); err != nil {
 		return err
 	}
@@ -124,8 +127,19 @@ func (l largeRun) replace(ctx context.Context, id uint64) error {
 	if err := l.nodes.reset(l.away); err != nil {
 		return err
 	}
-	took, err := l.startUntilAnswer(ctx, l.away, keyAt(l.keys-1), largeTimeout)
-	l.large.ReplaceS = took.Seconds()
+	began := time.Now()
+	if _, err := l.startUntilAnswer(ctx, l.away, keyAt(l.keys-1), largeTimeout); err != nil {
+		return err
+	}
+	// A standalone member that lags gets that answer from the leader.
+	err = awaitFor(ctx, largeTimeout, func() error {
+		status, err := l.nodes.ask(ctx, l.away)
+		if err == nil && status.GetRaftAppliedIndex() < filled.GetRaftAppliedIndex() {
+			err = fmt.Errorf("it has applied %d entries of %d", status.GetRaftAppliedIndex(), filled.GetRaftAppliedIndex())
+		}
+		return err
+	})
+	l.large.ReplaceS = time.Since(began).Seconds()
 	return err
 }
 
@@ -179,9 +193,13 @@ func (l largeRun) maintain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, largeTimeout)
 	defer cancel()
 	began, member := time.Now(), pb.NewMaintenanceClient(l.admin(l.away))
-	saved := readSnapshot(ctx, member)
+	if err := readSnapshot(ctx, member); err != nil {
+		return fmt.Errorf("snapshot: %w", err)
+	}
 	l.large.SnapshotS, began = time.Since(began).Seconds(), time.Now()
-	_, defragmented := member.Defragment(ctx, &pb.DefragmentRequest{})
+	if _, err := member.Defragment(ctx, &pb.DefragmentRequest{}); err != nil {
+		return fmt.Errorf("defragment: %w", err)
+	}
 	l.large.DefragmentS = time.Since(began).Seconds()
-	return errors.Join(saved, defragmented)
+	return nil
 }
