@@ -20,7 +20,7 @@ import (
 
 // Unauthenticated returns "" if the connection uses TLS and presents a client certificate or other
 // credentials. Otherwise it returns a description that is safe to log, such as
-// "NATS at nats:4222 (no TLS)". It cannot tell whether the server also admits anonymous clients.
+// "NATS at nats:4222 (no TLS)". It cannot detect whether the server also admits anonymous clients.
 func (c NATSConfig) Unauthenticated() string {
 	servers := parseServers(c.URL)
 	encrypted := c.TLS != nil || slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Scheme == "tls" || u.Scheme == "wss" })

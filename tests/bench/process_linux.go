@@ -147,7 +147,7 @@ func memoryOf(pid int) (peak, resident int64, err error) {
 		}
 	}
 	if found != 2 {
-		return 0, 0, fmt.Errorf("/proc/%d/status does not tell memory", pid)
+		return 0, 0, fmt.Errorf("/proc/%d/status has no memory figures", pid)
 	}
 	return peak, resident, nil
 }

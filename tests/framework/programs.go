@@ -141,7 +141,7 @@ func collect(names []string) (bin string, cleanup func(), err error) {
 func build(root, dir, name string) error {
 	p, ok := programs()[name]
 	if !ok {
-		return fmt.Errorf("nobody knows how to build %q", name)
+		return fmt.Errorf("no build rule for %q", name)
 	}
 	out := filepath.Join(dir, name)
 	if err := os.Remove(out); err != nil { // the dangling link

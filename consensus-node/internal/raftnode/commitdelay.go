@@ -83,7 +83,7 @@ func (h *delayedCommits) beats(m *raftpb.Message) {
 }
 
 // answers appends a read index response to out. A read is waiting on that member, so its delayed notification
-// goes first, unless a heartbeat has already told it that the read index is committed.
+// goes first, unless a heartbeat has already notified it that the read index is committed.
 func (h *delayedCommits) answers(out []*raftpb.Message, m *raftpb.Message) []*raftpb.Message {
 	if waiting, ok := h.byMember[m.GetTo()]; ok && waiting.GetTerm() == m.GetTerm() && h.beaten[m.GetTo()] < m.GetIndex() {
 		out = append(out, waiting)

@@ -127,7 +127,7 @@ func (w *writer) addRevision(ctx context.Context, r *migrationv1.Revision) error
 	return nil
 }
 
-// beginBase tells the target that compaction has left gaps in the revisions up to base. completeBase tells it
+// beginBase notifies the target that compaction has left gaps in the revisions up to base. completeBase notifies it
 // that all of those revisions have been added.
 func (w *writer) beginBase(base int64) { w.edit(func() { w.batch.BaseRevision = base }) }
 

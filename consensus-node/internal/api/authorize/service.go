@@ -79,7 +79,7 @@ func (s *Service) Login(ctx context.Context, call *consensusv1.Call, request *pb
 	return s.versioned(b.Answer(call, &pb.AuthenticateResponse{Header: b.Header(revision), Token: token}, revision))
 }
 
-// verify checks the password, and logs the cause of a refusal, which the client is not told.
+// verify checks the password, and logs the cause of a refusal, which the client does not get.
 func (s *Service) verify(ctx context.Context, state *auth.View, request *pb.AuthenticateRequest) error {
 	refuse := func(cause string, err error) error {
 		s.refusals.write(s.Backend.Logger, "user", request.GetName(), "cause", cause)

@@ -24,7 +24,7 @@ func (c *Coordinator) auditedKeys(ids []int64) map[int64][][]byte {
 }
 
 // auditExpiries logs the leases that were revoked, or all of them if the outcome is unknown. They cannot be
-// logged later: the lease-service asks again, but a retry that finds a lease gone cannot tell what removed
+// logged later: the lease-service asks again, but a retry that finds a lease gone cannot determine what removed
 // it.
 func (c *Coordinator) auditExpiries(ids []int64, keys map[int64][][]byte, outcome propose.Outcome, err error) {
 	if keys == nil || outcome.NotProposed || status.Code(err) == codes.FailedPrecondition {
