@@ -215,7 +215,10 @@ func (c *Core) Cancel(streamID, id uint64) {
 }
 
 // Know records that revision head exists.
-func (c *Core) Know(head int64) { c.follower.Know(head) }
+func (c *Core) Know(head int64) {
+	c.follower.Know(head)
+	c.skipUnwatchedGap()
+}
 
 // Receive processes a message from the feed or from an unfiltered history request.
 func (c *Core) Receive(m *feedv1.Message) {
@@ -226,6 +229,15 @@ func (c *Core) Receive(m *feedv1.Message) {
 	}
 	for _, i := range accepted {
 		c.accept(i)
+	}
+	c.skipUnwatchedGap()
+}
+
+// skipUnwatchedGap moves the position past a long gap if there are no registrations. Otherwise the hub of a new
+// member would fetch the cluster's whole history, and deliver none of it.
+func (c *Core) skipUnwatchedGap() {
+	if need, ok := c.follower.Need(); ok && need.UpTo-need.After > c.limits.ScanSpan && !c.Watched() {
+		c.jump(need.UpTo)
 	}
 }
 
@@ -256,7 +268,13 @@ func (c *Core) LiveCompacted() bool {
 			c.endCompacted(st, id, compact)
 		}
 	}
-	c.position = compact - 1
+	c.jump(compact - 1)
+	return true
+}
+
+// jump moves the position ahead without the changes in between. No registration of an open stream may be live.
+func (c *Core) jump(position int64) {
+	c.position = position
 	c.window.Reset(c.position)
 	for _, st := range c.streams {
 		st.endInterval(c.position)
@@ -268,7 +286,6 @@ func (c *Core) LiveCompacted() bool {
 	for _, i := range c.follower.Jump(c.position) {
 		c.accept(i)
 	}
-	return true
 }
 
 // Relieved resumes catch-up for a stream's registrations that were paused by backpressure. Call it when the

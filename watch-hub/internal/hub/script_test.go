@@ -17,7 +17,7 @@ import (
 
 // The transcripts drive a core between a naive tier and one proxy stream per number. Commands:
 //
-//	new [window=BYTES] [queue=BYTES] [delivery=BYTES]
+//	new [window=BYTES] [queue=BYTES] [delivery=BYTES] [span=REVISIONS]
 //	write KEY...             one revision for each; "-KEY" deletes
 //	publish FROM TO [compact=R]
 //	open STREAM
@@ -59,6 +59,7 @@ func (s *script) begin(t *testing.T, d *datadriven.TestData) {
 	s.cluster, s.queues = newCluster(), map[uint64]*egress.Queue{}
 	limits := hub.DefaultLimits()
 	d.MaybeScanArgs(t, "delivery", &limits.DeliveryBytes)
+	d.MaybeScanArgs(t, "span", &limits.ScanSpan)
 	s.core = hub.New(hub.Config{ClusterID: clusterID, WindowBytes: bytes, Limits: limits, Follower: window.DefaultLimits()})
 }
 
