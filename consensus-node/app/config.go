@@ -85,7 +85,7 @@ type Config struct {
 // Defaults.
 const (
 	defaultClientURL  = "http://localhost:2379"
-	defaultFeedBuffer = 32 << 20
+	defaultFeedBuffer = 16 << 20
 	// defaultSnapshotRate is half of a 1 Gbit/s link, which leaves the other half to writes. A database
 	// at etcd's default quota of 2 GiB takes about 30 s.
 	defaultSnapshotRate = 64 << 20

@@ -20,7 +20,7 @@ type settings struct {
 	bus busSettings
 }
 
-// feedBuffer is how many bytes of recent changes the node retains for watches: a quarter of the
+// feedBuffer is how many bytes of recent changes the node retains for watches: half of the
 // default for a node in the split system. An in-process watch-hub misses no changes during a
 // network outage, and retained changes lengthen garbage collections, which delays puts. Watches
 // that are further behind read from the database.
