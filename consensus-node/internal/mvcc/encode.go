@@ -208,6 +208,9 @@ const keyOnlyBytes = 64
 // before reading any value reduces memory stalls.
 func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Encoded) (count int64, more bool, err error) {
 	if IsPlain(req) {
+		if err := e.refuseEarly(v, req, vals); err != nil {
+			return 0, false, err
+		}
 		return e.findByKey(v, req)
 	}
 	if req.KeysOnly && e.BytesMax > 0 && !HasRevisionFilters(req) { // avoid building a response that is likely to be withheld
@@ -242,6 +245,35 @@ func (e *Encoder) encode(kvs []*mvccpb.KeyValue) error {
 			return err
 		}
 		e.stored = append(e.stored, data[start:])
+	}
+	return nil
+}
+
+// sampledKeysMin is the number of keys from which a scan of the index costs much more than a sample.
+const sampledKeysMin = 1024
+
+// refuseEarly returns a TooLargeError if the first keys of a long range predict a response of more than twice BytesMax. The caller
+// repeats such a read, which would otherwise scan the index twice. Other errors are left to the read itself.
+func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Encoded) error {
+	if e.BytesMax == 0 || req.Limit > 0 && req.Limit < sampledKeysMin {
+		return nil
+	}
+	rev, err := v.readRevision(req.Revision)
+	keys := v.Collects(req)
+	if err != nil || keys < sampledKeysMin {
+		return nil //nolint:nilerr // findByKey returns it
+	}
+	var visited, bytes int64
+	span{req.Key, req.RangeEnd}.each(v.tree, func(_ entry, h *history) bool {
+		if r, ok := h.at(rev); ok {
+			data, _ := vals.Encoded(r.rev)
+			bytes += int64(fieldSize(len(data)))
+		}
+		visited++
+		return visited < sampleValues
+	})
+	if estimate := keys * bytes / sampleValues; estimate > 2*int64(e.BytesMax) {
+		return &TooLargeError{Bytes: estimate}
 	}
 	return nil
 }

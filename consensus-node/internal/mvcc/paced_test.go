@@ -64,6 +64,25 @@ func TestResponsesInParts(t *testing.T) {
 	}
 }
 
+func TestALargeResponseIsRefusedWithoutAScan(t *testing.T) {
+	s, b := New(), newBucket()
+	store(t, s, b, 200, below(2*sampledKeysMin, 1)...)
+	steps := 0
+	view := s.View().Paced(func() error { steps++; return nil })
+	all, header := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, &pb.ResponseHeader{}
+	_, err := (&Encoder{BytesMax: 100_000}).Range(view, exactAllocator{}, all, b, header)
+	var large *TooLargeError
+	require.ErrorAs(t, err, &large)
+	require.Zero(t, steps)
+	whole, err := (&Encoder{BytesMax: 500_000}).Range(view, exactAllocator{}, all, b, header)
+	require.NoError(t, err)
+	require.InEpsilon(t, len(whole), large.Bytes, 0.02)
+
+	all.Revision = 5 // keys that did not exist yet add nothing to the estimate
+	_, err = (&Encoder{BytesMax: 100_000}).Range(view, exactAllocator{}, all, b, header)
+	require.NoError(t, err)
+}
+
 func TestCollects(t *testing.T) {
 	s, b := New(), newBucket()
 	store(t, s, b, 1, below(1000, 1)...)
