@@ -164,6 +164,9 @@ func (e *Engine) startRepair(ctx context.Context) {
 	})
 }
 
+// errGapClosed ends a backfill whose remaining revisions the hub has skipped or received otherwise.
+var errGapClosed = errors.New("the gap is closed")
+
 // fill fetches the revisions that are still missing.
 func (e *Engine) fill(ctx context.Context) {
 	need, ok := e.core.Need()
@@ -175,14 +178,17 @@ func (e *Engine) fill(ctx context.Context) {
 	e.config.Log.Debug("backfilling missed changes", "cause", string(need.Cause), "after", need.After, "up_to", need.UpTo)
 	e.tasks.Go(func() {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
-			taken := make(chan struct{})
+			closed := make(chan bool, 1)
 			e.post(ctx, func() {
 				e.core.Receive(m)
 				e.trace(ctx, time.Now(), nil)
-				close(taken)
+				closed <- e.core.Stats().Position >= need.UpTo
 			})
 			select {
-			case <-taken:
+			case done := <-closed:
+				if done && m.GetLastRevision() < need.UpTo {
+					return errGapClosed
+				}
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
@@ -194,7 +200,7 @@ func (e *Engine) fill(ctx context.Context) {
 
 func (e *Engine) filled(ctx context.Context, need window.Need, err error) {
 	switch {
-	case err == nil:
+	case err == nil, e.core.Stats().Position >= need.UpTo:
 		e.config.Metrics.backfills.WithLabelValues(string(need.Cause)).Inc()
 	case errors.Is(err, source.ErrCompacted):
 		if !e.core.LiveCompacted() {

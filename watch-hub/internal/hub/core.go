@@ -214,10 +214,17 @@ func (c *Core) Cancel(streamID, id uint64) {
 	}
 }
 
-// Know records that revision head exists.
+// Know records that revision head exists, as a node has confirmed. If that is far ahead and no registration needs
+// the changes in between, the hub skips them. The hub of a new member would otherwise fetch the cluster's whole
+// history. A head from the bus causes no skip, because its publisher may belong to an earlier cluster generation.
 func (c *Core) Know(head int64) {
 	c.follower.Know(head)
-	c.skipUnwatchedGap()
+	if first := c.futures.first(); first != nil {
+		head = min(head, first.covered)
+	}
+	if c.follower.Started() && head-c.position > c.limits.ScanSpan && len(c.closed) == 0 && c.Stats().Registrations == c.futures.len() {
+		c.jump(head)
+	}
 }
 
 // Receive processes a message from the feed or from an unfiltered history request.
@@ -229,15 +236,6 @@ func (c *Core) Receive(m *feedv1.Message) {
 	}
 	for _, i := range accepted {
 		c.accept(i)
-	}
-	c.skipUnwatchedGap()
-}
-
-// skipUnwatchedGap moves the position past a long gap if there are no registrations. Otherwise the hub of a new
-// member would fetch the cluster's whole history, and deliver none of it.
-func (c *Core) skipUnwatchedGap() {
-	if need, ok := c.follower.Need(); ok && need.UpTo-need.After > c.limits.ScanSpan && !c.Watched() {
-		c.jump(need.UpTo)
 	}
 }
 

@@ -430,6 +430,7 @@ func (s *sim) upset() {
 		}
 	case 4:
 		s.core.Tick()
+		s.core.Know(s.cluster.head())
 	case 5:
 		s.air = nil
 	}

@@ -20,6 +20,7 @@ import (
 //	new [window=BYTES] [queue=BYTES] [delivery=BYTES] [span=REVISIONS]
 //	write KEY...             one revision for each; "-KEY" deletes
 //	publish FROM TO [compact=R]
+//	know HEAD                a node confirms the head revision
 //	open STREAM
 //	register STREAM ID KEY next=R [end=KEY] [no_put] [no_delete] [prev]
 //	cancel STREAM ID
@@ -83,6 +84,8 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "publish":
 		d.MaybeScanArgs(t, "compact", &s.cluster.compact)
 		s.core.Receive(s.cluster.message(1, 1, arg(t, d, 0), arg(t, d, 1)))
+	case "know":
+		s.core.Know(arg(t, d, 0))
 	case "open":
 		id := uint64(arg(t, d, 0))
 		s.queues[id] = egress.New(s.limits)
