@@ -252,7 +252,7 @@ func (e *Encoder) encode(kvs []*mvccpb.KeyValue) error {
 // sampledKeysMin is the number of keys from which a scan of the index costs much more than a sample.
 const sampledKeysMin = 1024
 
-// refuseEarly returns a TooLargeError if the first keys of a long range predict a response of more than twice BytesMax. The caller
+// refuseEarly returns a TooLargeError if a sample of a long range predicts a response of more than twice BytesMax. The caller
 // repeats such a read, which would otherwise scan the index twice. Other errors are left to the read itself.
 func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Encoded) error {
 	if e.BytesMax == 0 || req.Limit > 0 && req.Limit < sampledKeysMin {
@@ -263,15 +263,14 @@ func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Encoded) error
 	if err != nil || keys < sampledKeysMin {
 		return nil //nolint:nilerr // findByKey returns it
 	}
-	var visited, bytes int64
-	span{req.Key, req.RangeEnd}.each(v.tree, func(_ entry, h *history) bool {
-		if r, ok := h.at(rev); ok {
+	first, bytes := int64(v.rank(req.Key)), int64(0)
+	for i := range int64(sampleValues) { // spread evenly, because deleted keys are often adjacent
+		sampled, _ := v.tree.GetAt(int(first + (2*i+1)*keys/(2*sampleValues)))
+		if r, ok := sampled.slot.Load().at(rev); ok {
 			data, _ := vals.Encoded(r.rev)
 			bytes += int64(fieldSize(len(data)))
 		}
-		visited++
-		return visited < sampleValues
-	})
+	}
 	if estimate := keys * bytes / sampleValues; estimate > 2*int64(e.BytesMax) {
 		return &TooLargeError{Bytes: estimate}
 	}

@@ -78,7 +78,7 @@ func TestALargeResponseIsRefusedWithoutAScan(t *testing.T) {
 	require.NoError(t, err)
 	require.InEpsilon(t, len(whole), large.Bytes, 0.02)
 
-	all.Revision = 5 // keys that did not exist yet add nothing to the estimate
+	all.Revision = 40 // keys that did not exist yet add nothing to the estimate
 	_, err = (&Encoder{BytesMax: 100_000}).Range(view, exactAllocator{}, all, b, header)
 	require.NoError(t, err)
 }
