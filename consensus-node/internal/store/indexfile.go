@@ -70,6 +70,10 @@ func loadIndexFile(database *os.File, tx *bbolt.Tx) (saved survey, ok bool) {
 	sum := crc32.New(castagnoli)
 	in := io.TeeReader(file, sum)
 	var header indexHeader
+	info, err := file.Stat()
+	if err != nil {
+		return survey{}, false
+	}
 	now, err := fingerprintOf(database, tx)
 	if err != nil || binary.Read(in, binary.LittleEndian, &header) != nil || header.Magic != indexMagic || header.Database != now {
 		return survey{}, false
@@ -77,7 +81,7 @@ func loadIndexFile(database *os.File, tx *bbolt.Tx) (saved survey, ok bool) {
 	index := &keyIndex{}
 	for {
 		var size uint32
-		if binary.Read(in, binary.LittleEndian, &size) != nil || int64(size) > max(now.Bytes, blockBytes) {
+		if binary.Read(in, binary.LittleEndian, &size) != nil || int64(size) > info.Size() {
 			return survey{}, false
 		}
 		if size == 0 {
