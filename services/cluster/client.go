@@ -96,7 +96,9 @@ func (c *Client) Run(ctx context.Context) {
 	running.Go(func() { c.reportHealth(ctx) })
 	sessions := map[string]*session{}
 	for ctx.Err() == nil {
+		c.mu.Lock() // waits for OnChange, on whose result Keep may depend
 		state, changed := c.State()
+		c.mu.Unlock()
 		for _, e := range state.Endpoints {
 			if sessions[e.Address] == nil {
 				s := c.newSession(e, index(state.configured, e.Address) >= 0)
