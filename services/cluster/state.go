@@ -52,6 +52,9 @@ type Member struct {
 	// Err is why the member is unreachable. It is nil while the member is reachable, and until the
 	// first attempt to join it has ended.
 	Err error
+	// Degraded is why the member is much slower than the others ("disk", "cpu" or "network"), or empty. Such a
+	// member should get no work that another can do.
+	Degraded string
 }
 
 // NewState returns the State before any node has reported. own is the address of the node in the
@@ -185,6 +188,9 @@ func (s *State) resolve() {
 	}
 	for _, m := range s.list.GetMembers() {
 		member := Member{ID: m.GetId(), Name: m.GetName(), Learner: m.GetLearner()}
+		for _, report := range s.Reports { // the member's own report may be the last to arrive
+			member.Degraded = max(member.Degraded, report.GetDegraded()[member.ID])
+		}
 		candidates := s.candidates(m)
 		if len(candidates) > 0 {
 			member.Endpoint, member.Err = candidates[0], s.failures[candidates[0].Address]

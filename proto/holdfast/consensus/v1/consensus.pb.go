@@ -1610,6 +1610,9 @@ type Topology struct {
 	Unhealthy bool `protobuf:"varint,10,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// The node's auth version; see Answer.auth_version.
 	AuthVersion uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	// The voters that are much slower than the others, by ID, with the cause: "disk", "cpu" or "network". They
+	// still answer, but should get no work that another member can do.
+	Degraded map[uint64]string `protobuf:"bytes,12,rep,name=degraded,proto3" json:"degraded,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The cluster was just bootstrapped or restored, and its first leader has yet to set view.lineage.
 	LineagePending bool `protobuf:"varint,16,opt,name=lineage_pending,json=lineagePending,proto3" json:"lineage_pending,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1721,6 +1724,13 @@ func (x *Topology) GetAuthVersion() uint64 {
 		return x.AuthVersion
 	}
 	return 0
+}
+
+func (x *Topology) GetDegraded() map[uint64]string {
+	if x != nil {
+		return x.Degraded
+	}
+	return nil
 }
 
 func (x *Topology) GetLineagePending() bool {
@@ -2402,8 +2412,8 @@ type LeaseHeartbeatRequest struct {
 	// The instance gives up its leases and leaves the lease-service membership. It acknowledges no more
 	// keepalives.
 	Leave bool `protobuf:"varint,2,opt,name=leave,proto3" json:"leave,omitempty"`
-	// False if proxies reach the instance only through the nodes. It then stays in the membership only
-	// while no other instance reports true. Older instances omit it.
+	// False if proxies reach the instance only through the nodes, or its member is degraded. It then stays in
+	// the membership only while no other instance reports true. Older instances omit it.
 	Reachable     *bool `protobuf:"varint,3,opt,name=reachable,proto3,oneof" json:"reachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3003,7 +3013,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xbf\x03\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xc7\x04\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3017,8 +3027,12 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x04busy\x18\t \x01(\bR\x04busy\x12\x1c\n" +
 	"\tunhealthy\x18\n" +
 	" \x01(\bR\tunhealthy\x12!\n" +
-	"\fauth_version\x18\v \x01(\x04R\vauthVersion\x12'\n" +
-	"\x0flineage_pending\x18\x10 \x01(\bR\x0elineagePending\"\x84\x01\n" +
+	"\fauth_version\x18\v \x01(\x04R\vauthVersion\x12I\n" +
+	"\bdegraded\x18\f \x03(\v2-.holdfast.consensus.v1.Topology.DegradedEntryR\bdegraded\x12'\n" +
+	"\x0flineage_pending\x18\x10 \x01(\bR\x0elineagePending\x1a;\n" +
+	"\rDegradedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -3195,7 +3209,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -3236,10 +3250,11 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*CheckpointLeasesResponse)(nil), // 36: holdfast.consensus.v1.CheckpointLeasesResponse
 	(*ReadLeasesRequest)(nil),        // 37: holdfast.consensus.v1.ReadLeasesRequest
 	(*ReadLeasesResponse)(nil),       // 38: holdfast.consensus.v1.ReadLeasesResponse
-	(*v1.View)(nil),                  // 39: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 40: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 41: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 42: holdfast.feed.v1.Message
+	nil,                              // 39: holdfast.consensus.v1.Topology.DegradedEntry
+	(*v1.View)(nil),                  // 40: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 41: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 42: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 43: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -3258,46 +3273,47 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	18, // 13: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
 	20, // 14: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
 	16, // 15: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	39, // 16: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	24, // 17: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	26, // 18: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	39, // 19: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	30, // 20: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	40, // 21: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	39, // 22: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
-	2,  // 23: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	41, // 24: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 25: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	12, // 26: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	16, // 27: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	22, // 28: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	23, // 29: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	25, // 30: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	28, // 31: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	31, // 32: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	33, // 33: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	35, // 34: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	20, // 35: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	37, // 36: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 37: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	10, // 38: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	13, // 39: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	19, // 40: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	42, // 41: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	42, // 42: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	27, // 43: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	29, // 44: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	32, // 45: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	34, // 46: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	36, // 47: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	21, // 48: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	38, // 49: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	11, // 50: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	38, // [38:51] is the sub-list for method output_type
-	25, // [25:38] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	40, // 16: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	39, // 17: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	24, // 18: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	26, // 19: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	40, // 20: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	30, // 21: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	41, // 22: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	40, // 23: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	2,  // 24: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	42, // 25: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 26: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	12, // 27: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	16, // 28: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	22, // 29: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	23, // 30: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	25, // 31: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	28, // 32: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	31, // 33: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	33, // 34: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	35, // 35: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	20, // 36: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	37, // 37: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 38: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 39: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	13, // 40: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	19, // 41: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	43, // 42: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	43, // 43: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	27, // 44: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	29, // 45: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	32, // 46: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	34, // 47: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	36, // 48: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	21, // 49: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	38, // 50: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 51: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	39, // [39:52] is the sub-list for method output_type
+	26, // [26:39] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -3317,7 +3333,7 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -569,6 +569,266 @@ func (x *SilenceResponse) GetSilentUs() uint64 {
 	return 0
 }
 
+// LatencyReport is sent by each voter to each other voter about ten times a second, so that they can find one
+// that is much slower than the rest. It travels as the context of a raftpb.MsgBeat, which older members discard.
+type LatencyReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sender's clock. Only the sender interprets it, when it comes back in an echo.
+	SentNs int64 `protobuf:"varint,1,opt,name=sent_ns,json=sentNs,proto3" json:"sent_ns,omitempty"`
+	// The receiver's reports that arrived since the sender's last one.
+	Echoes []*LatencyEcho `protobuf:"bytes,2,rep,name=echoes,proto3" json:"echoes,omitempty"`
+	// How long the sender's log takes to sync, and how long ago it was last written.
+	SyncNs    int64 `protobuf:"varint,3,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"`
+	SyncAgeNs int64 `protobuf:"varint,4,opt,name=sync_age_ns,json=syncAgeNs,proto3" json:"sync_age_ns,omitempty"`
+	// How late the sender's timers fire.
+	StallNs int64 `protobuf:"varint,5,opt,name=stall_ns,json=stallNs,proto3" json:"stall_ns,omitempty"`
+	// The share of its CPUs that the sender's process uses.
+	BusyPercent uint32 `protobuf:"varint,6,opt,name=busy_percent,json=busyPercent,proto3" json:"busy_percent,omitempty"`
+	// The sender has a storage fault, so it cannot take over from a slow member.
+	Faulty bool `protobuf:"varint,7,opt,name=faulty,proto3" json:"faulty,omitempty"`
+	// Empty in a healthy cluster.
+	Suspicions []*Suspicion `protobuf:"bytes,8,rep,name=suspicions,proto3" json:"suspicions,omitempty"`
+	// The sender hears too few voters to judge any of them.
+	Isolated      bool `protobuf:"varint,9,opt,name=isolated,proto3" json:"isolated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LatencyReport) Reset() {
+	*x = LatencyReport{}
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LatencyReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LatencyReport) ProtoMessage() {}
+
+func (x *LatencyReport) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LatencyReport.ProtoReflect.Descriptor instead.
+func (*LatencyReport) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LatencyReport) GetSentNs() int64 {
+	if x != nil {
+		return x.SentNs
+	}
+	return 0
+}
+
+func (x *LatencyReport) GetEchoes() []*LatencyEcho {
+	if x != nil {
+		return x.Echoes
+	}
+	return nil
+}
+
+func (x *LatencyReport) GetSyncNs() int64 {
+	if x != nil {
+		return x.SyncNs
+	}
+	return 0
+}
+
+func (x *LatencyReport) GetSyncAgeNs() int64 {
+	if x != nil {
+		return x.SyncAgeNs
+	}
+	return 0
+}
+
+func (x *LatencyReport) GetStallNs() int64 {
+	if x != nil {
+		return x.StallNs
+	}
+	return 0
+}
+
+func (x *LatencyReport) GetBusyPercent() uint32 {
+	if x != nil {
+		return x.BusyPercent
+	}
+	return 0
+}
+
+func (x *LatencyReport) GetFaulty() bool {
+	if x != nil {
+		return x.Faulty
+	}
+	return false
+}
+
+func (x *LatencyReport) GetSuspicions() []*Suspicion {
+	if x != nil {
+		return x.Suspicions
+	}
+	return nil
+}
+
+func (x *LatencyReport) GetIsolated() bool {
+	if x != nil {
+		return x.Isolated
+	}
+	return false
+}
+
+type LatencyEcho struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	SentNs int64                  `protobuf:"varint,1,opt,name=sent_ns,json=sentNs,proto3" json:"sent_ns,omitempty"`
+	// The time between that report's arrival and this echo.
+	HeldNs        int64 `protobuf:"varint,2,opt,name=held_ns,json=heldNs,proto3" json:"held_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LatencyEcho) Reset() {
+	*x = LatencyEcho{}
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LatencyEcho) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LatencyEcho) ProtoMessage() {}
+
+func (x *LatencyEcho) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LatencyEcho.ProtoReflect.Descriptor instead.
+func (*LatencyEcho) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *LatencyEcho) GetSentNs() int64 {
+	if x != nil {
+		return x.SentNs
+	}
+	return 0
+}
+
+func (x *LatencyEcho) GetHeldNs() int64 {
+	if x != nil {
+		return x.HeldNs
+	}
+	return 0
+}
+
+// Suspicion is one voter's evidence that a member is slow.
+type Suspicion struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// Rises by one with each round in which the member is slow, and decays otherwise.
+	Score uint32 `protobuf:"varint,2,opt,name=score,proto3" json:"score,omitempty"`
+	// Enough voters had evidence, and the member has not been fast for long enough since.
+	Confirmed bool `protobuf:"varint,3,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// "disk", "cpu" or "network".
+	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	// What the member adds to a commit, and what a quorum without it adds.
+	DelayNs       int64 `protobuf:"varint,5,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`
+	ReferenceNs   int64 `protobuf:"varint,6,opt,name=reference_ns,json=referenceNs,proto3" json:"reference_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspicion) Reset() {
+	*x = Suspicion{}
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspicion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspicion) ProtoMessage() {}
+
+func (x *Suspicion) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
+func (*Suspicion) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Suspicion) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *Suspicion) GetScore() uint32 {
+	if x != nil {
+		return x.Score
+	}
+	return 0
+}
+
+func (x *Suspicion) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
+}
+
+func (x *Suspicion) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Suspicion) GetDelayNs() int64 {
+	if x != nil {
+		return x.DelayNs
+	}
+	return 0
+}
+
+func (x *Suspicion) GetReferenceNs() int64 {
+	if x != nil {
+		return x.ReferenceNs
+	}
+	return 0
+}
+
 var File_holdfast_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
@@ -614,7 +874,29 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
 	"\x0fSilenceResponse\x12\x1b\n" +
-	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs2\xc7\x02\n" +
+	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xc7\x02\n" +
+	"\rLatencyReport\x12\x17\n" +
+	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x125\n" +
+	"\x06echoes\x18\x02 \x03(\v2\x1d.holdfast.peer.v1.LatencyEchoR\x06echoes\x12\x17\n" +
+	"\async_ns\x18\x03 \x01(\x03R\x06syncNs\x12\x1e\n" +
+	"\vsync_age_ns\x18\x04 \x01(\x03R\tsyncAgeNs\x12\x19\n" +
+	"\bstall_ns\x18\x05 \x01(\x03R\astallNs\x12!\n" +
+	"\fbusy_percent\x18\x06 \x01(\rR\vbusyPercent\x12\x16\n" +
+	"\x06faulty\x18\a \x01(\bR\x06faulty\x12;\n" +
+	"\n" +
+	"suspicions\x18\b \x03(\v2\x1b.holdfast.peer.v1.SuspicionR\n" +
+	"suspicions\x12\x1a\n" +
+	"\bisolated\x18\t \x01(\bR\bisolated\"?\n" +
+	"\vLatencyEcho\x12\x17\n" +
+	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x12\x17\n" +
+	"\aheld_ns\x18\x02 \x01(\x03R\x06heldNs\"\xb0\x01\n" +
+	"\tSuspicion\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x14\n" +
+	"\x05score\x18\x02 \x01(\rR\x05score\x12\x1c\n" +
+	"\tconfirmed\x18\x03 \x01(\bR\tconfirmed\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x19\n" +
+	"\bdelay_ns\x18\x05 \x01(\x03R\adelayNs\x12!\n" +
+	"\freference_ns\x18\x06 \x01(\x03R\vreferenceNs2\xc7\x02\n" +
 	"\x04Peer\x12L\n" +
 	"\bMessages\x12\x1e.holdfast.peer.v1.MessageBatch\x1a\x1c.holdfast.peer.v1.MessageAck(\x010\x01\x12N\n" +
 	"\bSnapshot\x12\x1f.holdfast.peer.v1.SnapshotChunk\x1a\x1f.holdfast.peer.v1.SnapshotReply(\x01\x12Q\n" +
@@ -633,7 +915,7 @@ func file_holdfast_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_holdfast_peer_v1_peer_proto_rawDescData
 }
 
-var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*Hello)(nil),            // 0: holdfast.peer.v1.Hello
 	(*MessageBatch)(nil),     // 1: holdfast.peer.v1.MessageBatch
@@ -644,24 +926,29 @@ var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*IdentifyResponse)(nil), // 6: holdfast.peer.v1.IdentifyResponse
 	(*SilenceRequest)(nil),   // 7: holdfast.peer.v1.SilenceRequest
 	(*SilenceResponse)(nil),  // 8: holdfast.peer.v1.SilenceResponse
+	(*LatencyReport)(nil),    // 9: holdfast.peer.v1.LatencyReport
+	(*LatencyEcho)(nil),      // 10: holdfast.peer.v1.LatencyEcho
+	(*Suspicion)(nil),        // 11: holdfast.peer.v1.Suspicion
 }
 var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
-	0, // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
-	0, // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
-	0, // 2: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
-	1, // 3: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
-	3, // 4: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
-	5, // 5: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	7, // 6: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2, // 7: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4, // 8: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6, // 9: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	8, // 10: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	7, // [7:11] is the sub-list for method output_type
-	3, // [3:7] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	0,  // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
+	0,  // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
+	0,  // 2: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
+	10, // 3: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
+	11, // 4: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
+	1,  // 5: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
+	3,  // 6: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
+	5,  // 7: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
+	7,  // 8: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 9: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 10: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 11: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	8,  // 12: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	9,  // [9:13] is the sub-list for method output_type
+	5,  // [5:9] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_peer_proto_init() }
@@ -676,7 +963,7 @@ func file_holdfast_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_peer_v1_peer_proto_rawDesc), len(file_holdfast_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
