@@ -1,12 +1,14 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync"
+	"time"
 )
 
 // Mode determines how a link treats traffic.
@@ -28,6 +30,9 @@ type Network struct {
 
 	mu        sync.Mutex
 	links     map[Link]Mode
+	faults    []*injected
+	dialled   map[Link]bool
+	accepted  int           // connections so far
 	changed   chan struct{} // closed and replaced when links change
 	listeners []net.Listener
 	conns     map[*pair]bool
@@ -39,7 +44,7 @@ type Network struct {
 func New() *Network { return newNetwork(newNames().of) }
 
 func newNetwork(name func(net.Addr) string) *Network {
-	return &Network{name: name, links: map[Link]Mode{}, changed: make(chan struct{}), conns: map[*pair]bool{}}
+	return &Network{name: name, links: map[Link]Mode{}, dialled: map[Link]bool{}, changed: make(chan struct{}), conns: map[*pair]bool{}}
 }
 
 // Listen starts a relay to the named process, which listens on target, and returns the relay's port
@@ -76,11 +81,12 @@ func (n *Network) Set(mode Mode, links ...Link) {
 // Deprecated: Use Heal.
 func (n *Network) Mend() { n.Heal() }
 
-// Heal restores all links to Passed.
+// Heal restores all links to Passed, and ends all faults.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.links)
+	n.faults = nil
 	n.notify()
 }
 
@@ -89,15 +95,13 @@ func (n *Network) notify() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 	for p := range n.conns {
-		if n.refused(p.from, p.to) {
+		if n.refused(p) {
 			p.close()
 		}
 	}
 }
 
-func (n *Network) refused(a, b string) bool {
-	return n.links[Link{a, b}] == Refused || n.links[Link{b, a}] == Refused
-}
+func (n *Network) refused(p *pair) bool { return n.effect(p, Link{p.from, p.to}).Mode == Refused }
 
 // Close stops all relays.
 func (n *Network) Close() {
@@ -105,9 +109,6 @@ func (n *Network) Close() {
 	n.closed = true
 	for _, l := range n.listeners {
 		_ = l.Close()
-	}
-	for p := range n.conns {
-		p.close()
 	}
 	n.notify()
 	n.mu.Unlock()
@@ -127,6 +128,7 @@ func (n *Network) accept(l net.Listener, name, target string) {
 // pair is an incoming connection and the relay's matching connection to the target.
 type pair struct {
 	from, to         string
+	number           int // in the order of arrival, from 1
 	incoming, onward net.Conn
 }
 
@@ -144,18 +146,25 @@ type caller struct {
 func (n *Network) serve(incoming net.Conn, to, target string) {
 	defer incoming.Close()
 	from := n.name(caller{incoming.RemoteAddr(), incoming.LocalAddr()})
+	out, back := Link{from, to}, Link{to, from}
+	n.mu.Lock()
+	n.accepted++
+	n.dialled[out] = true
+	p := &pair{from: from, to: to, number: n.accepted, incoming: incoming}
+	n.mu.Unlock()
 	// A held link also delays connection setup.
-	if n.wait(from, to) != nil || n.wait(to, from) != nil {
+	n.wait(p, out)
+	effect := n.wait(p, back)
+	if effect.Mode == Refused {
 		return
 	}
-	onward, err := net.Dial("tcp", target)
-	if err != nil {
+	var err error
+	if p.onward, err = net.Dial("tcp", cmp.Or(effect.Target, target)); err != nil {
 		return
 	}
-	p := &pair{from, to, incoming, onward}
 	defer p.close()
 	n.mu.Lock()
-	refuse := n.closed || n.refused(from, to)
+	refuse := n.refused(p)
 	if !refuse {
 		n.conns[p] = true
 	}
@@ -169,38 +178,40 @@ func (n *Network) serve(incoming net.Conn, to, target string) {
 		delete(n.conns, p)
 	}()
 	var both sync.WaitGroup
-	both.Go(func() { n.carry(incoming, onward, from, to) })
-	both.Go(func() { n.carry(onward, incoming, to, from) })
+	both.Go(func() { n.carry(p, incoming, p.onward, out) })
+	both.Go(func() { n.carry(p, p.onward, incoming, back) })
 	both.Wait()
 }
 
-var errBroken = errors.New("the link is broken")
-
-// wait blocks while the link is held. It returns errBroken if the link is refused or the network is
-// closed.
-func (n *Network) wait(from, to string) error {
+// wait blocks while one direction of a connection is held or delayed, and returns its faults.
+func (n *Network) wait(p *pair, direction Link) Fault {
 	for {
 		n.mu.Lock()
-		mode, changed, closed := n.links[Link{from, to}], n.changed, n.closed
+		effect, changed := n.effect(p, direction), n.changed
 		n.mu.Unlock()
-		switch {
-		case closed || mode == Refused:
-			return errBroken
-		case mode == Passed:
-			return nil
+		if effect.Mode == Held {
+			<-changed
+			continue
 		}
-		<-changed
+		if effect.Mode == Passed && effect.Delay > 0 {
+			select {
+			case <-time.After(effect.Delay):
+			case <-changed:
+				continue
+			}
+		}
+		return effect
 	}
 }
 
 // carry copies from source to sink until either closes or the link breaks. A held link also delays
 // EOF.
-func (n *Network) carry(source, sink net.Conn, from, to string) {
+func (n *Network) carry(p *pair, source, sink net.Conn, direction Link) {
 	const chunkBytes = 64 << 10
 	buffer := make([]byte, chunkBytes)
 	for {
 		count, err := source.Read(buffer)
-		if n.wait(from, to) != nil {
+		if n.wait(p, direction).Mode == Refused {
 			_ = source.Close()
 			_ = sink.Close()
 			return

@@ -1,0 +1,71 @@
+package relay
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func (c *client) echoes(t *testing.T) {
+	t.Helper()
+	c.say(t, "ping")
+	require.Equal(t, "ping", hear(t, c.lines))
+}
+
+func TestFaultSelectsConnections(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault              Fault
+		established, later bool // which are held
+	}{
+		"dialler":       {Fault{From: "a", To: "b"}, true, true},
+		"any dialler":   {Fault{To: "b"}, true, true},
+		"other dialler": {Fault{From: "c", To: "b"}, false, false},
+		"reverse":       {Fault{From: "b", To: "a"}, false, false},
+		"new":           {Fault{To: "b", OnlyNew: true}, false, true},
+		"established":   {Fault{To: "b", OnlyEstablished: true}, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n, port, _ := start(t, "a")
+			established := dial(t, port)
+			established.echoes(t)
+			c.fault.Mode = Held
+			end := n.Inject(c.fault)
+			var waiting []*client
+			for conn, held := range map[*client]bool{established: c.established, dial(t, port): c.later} {
+				if !held {
+					conn.echoes(t)
+					continue
+				}
+				conn.say(t, "held")
+				silent(t, conn.lines)
+				waiting = append(waiting, conn)
+			}
+			end()
+			for _, conn := range waiting {
+				require.Equal(t, "held", hear(t, conn.lines))
+			}
+			require.Equal(t, []Link{{"a", "b"}}, n.Dialled())
+		})
+	}
+}
+
+func TestFaultsAddUp(t *testing.T) {
+	const delay = 20 * time.Millisecond
+	n, port, right := start(t, "a")
+	address, wrong := echo(t)
+	n.Inject(Fault{To: "b", Target: address})
+	n.Inject(Fault{To: "b", Delay: delay})
+	c := dial(t, port)
+	c.echoes(t)
+	hear(t, wrong)
+	begun := time.Now()
+	c.echoes(t)
+	require.GreaterOrEqual(t, time.Since(begun), 2*delay)
+
+	n.Inject(Fault{To: "b", Mode: Refused})
+	require.Empty(t, hear(t, c.lines), "the connection is closed")
+	n.Heal()
+	dial(t, port).echoes(t)
+	hear(t, right)
+}
