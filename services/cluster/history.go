@@ -60,7 +60,7 @@ func (s *State) admit(address string, report *consensusv1.Topology) error {
 			hasLeader: report.GetLeader() != 0, standalone: s.own != "",
 		}
 	}
-	return nil
+	return s.identify(address, report)
 }
 
 // replaced reports whether the rejection of a node shows that the service's history has ended. A later

@@ -53,6 +53,10 @@ func (s *session) close() {
 	s.cancel()
 	s.outage.Log.Debug("disconnected from a consensus endpoint")
 	s.client.update(func(state *State) *State { return state.Lost(s.endpoint.Address, nil) })
+	s.disconnect()
+}
+
+func (s *session) disconnect() {
 	s.client.pool.evict(func(address string, _ bool) bool { return address == s.endpoint.Address })
 }
 
@@ -79,6 +83,9 @@ func (s *session) run(ctx context.Context) {
 			}
 			return state
 		})
+		if wrongProcess(err) { // see Pool.Check
+			s.disconnect()
+		}
 		if joined && time.Since(started) > backoffMax {
 			backoff = backoffFirst
 		}
@@ -156,7 +163,7 @@ func explain(ctx context.Context, err error) error {
 	case errors.Is(context.Cause(ctx), errSilent):
 		return errSilent
 	case status.Code(err) == codes.Unimplemented:
-		return fmt.Errorf("not the peer port of a Holdfast node: %w", Cause(err))
+		return fmt.Errorf("%w: %w", errNoNode, Cause(err))
 	}
 	return Cause(err)
 }

@@ -71,7 +71,8 @@ func newState(endpoints []string, own string, parse func(url string) Endpoint) *
 }
 
 // Joined returns the State after a report from the node at address. It fails if that node belongs to
-// another cluster or history than the first one that reported, or to none yet.
+// another cluster or history than the first one that reported, or to none yet, or if the address is
+// another member's.
 func (s *State) Joined(address string, report *consensusv1.Topology) (*State, error) {
 	if err := s.admit(address, report); err != nil {
 		return s, err

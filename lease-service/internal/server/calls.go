@@ -14,6 +14,9 @@ func (s *Service) Remaining(ctx context.Context, request *leasev1.RemainingReque
 }
 
 func (s *Service) remaining(ctx context.Context, via path, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
+	if name := request.GetInstance(); name != "" && name != s.cfg.Instance.GetName() {
+		return nil, errOtherInstance
+	}
 	now := s.cfg.Clock.Now()
 	if err := s.admit(now, via, request.GetIncarnation()); err != nil {
 		return nil, err

@@ -22,6 +22,10 @@ const (
 // That instance may be of another cluster, so not even "not found" or the membership may be returned.
 var errOtherProcess = status.Error(codes.FailedPrecondition, "lease-service: another process answers at this address")
 
+// errOtherInstance is errOtherProcess if even the name differs, which a restart does not explain. Its
+// code makes the proxy dial again.
+var errOtherInstance = status.Error(codes.Unimplemented, "lease-service: another instance answers at this address")
+
 // path is how a request reached the instance.
 type path uint8
 

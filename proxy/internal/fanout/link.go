@@ -220,6 +220,7 @@ func (l *link) run(ctx context.Context) error {
 			err = errSilent
 		}
 		if err != nil {
+			l.hubs.config.Pool.Check(l.hub.Address, err)
 			return fmt.Errorf("fanout: hub %s: %w", l.hub.Name, err)
 		}
 		if l.heard.Swap(handling) == 0 {

@@ -183,6 +183,9 @@ func (w *route) probe(ctx context.Context, groups [][]path) (_ reply, ok bool) {
 
 func (w *route) probeOne(ctx context.Context, p path, replies chan<- reply) {
 	response, err := p.remaining(ctx, w.instances.pool, w.to)
+	if p.hop == hopNone {
+		w.instances.pool.Check(p.address, err)
+	}
 	select {
 	case replies <- reply{p, response.GetAddress(), err}:
 	case <-ctx.Done():
