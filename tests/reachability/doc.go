@@ -1,2 +1,3 @@
-// Package reachability tests leases while a process can dial out but cannot be dialled.
+// Package reachability tests how leases, watches and health checks get around particular broken links.
+// Package robustness checks the general guarantees on every link.
 package reachability

@@ -1,7 +1,6 @@
 package reachability
 
 import (
-	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -9,145 +8,135 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
-	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
 // short are the TTLs of most tests, in seconds.
 var short = []int64{2, 3, 5}
 
-func TestFollowerPortBlocked(t *testing.T) {
-	t.Parallel()
-	for name, fault := range map[string]mode{"dropped": dropAll, "refused": refuse} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := start(t, framework.StandaloneCluster)
-			leader, followers := r.roles()
-			kept, expired := r.keep(short, leader, followers[0]), r.abandon(leader)
-			r.gates[followers[1]].set(fault)
-			kept.survive(4)
-			r.awaitWithdrawn(followers[1], leader)
-			expired()
-			kept.revoke()
-		})
+// leasesLeaveFollower expects that the follower, once it cannot be dialled, gives up its leases and loses none.
+func leasesLeaveFollower(r *rig) (check func()) {
+	kept, expired := r.keep(short, r.leader, r.other), r.abandon(r.leader)
+	return func() {
+		kept.survive(4)
+		r.awaitWithdrawn(r.follower, r.leader)
+		expired()
+		kept.revoke()
 	}
 }
 
-// Established connections still carry the renewals, so no lease moves.
-func TestOnlyNewConnectionsDropped(t *testing.T) {
+// leasesStay expects that no lease of proxy1 moves or is lost, because the other proxy reaches the owners.
+func leasesStay(r *rig) (check func()) {
+	kept := r.keep(short, "proxy1")
+	epoch := r.epoch("lease1")
+	return func() {
+		kept.survive(4)
+		kept.revoke()
+		require.Equal(r.t, epoch, r.epoch("lease1"))
+	}
+}
+
+func TestFollowerPortRefused(t *testing.T) {
 	t.Parallel()
-	r := start(t, framework.StandaloneCluster)
-	leader, followers := r.roles()
-	kept := r.keep(short, leader, followers[0])
-	epoch := r.epoch(leader)
-	r.gates[leader].set(dropNew)
-	r.gates[followers[1]].set(dropNew)
+	r := startRig(t, framework.StandaloneCluster)
+	check := leasesLeaveFollower(r)
+	r.block(relay.Refused, r.follower)
+	check()
+}
+
+// The leader keeps its connections to every owner, so no lease moves. They also carry the renewals and
+// revokes of a follower that is cut off from the other one.
+func TestLeasesBehindACutLink(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, framework.StandaloneCluster)
+	kept := r.keep([]int64{2, 3, 5, 8}, r.leader, r.other)
+	epoch := r.epoch(r.leader)
+	for _, name := range []string{r.leader, r.follower} {
+		r.network.Inject(relay.Fault{To: name, Mode: relay.Held, OnlyNew: true})
+	}
+	r.cut(relay.Held, r.follower, r.other)
 	kept.survive(4)
-	require.Equal(t, epoch, r.epoch(leader))
+	require.Equal(t, epoch, r.epoch(r.leader))
+	kept.revoke()
 }
 
 // The leader loses its quorum. The TTL is long enough for clientv3 to wait out the election.
 func TestLeaderPortDropped(t *testing.T) {
 	t.Parallel()
-	r := start(t, framework.StandaloneCluster)
-	leader, followers := r.roles()
-	kept := r.keep([]int64{10}, followers...)
-	r.gates[leader].set(dropAll)
+	r := startRig(t, framework.StandaloneCluster)
+	kept := r.keep([]int64{10}, r.follower, r.other)
+	r.block(relay.Held, r.leader)
 	kept.survive(3)
-	r.awaitWithdrawn(leader, followers[0])
+	r.awaitWithdrawn(r.leader, r.follower)
 	kept.revoke()
 }
 
 func TestLearnerWithClosedPort(t *testing.T) {
 	t.Parallel()
-	r := start(t, framework.Standalone)
+	r := startRig(t, framework.Standalone)
 	kept := r.keep(short, "s1")
 	url := r.Reserve(t, "s2")
-	r.gates["s2"].set(refuse)
+	r.block(relay.Refused, "s2")
 	added, err := r.Client(t).MemberAddAsLearner(t.Context(), []string{url})
 	require.NoError(t, err)
 	r.LaunchJoin(t, "s2", added.Members)
 	kept.survive(4)
 	r.awaitWithdrawn("s2", "s1")
 
-	r.gates["s2"].set(open)
+	r.network.Heal()
 	r.AwaitReady(t, "s2")
-	require.Eventually(t, func() bool { return r.owned("s2") > 0 }, timeout, poll)
+	require.Eventually(t, func() bool { return r.owned("s2") > 0 }, leaseTimeout, poll)
 	kept.survive(1)
 	kept.revoke()
 }
 
-func TestLeaseServiceUnreachable(t *testing.T) {
-	t.Parallel()
-	for name, fault := range map[string]func(*rig){
-		"firewall":      func(r *rig) { r.gates["lease1"].set(dropAll) },
-		"other process": func(r *rig) { r.gates["lease1"].redirect(r.Ports["lease2"].Peer) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := start(t, framework.Split)
-			kept, expired := r.keep(short, "proxy1", "proxy2"), r.abandon("proxy1")
-			fault(r)
-			kept.survive(4)
-			r.awaitWithdrawn("lease1", "proxy1")
-			code, body := framework.Get(t, r.httpURL("lease1")+"/health")
-			require.Equal(t, http.StatusServiceUnavailable, code)
-			require.Contains(t, body, problem)
-			expired()
-			kept.revoke()
-		})
+// leasesLeaveInstance is like leasesLeaveFollower for lease1, which also becomes unhealthy.
+func leasesLeaveInstance(r *rig) (check func()) {
+	kept, expired := r.keep(short, "proxy1", "proxy2"), r.abandon("proxy1")
+	return func() {
+		kept.survive(4)
+		r.awaitWithdrawn("lease1", "proxy1")
+		code, body := framework.Get(r.t, r.httpURL("lease1")+"/health")
+		require.Equal(r.t, http.StatusServiceUnavailable, code)
+		require.Contains(r.t, body, problem)
+		expired()
+		kept.revoke()
 	}
+}
+
+func TestLeaseServicePortDropped(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, framework.Split)
+	check := leasesLeaveInstance(r)
+	r.block(relay.Held, "lease1")
+	check()
 }
 
 // An instance stays the owner, and the nodes forward all renewals to it.
 func TestEveryLeaseServiceUnreachable(t *testing.T) {
 	t.Parallel()
-	r := start(t, framework.Split)
+	r := startRig(t, framework.Split)
 	kept, expired := r.keep(short, "proxy1", "proxy2"), r.abandon("proxy1")
 	epoch := r.epoch("lease1")
-	r.gates["lease1"].set(refuse)
-	r.gates["lease2"].set(dropAll)
+	r.block(relay.Refused, "lease1")
+	r.block(relay.Held, "lease2")
 	kept.survive(4)
-	require.Eventually(t, func() bool { return strings.Count(r.Output(t), problem) == 2 }, timeout, poll)
+	require.Eventually(t, func() bool { return strings.Count(r.Output(t), problem) == 2 }, leaseTimeout, poll)
 	expired()
 	require.LessOrEqual(t, r.epoch("lease1"), epoch+1)
 	kept.revoke()
 }
 
-// One proxy reaches no instance. The other reaches both, so no lease moves.
-func TestOneProxyReachesNoInstance(t *testing.T) {
-	t.Parallel()
-	need.That(t, relay.Identifies(), "links can be cut only on Linux")
-	network := relay.New()
-	t.Cleanup(network.Close)
-	r := &rig{t: t, Cluster: framework.Split(t, framework.Options{Via: func(tb testing.TB, name string, port int) int {
-		tb.Helper()
-		if !strings.HasPrefix(name, "lease") {
-			return port
-		}
-		via, err := network.Listen(tb.Context(), name, fmt.Sprintf("127.0.0.1:%d", port))
-		require.NoError(tb, err)
-		return via
-	}})}
-	defer network.Heal()
-	kept := r.keep(short, "proxy1")
-	epoch := r.epoch("lease1")
-	network.Set(relay.Held, relay.Link{From: "proxy1", To: "lease1"}, relay.Link{From: "proxy1", To: "lease2"})
-	kept.survive(4)
-	kept.revoke()
-	require.Equal(t, epoch, r.epoch("lease1"))
-}
-
 // The link fails and recovers with each round of renewals, and the leases move at most once.
 func TestFlappingPort(t *testing.T) {
 	t.Parallel()
-	r := start(t, framework.Split)
+	r := startRig(t, framework.Split)
 	kept := r.keep([]int64{2, 3}, "proxy1", "proxy2")
 	epoch := r.epoch("lease1")
-	for _, fault := range []mode{dropAll, refuse, dropAll} {
-		r.gates["lease1"].set(fault)
+	for _, fault := range []relay.Mode{relay.Held, relay.Refused, relay.Held} {
+		r.block(fault, "lease1")
 		kept.survive(2)
-		r.gates["lease1"].set(open)
+		r.network.Heal()
 		kept.survive(1)
 	}
 	require.LessOrEqual(t, r.epoch("lease1"), epoch+1)

@@ -4,196 +4,107 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"regexp"
-	"strconv"
-	"strings"
-	"sync"
+	"slices"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast")...))
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl")...))
 }
 
 const (
-	timeout = 30 * time.Second
+	// timeout limits every wait that is not under test.
+	timeout = 10 * time.Second
 	poll    = 100 * time.Millisecond
-	// problem begins the health problem and the log line of an unreachable instance.
-	problem = "proxies cannot reach this lease-service"
 )
 
-// rig is a cluster with a gate in front of each peer port.
-type rig struct {
-	*framework.Cluster
-	t     *testing.T
-	gates map[string]*gate
+func bounded(t *testing.T) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	return ctx
 }
 
-func start(t *testing.T, runtime func(testing.TB, framework.Options) *framework.Cluster) *rig {
+// rig is a cluster whose links can be cut.
+type rig struct {
+	*framework.Cluster
+	t                       *testing.T
+	network                 *relay.Network
+	leader, follower, other string
+	// watched is the process whose clients watch, and writer the one whose clients write.
+	watched, writer string
+	killed          []string
+	token           string // of root, once auth is enabled
+}
+
+func startRig(t *testing.T, start func(testing.TB, framework.Options) *framework.Cluster) *rig {
 	t.Helper()
-	r := &rig{t: t, gates: map[string]*gate{}}
-	r.Cluster = runtime(t, framework.Options{Via: func(tb testing.TB, name string, port int) int {
+	need.That(t, relay.Identifies(), "links can be cut only on Linux")
+	r := &rig{t: t, network: relay.New()}
+	t.Cleanup(r.network.Close)
+	r.Cluster = start(t, framework.Options{Via: func(tb testing.TB, name string, port int) int {
 		tb.Helper()
-		r.gates[name] = newGate(tb, port)
-		return r.gates[name].port
+		via, err := r.network.Listen(tb.Context(), name, fmt.Sprint("127.0.0.1:", port))
+		require.NoError(tb, err)
+		return via
 	}})
-	t.Cleanup(func() { // the processes stop faster without faults
-		for _, g := range r.gates {
-			g.set(open)
-		}
-	})
+	t.Cleanup(r.network.Heal) // the processes stop faster without faults
+	if len(r.Processes()) > 1 {
+		r.assignRoles()
+	}
 	return r
 }
 
-// roles returns the leader and the followers of a standalone cluster.
-func (r *rig) roles() (leader string, followers []string) {
-	client := r.Client(r.t)
-	for _, name := range r.Processes() {
-		status, err := client.Status(r.t.Context(), r.ClientURL(name))
-		require.NoError(r.t, err)
-		if status.Leader == status.Header.MemberId {
-			leader = name
-		} else {
-			followers = append(followers, name)
+func (r *rig) assignRoles() {
+	client := r.ClientAt(r.t, r.Endpoints()[0])
+	var followers []string
+	require.Eventually(r.t, func() bool {
+		list, listErr := client.MemberList(bounded(r.t))
+		status, err := client.Status(bounded(r.t), r.Endpoints()[0])
+		if listErr != nil || err != nil {
+			return false
 		}
-	}
-	require.NotEmpty(r.t, leader)
-	return leader, followers
-}
-
-// httpURL returns where a process serves /metrics and /health.
-func (r *rig) httpURL(name string) string {
-	if port := r.Ports[name].Metrics; port != 0 {
-		return fmt.Sprintf("http://127.0.0.1:%d", port)
-	}
-	return r.ClientURL(name)
-}
-
-// gauge returns a metric of a process, or -1 if it has none of that name.
-func (r *rig) gauge(name, metric string) int {
-	_, body := framework.Get(r.t, r.httpURL(name)+"/metrics")
-	match := regexp.MustCompile(`(?m)^` + metric + ` (\d+)$`).FindStringSubmatch(body)
-	if match == nil {
-		return -1
-	}
-	value, _ := strconv.Atoi(match[1])
-	return value
-}
-
-func (r *rig) owned(name string) int { return r.gauge(name, "holdfast_lease_owned") }
-func (r *rig) epoch(name string) int { return r.gauge(name, "holdfast_lease_epoch") }
-
-// awaitWithdrawn waits until an instance owns no leases and has reported why, once.
-func (r *rig) awaitWithdrawn(name, through string) {
-	r.t.Helper()
-	program := framework.Program(r.t, "holdfast")
-	require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
-		require.Zero(ct, r.owned(name))
-		out, _ := exec.CommandContext(r.t.Context(), program, "status", "--endpoints", r.ClientURL(through)).Output()
-		require.Regexp(ct, `(?m)^`+name+` .*lease-service[ :].*`+problem, string(out))
-	}, timeout, poll)
-	require.Equal(r.t, 1, strings.Count(r.Output(r.t), problem))
-}
-
-// leases are kept alive by clientv3, which renews after a third of the TTL.
-type leases struct {
-	t       *testing.T
-	clients map[clientv3.LeaseID]*clientv3.Client
-
-	mu       sync.Mutex
-	renewals map[clientv3.LeaseID]int
-	ended    []clientv3.LeaseID
-}
-
-// keep grants 24 leases with the given TTLs in turn, and renews them through the named processes.
-func (r *rig) keep(ttls []int64, through ...string) *leases {
-	l := &leases{t: r.t, clients: map[clientv3.LeaseID]*clientv3.Client{}, renewals: map[clientv3.LeaseID]int{}}
-	for _, name := range through {
-		client := r.ClientAt(r.t, r.ClientURL(name))
-		for i := range 24 / len(through) {
-			granted, err := client.Grant(r.t.Context(), ttls[i%len(ttls)])
-			require.NoError(r.t, err)
-			responses, err := client.KeepAlive(r.t.Context(), granted.ID)
-			require.NoError(r.t, err)
-			l.clients[granted.ID] = client
-			go l.count(granted.ID, responses)
-		}
-	}
-	l.survive(1)
-	return l
-}
-
-func (l *leases) count(id clientv3.LeaseID, responses <-chan *clientv3.LeaseKeepAliveResponse) {
-	for range responses {
-		l.mu.Lock()
-		l.renewals[id]++
-		l.mu.Unlock()
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.ended = append(l.ended, id)
-}
-
-// survive waits for n more renewals of every lease. Four take longer than its TTL.
-func (l *leases) survive(n int) {
-	l.t.Helper()
-	l.mu.Lock()
-	clear(l.renewals)
-	l.mu.Unlock()
-	var ended []clientv3.LeaseID
-	require.Eventually(l.t, func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		ended = l.ended
-		for id := range l.clients {
-			if l.renewals[id] < n {
-				return len(ended) > 0
+		r.leader, followers = "", nil
+		for _, m := range list.Members {
+			if m.ID == status.Leader {
+				r.leader = m.Name
+			} else {
+				followers = append(followers, m.Name)
 			}
 		}
-		return true
+		return r.leader != "" && !slices.Contains(followers, "")
 	}, timeout, poll)
-	require.Empty(l.t, ended, "clients lost these leases")
-}
-
-// revoke queries and revokes every lease. A revoke that misses the owner would take 4.5 s.
-func (l *leases) revoke() {
-	l.t.Helper()
-	for id, client := range l.clients {
-		ctx, cancel := context.WithTimeout(l.t.Context(), 4*time.Second)
-		remaining, err := client.TimeToLive(ctx, id)
-		require.NoError(l.t, err)
-		require.GreaterOrEqual(l.t, remaining.TTL, int64(0), "lease %x has expired", id)
-		_, err = client.Revoke(ctx, id)
-		require.NoError(l.t, err)
-		cancel()
+	r.follower, r.other = followers[0], followers[1]
+	r.watched, r.writer = r.follower, r.other
+	if r.Name == "split" {
+		r.watched, r.writer = "proxy1", "proxy2"
 	}
 }
 
-// abandon grants leases that are never renewed. The result waits for their expiry, within the bound
-// for leases that change owner.
-func (r *rig) abandon(through string) (expired func()) {
-	const ttl = 4
-	client := r.ClientAt(r.t, r.ClientURL(through))
-	for i := range 12 {
-		granted, err := client.Grant(r.t.Context(), ttl)
-		require.NoError(r.t, err)
-		_, err = client.Put(r.t.Context(), fmt.Sprint("abandoned/", i), "", clientv3.WithLease(granted.ID))
-		require.NoError(r.t, err)
+// block acts like a firewall in front of a peer port. The process can still dial out.
+func (r *rig) block(mode relay.Mode, name string) {
+	r.network.Inject(relay.Fault{To: name, Mode: mode})
+}
+
+// drop drops the packets of one direction.
+func (r *rig) drop(from, to string) { r.network.Set(relay.Held, relay.Link{From: from, To: to}) }
+
+// cut cuts all connections between the named process and the others.
+func (r *rig) cut(mode relay.Mode, name string, others ...string) {
+	for _, other := range others {
+		r.network.Set(mode, relay.Link{From: name, To: other}, relay.Link{From: other, To: name})
 	}
-	bound := time.Now().Add((2*ttl + 5) * time.Second)
-	return func() {
-		require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
-			left, err := client.Get(r.t.Context(), "abandoned/", clientv3.WithPrefix())
-			require.NoError(ct, err)
-			require.Zero(ct, left.Count)
-		}, max(time.Until(bound), time.Second), poll)
-	}
+}
+
+// staleHub leaves a hub with only a follower that is cut off from the other nodes.
+func (r *rig) staleHub(name string) {
+	r.cut(relay.Held, r.follower, r.leader, r.other)
+	r.cut(relay.Held, name, "nats", r.leader, r.other)
 }

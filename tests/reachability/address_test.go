@@ -1,0 +1,36 @@
+package reachability
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/relay"
+)
+
+// misdirect sends the callers of one process to another, like a name that resolves to an old address.
+// Healing the network corrects the name, and closes no connection.
+func (r *rig) misdirect(name, to string) {
+	r.network.Inject(relay.Fault{To: name, Target: fmt.Sprint("127.0.0.1:", r.Ports[to].Peer)})
+	r.network.Inject(relay.Fault{To: name, Mode: relay.Refused, OnlyEstablished: true})
+}
+
+// No lease is lost while other processes answer for the services, and the proxies find them again afterwards.
+func TestServicesAtOldAddresses(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, framework.Split)
+	check := leasesLeaveInstance(r)
+	for _, name := range []string{"lease1", "hub1", "hub2"} {
+		r.misdirect(name, "lease2")
+	}
+	check()
+
+	r.network.Heal()
+	r.keep(short, r.writer)
+	require.Eventually(t, func() bool { return r.owned("lease1") > 0 }, leaseTimeout, poll, "lease1 stays on standby")
+	events := r.outcomes(t.Context(), t, r.put(t, r.Client(t), "after"))
+	require.Equal(t, "after", nextBy(time.Now().Add(timeout), events))
+}
