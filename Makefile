@@ -249,8 +249,20 @@ test-random: test-programs
 	$(MAKE) --no-print-directory build OUT=bin/race CGO_ENABLED=1 GOFLAGS='$(GOFLAGS) -race'
 	cd bin/race && rm -f report.* && ln -sf ../etcd ../etcdctl ../etcdutl ../nats-server .
 	@failed=0; TESTS_BIN='$(CURDIR)/bin/race' GORACE='atexit_sleep_ms=0 log_path="$(CURDIR)/bin/race/report"' \
-	go test -count=1 -p 1 -parallel 1 -timeout 0 $(addprefix ./,$(RANDOMIZED)) -duration $(DURATION) || failed=1; \
+	go test -count=1 -p 1 -parallel 1 -timeout 0 $(addprefix ./,$(RANDOMIZED)) -skip TestAvailability -duration $(DURATION) || failed=1; \
+	$(MAKE) --no-print-directory test-faults || failed=1; \
 	if cat bin/race/report.* 2>/dev/null; then failed=1; fi; exit $$failed
+
+CLUSTERS ?= 3
+ROUNDS ?= 1
+
+# Each round has new clusters and seeds, which keeps the histories short. The race detector would leave CPU time
+# for few clusters.
+## test-faults: Play generated faults on CLUSTERS (3) clusters of each shape at once, ROUNDS (1) times for DURATION
+.PHONY: test-faults
+test-faults: test-programs
+	@failed=0; for round in $$(seq $(ROUNDS)); do go test -count=1 -v -vet=off -timeout 0 ./tests/robustness \
+	-run TestAvailability -clusters $(CLUSTERS) -duration $(DURATION) || failed=1; done; exit $$failed
 
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
 .PHONY: test-fuzz

@@ -21,6 +21,9 @@ func (c *Cluster) Reserve(tb testing.TB, name string) (peerURL string) {
 	tb.Helper()
 	lent := freePorts(tb)["n1"]
 	ports := runner.Ports{Peer: lent.Peer, Admin: lent.Admin, Metrics: lent.Metrics}
+	if strings.HasPrefix(name, "proxy") {
+		ports.Client = lent.Admin
+	}
 	if c.Name != "split" { // a standalone member uses the node's admin port for clients
 		ports = runner.Ports{Peer: lent.Peer, Client: lent.Admin}
 	}
@@ -70,7 +73,13 @@ func (c *Cluster) LaunchJoin(tb testing.TB, name string, members []*pb.Member) {
 		c.Launch(tb, name)
 		return
 	}
-	process, tier := c.like(tb, name, flags)
+	c.LaunchNew(tb, name, flags...)
+}
+
+// LaunchNew is like StartNew but does not wait.
+func (c *Cluster) LaunchNew(tb testing.TB, name string, args ...string) {
+	tb.Helper()
+	process, tier := c.like(tb, name, args)
 	ended, cancel := context.WithCancel(tb.Context())
 	cancel()
 	if err := c.run.Add(ended, tier, process); c.PID(tb, name) == 0 {
@@ -107,7 +116,8 @@ func (c *Cluster) joining(name string, members []*pb.Member) []string {
 }
 
 // StartNew starts a reserved process and waits until it is ready. The process is configured like
-// the first member, except for its name, ports, data directory and the given flags.
+// the first member, except for its name, ports, data directory and the given flags. In the split system,
+// a name such as hub3, lease3 or proxy3 starts another instance of that service.
 func (c *Cluster) StartNew(tb testing.TB, name string, args ...string) {
 	tb.Helper()
 	process, tier := c.like(tb, name, args)
@@ -119,12 +129,15 @@ func (c *Cluster) StartNew(tb testing.TB, name string, args ...string) {
 	c.waitReady(ctx, tb, name)
 }
 
-// like returns a process modeled on the first member, and its tier.
+// like returns a process modeled on the first of its kind, and its tier.
 func (c *Cluster) like(tb testing.TB, name string, args []string) (runner.Process, int) {
 	tb.Helper()
 	first, tier := runner.Process{}, 0
 	for i, processes := range c.layout.Tiers {
 		for _, p := range processes {
+			if !slices.Contains(p.Args, "--data-dir") && p.Name == strings.TrimRight(name, "0123456789")+"1" {
+				return c.likeService(p, name, args), i
+			}
 			if p.Name == "s1" || p.Name == "n1" {
 				first, tier = p, i
 			}
@@ -146,6 +159,20 @@ func (c *Cluster) like(tb testing.TB, name string, args []string) (runner.Proces
 		Name: name, Path: first.Path, Env: first.Env, Dir: dir, Ready: ready, ReadyTLS: first.ReadyTLS,
 		Args: replaceFlags(first.Args, append(own, args...)),
 	}, tier
+}
+
+// likeService returns another instance of a proxy, watch-hub or lease-service.
+func (c *Cluster) likeService(first runner.Process, name string, args []string) runner.Process {
+	ports := c.ports(name)
+	own := []string{"--listen-peer-urls", c.url(ports.Peer), "--advertise-peer-urls", c.PeerURL(name)}
+	if ports.Client != 0 {
+		own = []string{"--listen-client-urls", c.ClientURL(name)}
+	}
+	own = append(own, "--name", name, "--listen-metrics-urls", localURL(ports.Metrics))
+	return runner.Process{
+		Name: name, Path: first.Path, Env: first.Env, Dir: filepath.Join(c.Data, name),
+		Ready: localURL(ports.Metrics) + "/health", Args: replaceFlags(first.Args, append(own, args...)),
+	}
 }
 
 // replaceFlags returns args with the flags in with applied. A "--flag value" pair replaces the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
+	"slices"
 	"testing"
 	"time"
 
@@ -41,6 +42,7 @@ func (s *system) enableAuth(t *testing.T) {
 	defer cancel()
 	conn := s.Conn(t, s.Endpoints()[0])
 	require.NoError(t, workload.EnableAuth(ctx, conn, worker()))
+	s.authEnabled = true
 	s.refusesStrangers(ctx, t)
 	if !s.oracle() {
 		var err error
@@ -81,7 +83,7 @@ func (r *run) changeRoles(ctx context.Context) {
 	const every = time.Second
 	for add := true; ; add = !add {
 		select {
-		case <-time.After(every):
+		case <-time.After(r.paced(every)):
 		case <-ctx.Done():
 			return
 		}
@@ -98,7 +100,10 @@ func (r *run) changeRoles(ctx context.Context) {
 // denied returns the first few operations that were refused for their identity or permissions.
 func (r *run) denied() (violations []history.Violation) {
 	for _, op := range r.Ops() {
-		refused := op.Code == codes.Unauthenticated || op.Code == codes.PermissionDenied || op.Err == rpctypes.ErrUserEmpty.Error()
+		// As in etcd, a write that is admitted before auth is enabled and applied after it has no user.
+		overtaken := slices.ContainsFunc(r.enablings, func(e trouble) bool { return op.Call < e.until && op.Return > e.from })
+		refused := op.Code == codes.Unauthenticated || op.Code == codes.PermissionDenied ||
+			op.Err == rpctypes.ErrUserEmpty.Error() && !overtaken
 		if op.Outcome != history.Done && refused && len(violations) < 5 {
 			violations = append(violations, history.Violation{Check: "auth", Text: op.String()})
 		}

@@ -133,7 +133,7 @@ func lineWith(text, name, words string) (found string) {
 // caughtUpNode waits until a node has applied all up to the revision.
 func (r *run) caughtUpNode(t *testing.T, n *node, revision int64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+	ctx, cancel := r.withTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	for {
 		applied, err := n.applied(ctx)

@@ -15,12 +15,14 @@ var (
 	systemFlag   = flag.String("system", "standalone,split", "which of standalone, split and etcd")
 	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
 	onlyFlag     = flag.String("only", "", "let these faults alone happen, for example kill-leader,pause")
+	clustersFlag = flag.Int("clusters", 2, "how many clusters of each system TestAvailability runs side by side")
+	releaseFlag  = flag.String("release", "", "run TestAvailability on this released commit, for example 8cfe286f")
 
 	powerLossRoundsFlag = flag.Int("power-loss-rounds", 1, "how often the power fails during each activity")
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd")...))
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdutl")...))
 }
 
 func seed(t *testing.T) uint64 {

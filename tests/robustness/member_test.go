@@ -98,7 +98,7 @@ func (r *run) ask(t *testing.T, rng *rand.Rand, c memberChange) error {
 // listed is the member list as a majority has it.
 func (r *run) listed(t *testing.T) []*pb.Member {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), changeTimeout)
+	ctx, cancel := r.withTimeout(t.Context(), changeTimeout)
 	defer cancel()
 	for {
 		bounded, cancel := context.WithTimeout(ctx, workload.OpTimeout)
@@ -115,7 +115,7 @@ func (r *run) listed(t *testing.T) []*pb.Member {
 // change asks for a change until it is done, and gives the list. What was acknowledged must be there at once.
 func (r *run) change(t *testing.T, rng *rand.Rand, c memberChange) []*pb.Member {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), changeTimeout)
+	ctx, cancel := r.withTimeout(t.Context(), changeTimeout)
 	defer cancel()
 	for at, last := r.Now(), ""; ; r.last(t, changePause) {
 		err := r.ask(t, rng, c)
@@ -133,7 +133,7 @@ func (r *run) change(t *testing.T, rng *rand.Rand, c memberChange) []*pb.Member 
 // agreed waits until each member has the list that a majority has, and sees that it is that of the nodes that are there.
 func (r *run) agreed(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+	ctx, cancel := r.withTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	nodes := r.present()
 	for {

@@ -40,12 +40,6 @@ func (r *run) cutAs(t *testing.T, rng *rand.Rand, mode relay.Mode, links []relay
 	r.last(t, d-(r.Now()-at))
 }
 
-// isolateNode cuts a node off from all other processes.
-func isolateNode(t *testing.T, r *run, rng *rand.Rand) {
-	name := pick(rng, r.names())
-	r.cut(t, rng, between([]string{name}, r.others(name)), name)
-}
-
 // isolateLeader cuts the leader off from the other nodes alone: the rest may still ask it.
 func isolateLeader(t *testing.T, r *run, rng *rand.Rand) {
 	name := r.leader(t).name
@@ -64,39 +58,15 @@ func muteLeader(t *testing.T, r *run, rng *rand.Rand) {
 	r.cutAs(t, rng, relay.Held, oneWay([]string{name}, r.others(name)), name)
 }
 
-// cutLink cuts the link between two nodes, both ways or one; one that is refused would end both.
-func cutLink(t *testing.T, r *run, rng *rand.Rand) {
-	first, second := pickTwo(rng, r.names())
-	if rng.IntN(2) == 0 {
-		r.cutAs(t, rng, relay.Held, oneWay([]string{first}, []string{second}), first, second)
-		return
-	}
-	r.cut(t, rng, between([]string{first}, []string{second}), first, second)
-}
-
-// cutService cuts a service off from one node, or from everything.
-func cutService(t *testing.T, r *run, rng *rand.Rand) {
-	name := pick(rng, r.services)
-	if rng.IntN(2) == 0 {
-		r.cut(t, rng, between([]string{name}, r.others(name)), name)
-		return
-	}
-	r.cut(t, rng, between([]string{name}, []string{pick(rng, r.names())}), name)
-}
-
-// cutHub cuts a hub off from everything: the streams that it served go on from the other.
-func cutHub(t *testing.T, r *run, rng *rand.Rand) {
-	name := pick(rng, []string{"hub1", "hub2"})
-	r.cut(t, rng, between([]string{name}, r.others(name)), name)
-}
-
-// cutBus cuts the bus off from one process, or from all.
-func cutBus(t *testing.T, r *run, rng *rand.Rand) {
-	others := r.others("nats")
-	if rng.IntN(2) == 0 {
-		others = []string{pick(rng, others)}
-	}
-	r.cut(t, rng, between([]string{"nats"}, others))
+// briefLinkFault injects a generated link fault, often for less time than its detection takes.
+// TestAvailability checks what must keep working during a longer one.
+func briefLinkFault(t *testing.T, r *run, rng *rand.Rand) {
+	f, d := pick(rng, linkFaults(r.standalone())), duration(rng, cutShortest, cutLongest)
+	t.Logf("  %s for %v", f.name(), d.Round(time.Millisecond))
+	broken := &outage{system: r.system}
+	defer broken.heal()
+	f.begin(t, broken, rng)
+	r.last(t, d)
 }
 
 // killAndCut kills one process while another is cut off.

@@ -22,20 +22,6 @@ func TestRobustness(t *testing.T) {
 	}
 }
 
-// TestEachProcess kills each process of the split system once, in an order of chance, and sees that everything goes on
-// without it before it comes back.
-func TestEachProcess(t *testing.T) {
-	t.Parallel()
-	withClients(t, "split", func(r *run, rng *rand.Rand) {
-		names := r.Processes()
-		rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-		for _, name := range names {
-			r.during(func() { r.away(t, rng, true, name) })
-			r.progress(t, "with "+name+" again")
-		}
-	})
-}
-
 // withClients runs a system under client load and a fault, and checks the clients' responses.
 func withClients(t *testing.T, kind string, happen func(r *run, rng *rand.Rand)) {
 	t.Helper()
@@ -52,20 +38,20 @@ func withClientsOf(t *testing.T, system *system, kind string, happen func(r *run
 			r.save(t)
 		}
 	}()
-	stopWriters, stopReaders := r.begin(t)
+	stopWriters, stopReaders := r.begin(t, r.keep)
 	defer stopReaders()
 	defer stopWriters()
 	happen(r, rand.New(rand.NewPCG(s, 0)))
 	r.finish(t, stopWriters, stopReaders)
 }
 
-// begin starts all clients.
-func (r *run) begin(t *testing.T) (stopWriters, stopReaders func()) {
+// begin starts all clients. more starts further ones that run as long as the watchers.
+func (r *run) begin(t *testing.T, more func(context.Context, *testing.T)) (stopWriters, stopReaders func()) {
 	t.Helper()
 	reading, cancelReaders := context.WithCancel(t.Context())
 	writing, cancelWriters := context.WithCancel(reading)
 	r.watchers(reading, t)
-	r.keep(reading, t)
+	more(reading, t)
 	r.clients(writing, t)
 	stopWriters = func() {
 		cancelWriters()

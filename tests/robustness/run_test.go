@@ -45,8 +45,12 @@ type run struct {
 	// throughOne are those of them that use one client URL alone, by the process behind it.
 	throughOne map[string][]*history.Watch
 
+	// slowdown multiplies the pauses of the clients.
+	slowdown int
+
 	writers, readers sync.WaitGroup
 	troubles         []trouble // in their order
+	enablings        []trouble // the calls of AuthEnable
 
 	mu   sync.Mutex
 	ends []streamEnd
@@ -62,8 +66,14 @@ type streamEnd struct {
 
 func startRun(t *testing.T, s *system, seed uint64) *run {
 	t.Helper()
-	return &run{system: s, Workload: workload.New(seed), client: s.ClientAs(t, root, s.Endpoints()...), throughOne: map[string][]*history.Watch{}}
+	return &run{
+		system: s, Workload: workload.New(seed), client: s.ClientAs(t, root, s.Endpoints()...),
+		throughOne: map[string][]*history.Watch{}, slowdown: 1,
+	}
 }
+
+// paced returns a pause of the clients at the speed of this run.
+func (r *run) paced(pause time.Duration) time.Duration { return pause * time.Duration(r.slowdown) }
 
 // dial returns a named client. With a single endpoint, its connections are tracked individually.
 func (r *run) dial(t *testing.T, name string, endpoints ...string) workload.Client {
@@ -90,7 +100,7 @@ func (r *run) watchers(ctx context.Context, t *testing.T) {
 		c, h := r.dial(t, "watch-"+through, endpoint), workload.Everything("watcher through "+through, true)
 		r.reference = append(r.reference, h)
 		r.throughOne[through] = append(r.throughOne[through], h)
-		r.readers.Go(func() { r.Watch(ctx, c, h, progress) })
+		r.readers.Go(func() { r.Watch(ctx, c, h, r.paced(progress)) })
 		bare := r.dial(t, "bare-"+through, endpoint)
 		r.readers.Go(func() {
 			r.Bare(ctx, bare, len(through)%2 == 0, func(err error) { r.streamEnded(through, err) })
@@ -117,11 +127,11 @@ func (r *run) clients(ctx context.Context, t *testing.T) {
 	t.Helper()
 	for i, endpoint := range r.Endpoints() {
 		c := r.dial(t, fmt.Sprintf("one%d", i), endpoint)
-		r.writers.Go(func() { r.KV(ctx, c, opPause) })
+		r.writers.Go(func() { r.KV(ctx, c, r.paced(opPause)) })
 	}
 	for i := range 3 {
 		c := r.dial(t, fmt.Sprintf("all%d", i), r.Endpoints()...)
-		r.writers.Go(func() { r.KV(ctx, c, opPause) })
+		r.writers.Go(func() { r.KV(ctx, c, r.paced(opPause)) })
 	}
 	for i := range 4 {
 		c := r.dial(t, fmt.Sprintf("lease%d", i), r.Endpoints()[i%len(r.Endpoints()):]...)
@@ -149,7 +159,7 @@ func (r *run) keep(ctx context.Context, t *testing.T) {
 // hash asks each node now and then for the hash of the same revision.
 func (r *run) hash(ctx context.Context) {
 	const every = time.Second
-	ticker := time.NewTicker(every)
+	ticker := time.NewTicker(r.paced(every))
 	defer ticker.Stop()
 	for {
 		select {
@@ -180,8 +190,8 @@ func (r *run) hashAt(ctx context.Context, revision int64) (said int) {
 // progress waits until further writes were acknowledged, and seen by the watchers whose process runs.
 func (r *run) progress(t *testing.T, when string, without ...string) {
 	t.Helper()
-	const more = 20
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+	more := max(20/r.slowdown, 3)
+	ctx, cancel := r.withTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	start, changed := r.Acknowledged()
 	for now := start; now < start+more; now, changed = r.Acknowledged() {
@@ -193,7 +203,7 @@ func (r *run) progress(t *testing.T, when string, without ...string) {
 	}
 	head := r.Newest()
 	for through, watches := range r.throughOne {
-		if slices.Contains(without, through) {
+		if slices.Contains(without, through) || r.removed[through] {
 			continue
 		}
 		for _, h := range watches {
@@ -225,7 +235,7 @@ func (r *run) finish(t *testing.T, stopWriters, stopReaders func()) {
 	stopWriters()
 	r.writers.Wait()
 	r.leasesGone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+	ctx, cancel := r.withTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	got, err := r.client.Get(ctx, "\x00", clientv3.WithFromKey())
 	require.NoError(t, err)
@@ -238,7 +248,7 @@ func (r *run) finish(t *testing.T, stopWriters, stopReaders func()) {
 		require.NoError(t, ctx.Err(), "not all nodes return their hash at %d", head)
 	}
 	r.keptLive(ctx, t)
-	if r.secure() {
+	if r.authEnabled {
 		r.refusesStrangers(ctx, t)
 	}
 	stopReaders()
@@ -249,7 +259,7 @@ func (r *run) finish(t *testing.T, stopWriters, stopReaders func()) {
 // leasesGone waits until all leases that nobody keeps are gone.
 func (r *run) leasesGone(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), goneTimeout)
+	ctx, cancel := r.withTimeout(t.Context(), goneTimeout)
 	defer cancel()
 	for {
 		left, err := r.Left(ctx, r.client)

@@ -31,7 +31,10 @@ type system struct {
 	serving map[string]string
 	disk    *disk // of the last node
 	// token sends the token of the user worker. It is nil if the clients have none.
-	token grpc.DialOption
+	token       grpc.DialOption
+	authEnabled bool
+	// withTimeout bounds the waits for a recovery.
+	withTimeout func(context.Context, time.Duration) (context.Context, context.CancelFunc)
 
 	removed map[string]bool // processes that ended because their member was removed
 	later   int             // how many names were given to nodes that came later
@@ -103,7 +106,7 @@ func startSystem(t *testing.T, kind string) *system {
 // startWith starts a system with the given options. With TLS, it also enables authentication.
 func startWith(t *testing.T, kind string, options framework.Options) *system {
 	t.Helper()
-	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}}
+	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}, withTimeout: context.WithTimeout}
 	t.Cleanup(s.network.Close)
 	start, names := framework.Split, []string{"n1", "n2", "n3"}
 	switch kind {
@@ -149,10 +152,10 @@ func (s *system) describe(t *testing.T, names []string) {
 			s.serving[endpoint] = fmt.Sprintf("proxy%d", i+1)
 		}
 	}
-	s.first = names
+	s.first, s.nodes, s.services = names, nil, nil
 	for _, name := range names {
 		n := &node{name: name, conn: s.dialNode(t, name)}
-		ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+		ctx, cancel := s.withTimeout(t.Context(), recoverTimeout)
 		defer cancel()
 		status, err := n.status(ctx)
 		require.NoError(t, err)
@@ -186,7 +189,7 @@ func (s *system) nodeURL(name string) string {
 // leader is the node that says it leads; it waits until one does.
 func (s *system) leader(t *testing.T) *node {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+	ctx, cancel := s.withTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	for {
 		for _, n := range s.present() {

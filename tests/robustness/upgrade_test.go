@@ -19,11 +19,7 @@ func TestRollingUpgrade(t *testing.T) {
 				t.Parallel()
 				withClientsOf(t, startWith(t, kind, framework.Options{Build: release.Program}), kind, func(r *run, _ *rand.Rand) {
 					r.progress(t, "before the upgrade")
-					leader := r.leader(t).name
-					order := append(slices.DeleteFunc(r.names(), func(name string) bool { return name == leader }), leader)
-					if kind == "split" {
-						order = append(order, "hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2")
-					}
+					order := r.upgradeOrder(t)
 					for _, name := range order {
 						r.replace(t, name, framework.Program)
 					}
@@ -34,6 +30,14 @@ func TestRollingUpgrade(t *testing.T) {
 			})
 		}
 	}
+}
+
+// upgradeOrder returns the processes in the documented order of an upgrade.
+func (s *system) upgradeOrder(t *testing.T) []string {
+	t.Helper()
+	leader := s.leader(t).name
+	order := append(except(s.names(), leader), leader)
+	return append(order, except(s.services, "nats")...)
 }
 
 // replace restarts one process with another build, and waits until clients make progress again.

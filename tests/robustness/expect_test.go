@@ -1,0 +1,152 @@
+package robustness
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfastdb/holdfast/tests/relay"
+)
+
+// quality says what can be expected of a link, or of a path of links. A higher value is worse.
+type quality int
+
+const (
+	intact   quality = iota
+	impaired         // works after retries or a reconnection
+	doubtful         // may or may not work
+	dead
+)
+
+// The bounds are in the monitor's time, which runs slower on an overloaded machine.
+const (
+	// recent is how long a success counts as evidence that an operation works.
+	recent = 2 * time.Second
+	// serviceBound covers the detection of a fault, an election and a call that times out meanwhile.
+	serviceBound = 10 * time.Second
+	// impairedBound also covers the keepalive timeout of a stalled connection.
+	impairedBound = 30 * time.Second
+	// silenceBound is how long a watch that requires a leader may stay open once it is behind by recent.
+	silenceBound = 4 * time.Second
+	// healthBound is how long a health check may disagree with what clients get.
+	healthBound = 8 * time.Second
+)
+
+// situation is the state of the processes and links, from which the expectations follow.
+type situation struct {
+	standalone bool
+	voters     []string
+	leader     string                 // of the highest term, or ""
+	up         []string               // the running services and voters
+	links      map[relay.Link]quality // by dialler and target
+}
+
+// link returns the quality of the connection from one process to another. Nodes dial each other.
+func (s situation) link(from, to string) quality {
+	if !slices.Contains(s.up, from) || !slices.Contains(s.up, to) {
+		return dead
+	}
+	q := s.links[relay.Link{From: from, To: to}]
+	if kindOf(from) == "node" {
+		q = max(q, s.links[relay.Link{From: to, To: from}])
+	}
+	return q
+}
+
+// quorum returns the quality of a voter's best majority.
+func (s situation) quorum(voter string) quality {
+	var links []quality
+	for _, other := range s.voters {
+		links = append(links, s.link(voter, other))
+	}
+	slices.Sort(links)
+	return links[len(links)/2]
+}
+
+// reach returns the quality of a process's path to a quorum. As in etcd, the path goes through the leader.
+// If the leader has to be replaced, it is the worst of the paths through its possible successors.
+func (s situation) reach(name string) quality {
+	if q := s.quorum(s.leader); q < dead {
+		return max(q, s.link(name, s.leader))
+	}
+	var paths []quality
+	for _, voter := range s.voters {
+		if q := s.quorum(voter); q < dead {
+			paths = append(paths, max(q, s.link(name, voter)))
+		}
+	}
+	if len(paths) == 0 {
+		return dead
+	}
+	return slices.Max(paths)
+}
+
+// best returns the best quality among the running processes of a kind.
+func (s situation) best(kind string, of func(name string) quality) quality {
+	q := dead
+	for _, name := range ofKind(s.up, kind) {
+		q = min(q, of(name))
+	}
+	return q
+}
+
+// experience is what a process's clients currently get, and what its health check says.
+type experience struct {
+	// endpoint is set if the process has clients that write, watch and hold leases. Other nodes have readers.
+	endpoint                         bool
+	reads, writes, watches, renewals bool
+	// silent is set if a watch that requires a leader is open and lacks an event that is not recent.
+	silent  bool
+	healthy bool
+	reason  string
+}
+
+// suspicion is a state that is a violation if it lasts for the bound.
+type suspicion struct {
+	process, text string
+	bound         time.Duration
+}
+
+// suspicions returns how the experience at a running process falls short of the expectations.
+func (s situation) suspicions(name string, e experience) (list []suspicion) {
+	suspect := func(wrong bool, text string, bound time.Duration) {
+		if wrong {
+			list = append(list, suspicion{name, text, bound})
+		}
+	}
+	expect := func(works bool, path quality, text string) {
+		suspect(!works && path == intact, text, serviceBound)
+		suspect(!works && path <= impaired, text, impairedBound)
+	}
+	reach := s.reach(name)
+	if kind := kindOf(name); kind == "hub" || kind == "lease" {
+		// A lease-service stays on standby for up to five minutes after a fault.
+		expect(e.healthy || strings.Contains(e.reason, "proxies cannot reach"), reach, "is unhealthy although it reaches a quorum")
+		isolated := s.best("node", func(node string) quality { return s.link(name, node) }) == dead
+		suspect(e.healthy && isolated, "is healthy although it reaches no node", healthBound)
+		return list
+	}
+	expect(e.reads, reach, "serves no reads")
+	serves, failing := e.reads, !e.reads
+	if e.endpoint {
+		feed, owner, hubs := s.services(name)
+		expect(e.writes, reach, "serves no writes")
+		expect(e.watches, max(reach, feed), "delivers no events")
+		expect(e.renewals, max(reach, owner), "leaves keepalives unanswered")
+		suspect(e.silent, "keeps a stale watch open", silenceBound)
+		serves, failing = e.reads && e.writes && e.watches, !e.reads || !e.writes || !e.watches && hubs == intact
+	}
+	suspect(e.healthy && failing, "is healthy although its clients fail", healthBound)
+	suspect(!e.healthy && serves, "is unhealthy although it serves its clients", healthBound)
+	return list
+}
+
+// services returns the best path from an endpoint through a watch-hub to a quorum, and the best paths
+// from any lease-service and any watch-hub. Keepalives need no direct link to their owner.
+func (s situation) services(endpoint string) (feed, owner, hubs quality) {
+	if s.standalone {
+		return intact, intact, intact
+	}
+	feed = s.best("hub", func(hub string) quality { return max(s.link(endpoint, hub), s.reach(hub)) })
+	return feed, s.best("lease", s.reach), s.best("hub", s.reach)
+}

@@ -1,0 +1,47 @@
+package robustness
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/relay"
+)
+
+// TestExpectations checks that the monitor suspects each kind of failure, and only where it is one.
+func TestExpectations(t *testing.T) {
+	nodes, proxy := []string{"n1", "n2", "n3"}, []string{"proxy1"}
+	failing := experience{endpoint: true}
+	noEvents := experience{endpoint: true, reads: true, writes: true, renewals: true}
+	everything := []string{"serves no reads", "serves no writes", "delivers no events", "leaves keepalives unanswered"}
+	for name, c := range map[string]struct {
+		cut     []relay.Link
+		process string
+		got     experience
+		want    []string
+	}{
+		"no fault":                   {nil, "proxy1", failing, everything},
+		"no link to the followers":   {oneWay(proxy, nodes[1:]), "proxy1", failing, everything},
+		"no link to the leader":      {oneWay(proxy, nodes[:1]), "proxy1", failing, nil},
+		"an election is due":         {oneWay(append(proxy, nodes...), nodes[:1]), "proxy1", failing, everything},
+		"no quorum":                  {oneWay(nodes, nodes), "proxy1", failing, nil},
+		"no link to the lease owner": {oneWay(proxy, []string{"lease1"}), "proxy1", failing, everything},
+		"no link to the hub":         {oneWay(proxy, []string{"hub1"}), "proxy1", noEvents, nil},
+		"stale watch":                {oneWay(proxy, nodes), "proxy1", experience{endpoint: true, silent: true}, []string{"keeps a stale watch open"}},
+		"wrongly healthy":            {oneWay(nodes, nodes), "n2", experience{healthy: true}, []string{"is healthy although its clients fail"}},
+		"wrongly unhealthy":          {nil, "n2", experience{reads: true}, []string{"is unhealthy although it serves its clients"}},
+		"isolated hub":               {oneWay([]string{"hub1"}, nodes), "hub1", experience{healthy: true}, []string{"is healthy although it reaches no node"}},
+		"connected hub":              {nil, "hub1", experience{}, []string{"is unhealthy although it reaches a quorum"}},
+	} {
+		s := situation{voters: nodes, leader: "n1", up: append([]string{"proxy1", "hub1", "lease1"}, nodes...), links: map[relay.Link]quality{}}
+		for _, link := range c.cut {
+			s.links[link] = dead
+		}
+		var texts []string
+		for _, found := range s.suspicions(c.process, c.got) {
+			texts = append(texts, found.text)
+		}
+		require.Equal(t, c.want, slices.Compact(texts), name)
+	}
+}

@@ -1,0 +1,165 @@
+package robustness
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+// operatorActions returns the variants of each action. Every action leaves the processes that it found.
+func operatorActions(kind string) [][]scenario {
+	added, moved, left, rotated := "node", "leader follower", "none", "certificates"
+	if kind == "split" {
+		added, moved, left = "node hub lease proxy", "leader follower hub lease", "none hubs leases proxies all"
+	}
+	var upgrades [][]scenario
+	if kind != "etcd" { // etcd does not reload its CAs
+		rotated, upgrades = "certificates ca", [][]scenario{variants("rolling-upgrade", rollBackAndUpgrade)}
+	}
+	return append(upgrades,
+		variants("restore", restore, "same-token new-token", "auth-on auth-off", left),
+		variants("volume", replaceVolume, "wiped stale", "leader follower"),
+		variants("change-address", changeAddress, moved),
+		variants("scale-up", scaleUp, added, "reachable dropped refused"),
+		variants("raise-replicas", raiseReplicas, "1-to-3 3-to-5"),
+		variants("enable-auth", reenableAuth, "healthy link-fault"),
+		variants("rotate", rotate, rotated))
+}
+
+// variants returns a scenario for each combination of one word from each parameter.
+func variants(name string, play func(t *testing.T, x *trial, args []string), parameters ...string) (list []scenario) {
+	if len(parameters) == 0 {
+		return []scenario{{name, func(t *testing.T, x *trial) { play(t, x, strings.Split(name, ":")[1:]) }}}
+	}
+	for word := range strings.FieldsSeq(parameters[0]) {
+		list = append(list, variants(name+":"+word, play, parameters[1:]...)...)
+	}
+	return list
+}
+
+// withRole returns the processes that have the named role, if there is such a role.
+func (x *trial) withRole(t *testing.T, name string) []string {
+	t.Helper()
+	for _, r := range roles(x.standalone()) {
+		if r.name == name {
+			return x.outage.choose(t, x.rng, r)
+		}
+	}
+	return nil
+}
+
+// retire stops a process for good.
+func (x *trial) retire(t *testing.T, signal syscall.Signal, name string) {
+	t.Helper()
+	x.outage.end(t, signal, name)
+	x.removed[name] = true
+}
+
+// rollBackAndUpgrade moves every process to the latest release and back.
+func rollBackAndUpgrade(t *testing.T, x *trial, _ []string) {
+	releases, order := framework.Releases(), x.upgradeOrder(t)
+	for _, name := range slices.Backward(order) {
+		x.replace(t, name, releases[len(releases)-1].Program)
+	}
+	for _, name := range order {
+		x.replace(t, name, x.build)
+	}
+}
+
+// changeAddress moves a process to another peer port, and later back.
+func changeAddress(t *testing.T, x *trial, args []string) {
+	name := x.withRole(t, args[0])[0]
+	move := func(port int, url string) {
+		flags := []string{"--listen-peer-urls", "https://" + localAddress(port)}
+		if kindOf(name) == "node" {
+			x.change(t, x.rng, updating(x.node(t, name).id, url))
+		} else {
+			flags = append(flags, "--advertise-peer-urls", url)
+		}
+		x.outage.end(t, syscall.SIGTERM, name)
+		x.Restart(t, name, flags...)
+		x.hold()
+	}
+	free, err := runner.FreePorts(t.Context(), "127.0.0.1")
+	require.NoError(t, err)
+	via, err := x.network.Listen(t.Context(), name, localAddress(free["n1"].Peer))
+	require.NoError(t, err)
+	move(free["n1"].Peer, "https://"+localAddress(via))
+	move(x.Ports[name].Peer, x.PeerURL(name))
+}
+
+// scaleUp adds a learner or an instance of a service, which may be unreachable from its start, and later
+// removes it. No process dials a proxy, so a new proxy instead cannot dial the other services.
+func scaleUp(t *testing.T, x *trial, args []string) {
+	kind, name := args[0], x.freshName()
+	if kind != "node" {
+		name = kind + name[1:]
+	}
+	url, links := x.Reserve(t, name), oneWay(x.Processes(), []string{name})
+	if kind == "proxy" {
+		links = oneWay([]string{name}, x.services)
+	}
+	if apply := effects()[args[1]]; apply != nil {
+		for _, link := range links {
+			apply(x.outage, link)
+		}
+	}
+	if kind == "node" {
+		x.LaunchJoin(t, name, x.change(t, x.rng, adding(url, true)))
+	} else {
+		x.LaunchNew(t, name)
+		x.monitor.addProbe(t, name, kind == "proxy")
+	}
+	x.monitor.sleep(recent) // for its start
+	x.hold()
+	x.repair(t)
+	x.retire(t, syscall.SIGTERM, name)
+	if kind == "node" {
+		x.change(t, x.rng, removing(memberAt(x.listed(t), url).GetID()))
+	}
+}
+
+// raiseReplicas scales the members down properly. It then starts further ones with a longer
+// --initial-cluster and without adding them, as raising the replicas of a StatefulSet does.
+func raiseReplicas(t *testing.T, x *trial, args []string) {
+	var from, to int
+	_, err := fmt.Sscanf(args[0], "%d-to-%d", &from, &to)
+	require.NoError(t, err)
+	surplus := x.present(x.leader(t).name)[from-1:]
+	for _, n := range surplus {
+		x.change(t, x.rng, removing(n.id))
+		x.gone(t, n)
+		x.ExitCode(t, n.name)
+	}
+	names := x.names()
+	for len(names) < to {
+		names = append(names, x.newName(t))
+	}
+	for _, name := range names[from:] {
+		x.LaunchNew(t, name, "--initial-cluster", x.initialCluster(names))
+		x.monitor.addProbe(t, name, false)
+	}
+	x.monitor.sleep(recent) // for their start
+	x.hold()
+	for _, name := range names[from:] {
+		x.retire(t, syscall.SIGKILL, name)
+	}
+	for _, n := range surplus {
+		x.join(t, x.rng, n.name, true)
+	}
+}
+
+func (s *system) initialCluster(names []string) string {
+	var members []string
+	for _, name := range names {
+		members = append(members, name+"="+s.PeerURL(name))
+	}
+	return strings.Join(members, ",")
+}

@@ -1,0 +1,208 @@
+package robustness
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/tests/relay"
+)
+
+// outage is what the test has currently broken in a system.
+type outage struct {
+	*system
+	// firstLeader led when the outage began. Its second fault may find no leader.
+	firstLeader string
+	stopped     []string
+	undo        []func()
+
+	mu    sync.Mutex
+	links map[relay.Link]quality // by dialler and target; the monitor reads it
+}
+
+func (o *outage) choose(t *testing.T, rng *rand.Rand, r role, unwanted ...string) []string {
+	t.Helper()
+	if o.firstLeader == "" {
+		o.firstLeader = o.leader(t).name
+	}
+	return r.choose(rng, except(o.Processes(), unwanted...), o.firstLeader)
+}
+
+func (o *outage) degrade(link relay.Link, q quality) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.links == nil {
+		o.links = map[relay.Link]quality{}
+	}
+	o.links[link] = max(o.links[link], q)
+}
+
+func (o *outage) qualities() map[relay.Link]quality {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return maps.Clone(o.links)
+}
+
+// heal ends all link faults.
+func (o *outage) heal() {
+	for _, undo := range o.undo {
+		undo()
+	}
+	o.network.Heal()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.links, o.undo, o.firstLeader = nil, nil, ""
+}
+
+// end stops those of the processes that run.
+func (o *outage) end(t *testing.T, signal syscall.Signal, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if slices.Contains(o.Running(), name) {
+			o.Kill(t, name, signal)
+			o.Wait(t, name)
+		}
+	}
+}
+
+// condition is a fault that lasts until the outage is repaired, and can overlap with any other.
+type condition interface {
+	name() string
+	begin(t *testing.T, o *outage, rng *rand.Rand)
+}
+
+// effect is one way in which the connections that link.From dials to link.To can fail.
+type effect func(o *outage, link relay.Link)
+
+func effects() map[string]effect {
+	return map[string]effect{
+		"dropped":     onDials(dead, relay.Fault{Mode: relay.Held}),
+		"refused":     onDials(dead, relay.Fault{Mode: relay.Refused}),
+		"new-dropped": onDials(doubtful, relay.Fault{Mode: relay.Held, OnlyNew: true}),
+		"stalled":     onDials(impaired, relay.Fault{Mode: relay.Held, OnlyEstablished: true}),
+		"reset":       resetConnections,
+		"delayed":     onDials(intact, relay.Fault{Delay: 40 * time.Millisecond}),
+		"lossy":       onDials(impaired, relay.Fault{Loss: 0.1}),
+		"flapping":    flap,
+		"old-address": misdirect,
+		"mute":        onPackets(relay.Held, oneWay),
+		"deaf":        onPackets(relay.Held, func(a, b []string) []relay.Link { return oneWay(b, a) }),
+		"partitioned": onPackets(relay.Held, between),
+		"rejected":    onPackets(relay.Refused, between),
+	}
+}
+
+func onDials(q quality, fault relay.Fault) effect {
+	return func(o *outage, link relay.Link) {
+		o.degrade(link, q)
+		fault.From, fault.To = link.From, link.To
+		o.network.Inject(fault)
+	}
+}
+
+// onPackets returns an effect on all connections between two processes, whichever dialled.
+func onPackets(mode relay.Mode, directions func(from, to []string) []relay.Link) effect {
+	return func(o *outage, link relay.Link) {
+		links, q := directions([]string{link.From}, []string{link.To}), dead
+		if len(links) == 1 { // a stream in the other direction can continue for a while
+			q = doubtful
+		}
+		o.degrade(link, q)
+		o.degrade(relay.Link{From: link.To, To: link.From}, q)
+		o.network.Set(mode, links...)
+	}
+}
+
+func resetConnections(o *outage, link relay.Link) {
+	onDials(intact, relay.Fault{Mode: relay.Refused, OnlyEstablished: true})(o, link)
+}
+
+// flap alternately drops and refuses the connections, with working periods in between. Each state lasts
+// a little longer than an election timeout.
+func flap(o *outage, link relay.Link) {
+	const period = 1300 * time.Millisecond
+	o.degrade(link, impaired)
+	ctx, cancel := context.WithCancel(context.Background())
+	var flapping sync.WaitGroup
+	o.undo = append(o.undo, cancel, flapping.Wait)
+	flapping.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			mode := []relay.Mode{relay.Held, relay.Passed, relay.Refused, relay.Passed}[i%4]
+			end := o.network.Inject(relay.Fault{From: link.From, To: link.To, Mode: mode})
+			_ = clock.Pause(ctx, period) // the loop checks ctx
+			end()
+		}
+	})
+}
+
+// misdirect acts like a name that resolves to an old address, which another process of the same kind has
+// taken over. The wrong connections outlive the fault, unless their dialler closes them.
+func misdirect(o *outage, link relay.Link) {
+	others := append(except(ofKind(o.Processes(), kindOf(link.To)), link.To, link.From), o.first[0])
+	onDials(doubtful, relay.Fault{Target: localAddress(o.Ports[others[0]].Peer)})(o, link)
+	resetConnections(o, link)
+}
+
+// linkFault is an effect on the links from one role to another.
+type linkFault struct {
+	effect   string
+	from, to role
+}
+
+// linkFaults returns every effect on every ordered pair of roles that has a connection.
+func linkFaults(standalone bool) (list []condition) {
+	for _, from := range roles(standalone) {
+		for _, to := range roles(standalone) {
+			for _, name := range slices.Sorted(maps.Keys(effects())) {
+				if from.connects(to) {
+					list = append(list, linkFault{name, from, to})
+				}
+			}
+		}
+	}
+	return list
+}
+
+func (f linkFault) name() string { return f.effect + ":" + f.from.name + ":" + f.to.name }
+
+func (f linkFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
+	from := o.choose(t, rng, f.from)
+	to := o.choose(t, rng, f.to)
+	if f.from == f.to {
+		to = o.choose(t, rng, f.to, from...)
+	}
+	t.Logf("  %s from %v to %v; %s leads", f.effect, from, to, o.firstLeader)
+	for _, link := range oneWay(from, to) {
+		if dials(kindOf(link.From), kindOf(link.To)) {
+			effects()[f.effect](o, link)
+		}
+	}
+}
+
+// processFault ends the processes of a role. SIGTERM is how an operator scales a service down.
+type processFault struct {
+	signal syscall.Signal
+	role   role
+}
+
+func processFaults(standalone bool) (list []condition) {
+	for _, r := range roles(standalone) {
+		list = append(list, processFault{syscall.SIGKILL, r}, processFault{syscall.SIGTERM, r})
+	}
+	return list
+}
+
+func (f processFault) name() string { return f.signal.String() + ":" + f.role.name }
+
+func (f processFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
+	names := except(o.choose(t, rng, f.role), o.stopped...)
+	t.Logf("  %v %v; %s leads", f.signal, names, o.firstLeader)
+	o.stopped = append(o.stopped, names...)
+	o.end(t, f.signal, names...)
+}

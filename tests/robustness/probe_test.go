@@ -1,0 +1,240 @@
+package robustness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/workload"
+)
+
+// probeEvery is the pause between two calls of one kind.
+const probeEvery = 3 * tick
+
+// probe is the clients of one process. All its times are the monitor's.
+type probe struct {
+	*monitor
+	name     string
+	endpoint bool
+	client   workload.Client
+
+	read, written, delivered time.Duration // the last successes
+	// awaited is the revision that the open watch has lacked since awaitedSince.
+	awaited, seen int64
+	awaitedSince  time.Duration
+	watching      bool
+	healthy       bool
+	reason        string
+	// excused is the last time at which a keepalive could not be expected to arrive.
+	excused  time.Duration
+	failures map[string]error
+}
+
+// addProbe starts the clients of a process, unless it has them. Only an endpoint's clients write.
+func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
+	t.Helper()
+	r, kind := m.run, kindOf(name)
+	if m.probes[name] != nil || kind == "nats" {
+		return
+	}
+	p := &probe{monitor: m, name: name, endpoint: endpoint, failures: map[string]error{}}
+	m.locked(func() { m.probes[name] = p })
+	url, healthURL := r.ClientURL(name), r.ClientURL(name)
+	if port := r.Ports[name].Metrics; port != 0 {
+		healthURL = "http://" + localAddress(port)
+	}
+	web := &http.Client{Timeout: workload.OpTimeout, Transport: &http.Transport{TLSClientConfig: r.TLSConfig(t, "")}}
+	t.Cleanup(web.CloseIdleConnections)
+	p.repeat("health", func(ctx context.Context) error { return p.checkHealth(ctx, web, healthURL+"/health") })
+	if kind == "hub" || kind == "lease" {
+		return
+	}
+	if kind == "node" {
+		url = r.nodeURL(name)
+		n := &node{name: name, conn: r.dialNode(t, name)}
+		p.repeat("status", func(ctx context.Context) error { return p.noteLeader(ctx, n) })
+	}
+	p.client = r.dial(t, "probe-"+name, url)
+	p.repeat("read", p.get)
+	if !endpoint {
+		return
+	}
+	p.repeat("write", func(ctx context.Context) error { return p.put(ctx, "probe/"+name, 0) })
+	p.repeat("watch", p.watch)
+	p.repeat("grant", p.grant)
+	p.repeat("keepalive", p.renew)
+	for _, user := range []string{"", guest} {
+		conn := r.ConnAs(t, user, url)
+		p.repeat("intruder", func(ctx context.Context) error { return p.intrude(ctx, conn, user) })
+	}
+}
+
+// repeat makes a call again and again while the process runs.
+func (p *probe) repeat(what string, call func(context.Context) error) {
+	p.running.Go(func() {
+		for ok := true; ok; ok = p.sleep(probeEvery) {
+			if !slices.Contains(p.run.Running(), p.name) {
+				continue
+			}
+			ctx, cancel := context.WithCancel(p.ctx)
+			err := call(ctx)
+			cancel()
+			p.locked(func() {
+				if p.failures[what] = err; err == nil {
+					delete(p.failures, what)
+				}
+			})
+		}
+	})
+}
+
+// experience sums up the probe at a tick. p.mu must be held.
+func (p *probe) experience() experience {
+	if p.seen >= p.awaited || !p.watching {
+		p.awaited, p.awaitedSince = p.acknowledged, p.now
+	}
+	isRecent := func(at time.Duration) bool { return p.now-at < recent }
+	kept, silent := p.kept(), !isRecent(p.awaitedSince)
+	return experience{
+		endpoint: p.endpoint, reads: isRecent(p.read), writes: isRecent(p.written), watches: isRecent(p.delivered) && !silent,
+		renewals: len(kept) > 0 && !slices.ContainsFunc(kept, func(l *keptLease) bool { return !isRecent(l.renewed) }),
+		silent:   silent, healthy: p.healthy, reason: p.reason,
+	}
+}
+
+// checkHealth counts a timeout as unhealthy, as a load balancer does.
+func (p *probe) checkHealth(ctx context.Context, web *http.Client, url string) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+	if err != nil {
+		return err
+	}
+	var body []byte
+	response, err := web.Do(request)
+	if err == nil {
+		defer response.Body.Close()
+		body, err = io.ReadAll(response.Body)
+	}
+	p.locked(func() { p.healthy, p.reason = err == nil && response.StatusCode == http.StatusOK, string(body) })
+	return err
+}
+
+func (p *probe) noteLeader(ctx context.Context, n *node) error {
+	ctx, cancel := context.WithTimeout(ctx, workload.OpTimeout)
+	defer cancel()
+	status, err := n.status(ctx)
+	if err != nil {
+		return err
+	}
+	leads := slices.ContainsFunc(p.run.present(), func(m *node) bool { return m.name == p.name && m.id == status.Leader })
+	p.locked(func() {
+		if leads && status.RaftTerm >= p.term {
+			p.leader, p.term = p.name, status.RaftTerm
+		} else if p.leader == p.name {
+			p.leader = ""
+		}
+	})
+	return nil
+}
+
+// get makes a linearizable read. One that misses an acknowledged write shows a second cluster.
+func (p *probe) get(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, workload.OpTimeout)
+	defer cancel()
+	var least int64
+	p.locked(func() { least = p.acknowledged })
+	got, err := p.client.Get(ctx, "probe/"+p.name)
+	if err != nil {
+		return err
+	}
+	if got.Header.Revision < least {
+		p.report(fmt.Sprintf("%s answers from another history: revision %d after a write at %d", p.name, got.Header.Revision, least))
+	}
+	p.locked(func() { p.read = p.now })
+	return nil
+}
+
+func (p *probe) put(ctx context.Context, key string, lease int64) error {
+	action := history.Action{Kind: history.Put, Key: key, Value: fmt.Sprint(key, "@", p.run.Now()), Lease: lease}
+	op := p.run.Do(ctx, p.client, history.Request{Then: []history.Action{action}})
+	if op.Outcome != history.Done {
+		return errors.New(op.Err)
+	}
+	p.locked(func() { p.written, p.acknowledged = p.now, max(p.acknowledged, op.Response.Revision) })
+	return nil
+}
+
+// watch follows all keys with a watch that requires a leader, until it ends.
+func (p *probe) watch(ctx context.Context) error {
+	var start int64
+	p.locked(func() { p.seen, start = p.acknowledged, p.acknowledged+1 })
+	defer p.locked(func() { p.watching = false })
+	return watchAll(clientv3.WithRequireLeader(ctx), p.client.ActiveConnection(), start, func(events []*mvccpb.Event) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.watching = true
+		for _, e := range events {
+			p.seen, p.delivered = e.Kv.ModRevision, p.now
+			if e.Type == mvccpb.Event_DELETE {
+				p.leaseEnded(e.PrevKv.GetLease())
+			}
+		}
+	})
+}
+
+// watchAll watches all keys on a plain stream, and passes on each response until the watch ends.
+func watchAll(ctx context.Context, conn *grpc.ClientConn, start int64, deliver func([]*mvccpb.Event)) error {
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: start, PrevKv: true}
+	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the cause
+	for {
+		response, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if response.Canceled {
+			return fmt.Errorf("canceled: %s", response.CancelReason)
+		}
+		deliver(response.Events)
+	}
+}
+
+// intrude reads and watches all keys as a user that may read none of them.
+func (p *probe) intrude(ctx context.Context, conn *grpc.ClientConn, user string) error {
+	defer p.sleep(probeEvery)
+	begun := p.time()
+	received := func(call string, kv *mvccpb.KeyValue) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if begun > p.authSince {
+			p.report(fmt.Sprintf("%s reveals a key to the %s of user %q: %s", p.name, call, user, kv.Key))
+		} else if call == "watch" && p.now-recent > p.authSince {
+			p.report(fmt.Sprintf("%s keeps serving a watch of user %q from before auth was enabled: %s", p.name, user, kv.Key))
+		}
+	}
+	bounded, cancel := context.WithTimeout(ctx, workload.OpTimeout)
+	defer cancel()
+	got, _ := pb.NewKVClient(conn).Range(bounded, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 1})
+	for _, kv := range got.GetKvs() {
+		received("read", kv)
+	}
+	_ = watchAll(ctx, conn, 0, func(events []*mvccpb.Event) {
+		for _, e := range events {
+			received("watch", e.Kv)
+		}
+	})
+	return nil // errors are expected
+}

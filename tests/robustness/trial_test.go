@@ -1,0 +1,140 @@
+package robustness
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+const (
+	// lightLoad slows the workload down so that many clusters can share a CPU.
+	lightLoad = 25
+	// faultTime is the least duration of a fault. It exceeds probeTTL and the services' failure detection.
+	faultTime = 5 * time.Second
+)
+
+// trial is a cluster with mutual TLS, a backup, a light workload and a monitor. A restore replaces the
+// run and the monitor, because it begins a new history.
+type trial struct {
+	*run
+	rng     *rand.Rand
+	build   func(testing.TB, string) string
+	outage  *outage
+	monitor *monitor
+	backup  *backup
+
+	stopWriters, stopReaders func()
+
+	reporting sync.Mutex
+	current   string          // the name of the latest scenario
+	reported  map[string]bool // during that scenario
+}
+
+func startTrial(t *testing.T, kind string, seed uint64) *trial {
+	t.Helper()
+	x := &trial{rng: rand.New(rand.NewPCG(seed, 0)), build: framework.Program, current: "the start", reported: map[string]bool{}}
+	if *releaseFlag != "" {
+		at := slices.IndexFunc(framework.Releases(), func(r framework.Release) bool { return r.Commit == *releaseFlag })
+		require.GreaterOrEqual(t, at, 0, "-release=%s is not a released commit", *releaseFlag)
+		x.build = framework.Releases()[at].Program
+	}
+	s := startWith(t, kind, framework.Options{TLS: true, Build: x.build})
+	s.token = nil // certificates stay valid through restores and while auth is disabled
+	s.withTimeout = withStretchedTimeout
+	s.addGuest(t)
+	x.outage, x.backup = &outage{system: s}, startBackup(t, s, x.build(t, "holdfast"))
+	x.startClients(t)
+	t.Cleanup(func() {
+		x.outage.heal()
+		x.monitor.stop()
+		x.stopWriters()
+		x.stopReaders()
+		if t.Failed() {
+			x.save(t)
+		}
+	})
+	return x
+}
+
+// startClients begins a history. The cluster must be at revision 1, with authentication enabled.
+func (x *trial) startClients(t *testing.T) {
+	t.Helper()
+	x.run = startRun(t, x.outage.system, x.rng.Uint64())
+	x.slowdown = lightLoad
+	x.troubles = []trouble{{until: never}} // there is no quiet period, so only goneTimeout bounds late expiries
+	x.stopWriters, x.stopReaders = x.begin(t, func(ctx context.Context, t *testing.T) {
+		x.monitor = startMonitor(ctx, t, x.run, x.outage, func(text string) { x.violation(t, text) })
+	})
+	for _, name := range x.Processes() {
+		x.monitor.addProbe(t, name, x.standalone() || kindOf(name) == "proxy")
+	}
+	x.monitor.observe(recent)
+}
+
+// checkHistory stops the clients, and checks their record and the backup.
+func (x *trial) checkHistory(t *testing.T) {
+	t.Helper()
+	x.monitor.stop()
+	t.Logf("the monitor counted %v of %v", x.monitor.now-recent, x.Now().Round(tick))
+	x.finish(t, x.stopWriters, x.stopReaders)
+	x.backup.verify(t)
+	x.checkTopology(t)
+}
+
+// violation fails the test and lets it continue. Texts that are equal up to a colon are printed once.
+func (x *trial) violation(t *testing.T, text string) {
+	x.reporting.Lock()
+	defer x.reporting.Unlock()
+	summary, _, _ := strings.Cut(text, ":")
+	if x.reported[summary] {
+		return
+	}
+	x.reported[summary] = true
+	if x.oracle() && etcdDiffers(x.current, summary) {
+		t.Logf("KNOWN WEAKNESS of etcd in %s: %s", x.current, text)
+		return
+	}
+	t.Errorf("%s VIOLATION in %s: %s", timestamp(), x.current, text)
+}
+
+// etcdDiffers reports whether a violation is one of etcd's that README.md lists.
+func etcdDiffers(_, summary string) bool {
+	return strings.Contains(summary, "from before auth was enabled")
+}
+
+// timestamp returns the time of day, for comparison with the processes' logs.
+func timestamp() string { return time.Now().Format("15:04:05.000") }
+
+// play runs a scenario, repairs the cluster and waits until it works again.
+func (x *trial) play(t *testing.T, s scenario) {
+	t.Helper()
+	t.Logf("%s %s", timestamp(), s.name)
+	x.reporting.Lock()
+	x.current, x.reported = s.name, map[string]bool{}
+	x.reporting.Unlock()
+	s.play(t, x)
+	x.repair(t)
+	x.progress(t, "after "+s.name)
+}
+
+// hold keeps the current state until the monitor has judged it.
+func (x *trial) hold() { x.monitor.observe(faultTime) }
+
+// repair ends the outage. Any other process that has exited fails the test.
+func (x *trial) repair(t *testing.T) {
+	t.Helper()
+	t.Logf("  %s repair", timestamp())
+	x.outage.heal()
+	x.StartAll(t, x.outage.stopped...)
+	x.outage.stopped = nil
+	x.monitor.observe(2 * probeEvery)
+	require.Empty(t, except(x.Processes(), x.Running()...), "VIOLATION in %s: processes have exited", x.current)
+}
