@@ -11,13 +11,11 @@ package budget
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/grpc/mem"
 
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -70,7 +68,7 @@ func (b *Budget) place(bytes int64) (*fair.Queue, int64) {
 }
 
 // Reserve waits for the memory of a response of about claim.Cost bytes. It returns the errors of
-// fair.Queue.Acquire. Otherwise the caller must call Send or Discard.
+// fair.Queue.Acquire. Otherwise the caller must call Release.
 func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, error) {
 	r := &Response{budget: b, client: claim.Client}
 	r.queue, r.reserved = b.place(claim.Cost)
@@ -81,34 +79,26 @@ func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, erro
 	return r, nil
 }
 
-// Connection is the client connection that a response is sent on.
-type Connection interface {
-	// Closed reports whether the connection has ended. gRPC may then never free the parts.
-	Closed() bool
-	// Evict closes the connection.
-	Evict()
-	// Sent adds to the bytes of large responses that the connection has taken, and returns their total.
-	Sent(bytes int64) (total int64)
-}
-
-// Response is one response and its reservation. Its methods must not be called concurrently.
+// Response is one response and its reservation. Resize and Append build it, and Send may then be called
+// concurrently, once for each call that it answers.
 type Response struct {
 	budget *Budget
 	client fair.Client
-	conn   Connection
-	parts  [][]byte
 
-	// After Send, mu guards the fields below.
+	// Once the response is built, mu guards the fields below and the parts.
 	mu       sync.Mutex
+	parts    []*part
 	queue    *fair.Queue
 	reserved int64
-	unsent   int64
-	timer    *time.Timer
-	// window is when the current stallWindow began, and sentBefore the connection's total then. stalled is the result
-	// of the previous window.
-	window     time.Time
-	sentBefore int64
-	stalled    bool
+	held     int64 // the size of the parts that have users
+}
+
+type part struct {
+	data []byte
+	// users counts the deliveries that have yet to send it, and the Response until its Release.
+	users int
+	// untracked is set if gRPC may use the data after that, so that its buffer cannot be reused.
+	untracked bool
 }
 
 // Resize adjusts the reservation to the exact size. It reports false if that would mean waiting. A response that is
@@ -140,82 +130,30 @@ func (r *Response) shrink(to int64) {
 }
 
 // Append adds a part and takes ownership of it.
-func (r *Response) Append(part []byte) { r.parts = append(r.parts, part) }
-
-// Discard releases a response that will not be sent.
-func (r *Response) Discard() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.shrink(0)
+func (r *Response) Append(data []byte) {
+	r.parts = append(r.parts, &part{data: data, users: 1})
+	r.held += int64(len(data))
 }
 
-// Send returns the parts for gRPC, which releases the reservation as it frees them.
-func (r *Response) Send(conn Connection) mem.BufferSlice {
+// Release follows the last Send, if any. It returns the memory that no call has yet to send.
+func (r *Response) Release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out, pool := make(mem.BufferSlice, len(r.parts)), &partPool{r.budget.buffers, r}
-	runtime.AddCleanup(pool, (*Response).Discard, r) // gRPC may drop the parts of a cancelled call without freeing them
-	for i, part := range r.parts {
-		if !mem.IsBelowBufferPoolingThreshold(cap(part)) { // gRPC does not return smaller ones
-			r.unsent += int64(len(part))
-		}
-		out[i] = mem.NewBuffer(&part, pool)
+	for _, p := range r.parts {
+		r.drop(p)
 	}
 	r.parts = nil
-	r.shrink(r.unsent)
-	began := time.Now()
-	r.conn, r.window, r.sentBefore = conn, began, conn.Sent(0)
-	r.timer = time.AfterFunc(checkInterval, func() {
-		if r.check(time.Since(began)) {
-			r.budget.evicted.Inc()
-			conn.Evict()
-		}
-	})
-	return out
+	r.shrink(r.held)
 }
 
-// check applies the rules for slow clients, and reports whether to close the connection.
-func (r *Response) check(elapsed time.Duration) (evict bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	b, now := r.budget, time.Now()
-	switch {
-	case r.reserved == 0, r.conn.Closed():
-		r.shrink(0)
-		return false
-	case r.queue == b.overdue, elapsed < overdueAfter:
-	case b.overdue.TryAcquire(r.reserved):
-		r.queue.Release(r.reserved)
-		r.queue = b.overdue
-	case r.queue.OthersWait(r.client):
-		b.blockedAt.Store(&now)
+// drop removes one user of a part.
+func (r *Response) drop(p *part) {
+	if p.users--; p.users > 0 {
+		return
 	}
-	if sent := r.conn.Sent(0); now.Sub(r.window) >= stallWindow {
-		r.window, r.sentBefore, r.stalled = now, sent, sent-r.sentBefore < stalledBelow
+	if !p.untracked {
+		r.budget.buffers.Put(new(p.data))
 	}
-	if blocked := b.blockedAt.Load(); r.stalled && blocked != nil && now.Sub(*blocked) <= 2*checkInterval {
-		r.shrink(0)
-		return true
-	}
-	r.timer.Reset(checkInterval)
-	return false
-}
-
-// partPool is the mem.BufferPool to which gRPC returns the parts of a response.
-type partPool struct {
-	*buffers.Pool
-	response *Response
-}
-
-// Put releases the part's share of the reservation.
-func (p *partPool) Put(part *[]byte) {
-	r, bytes := p.response, int64(len(*part))
-	p.Pool.Put(part)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.conn.Sent(bytes)
-	r.unsent -= bytes
-	if r.shrink(r.unsent); r.reserved == 0 {
-		r.timer.Stop()
-	}
+	r.held, p.data = r.held-int64(len(p.data)), nil
+	r.shrink(r.held)
 }

@@ -32,7 +32,7 @@ func (c *connection) claim(mibs int) fair.Claim {
 	return fair.Claim{Client: fair.Client{Identity: c.id, Connection: c.id}, Cost: int64(mibs) * mib}
 }
 
-var part = make([]byte, mib)
+var onePart = make([]byte, mib)
 
 // send hands a response to the connection, in parts of 1 MiB, and reports how long it waited for the budget.
 func (c *connection) send(t *testing.T, b *Budget, mibs int) (mem.BufferSlice, time.Duration) {
@@ -41,8 +41,9 @@ func (c *connection) send(t *testing.T, b *Budget, mibs int) (mem.BufferSlice, t
 	r, err := b.Reserve(t.Context(), c.claim(mibs))
 	require.NoError(t, err)
 	for range mibs {
-		r.Append(part)
+		r.Append(onePart)
 	}
+	defer r.Release()
 	return r.Send(c), time.Since(began)
 }
 
@@ -81,7 +82,7 @@ func TestResize(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, tc.fits, r.Resize(int64(tc.exact)*mib), name)
 		require.Equal(t, []int64{tc.pages * mib, tc.large * mib}, []int64{b.pages.Used(), b.large.Used()}, name)
-		r.Discard()
+		r.Release()
 		require.EqualValues(t, tc.other*mib, b.pages.Used()+b.large.Used(), name)
 	}
 }
@@ -126,5 +127,34 @@ func TestAConnectionThatReadsIsNotClosed(t *testing.T) {
 		require.False(t, slow.evicted.Load())
 		parts.Free()
 		time.Sleep(time.Minute)
+	})
+}
+
+func TestASharedResponseIsReservedOnce(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, fast, stalled, gone := newBudget(), &connection{id: 1}, &connection{id: 2}, &connection{id: 3}
+		require.True(t, b.overdue.TryAcquire(b.overdue.Capacity()))
+		r, err := b.Reserve(t.Context(), fast.claim(30))
+		require.NoError(t, err)
+		for range 30 {
+			r.Append(onePart)
+		}
+		r.Send(fast).Free()
+		slowly, never := r.Send(stalled), r.Send(gone)
+		r.Release()
+		slowly[:2].Free()
+		require.EqualValues(t, 30*mib, b.large.Used())
+
+		gone.closed.Store(true)
+		time.Sleep(2 * checkInterval)
+		never.Free() // a late Free must not count twice
+		require.EqualValues(t, 28*mib, b.large.Used())
+
+		other, _ := (&connection{id: 4}).send(t, b, 40)
+		synctest.Wait()
+		require.Equal(t, []bool{false, true}, []bool{fast.evicted.Load(), stalled.evicted.Load()})
+		other.Free()
+		slowly[2:].Free()
+		require.Zero(t, b.large.Used())
 	})
 }

@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
 	"time"
@@ -13,12 +12,14 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/share"
 	"github.com/holdfastdb/holdfast/proxy/internal/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -66,11 +67,16 @@ type Edge struct {
 	config Config
 	// server holds the start options of every span, allocated once.
 	server []trace.SpanStartOption
+	// reading counts the Range calls in progress, and shared serves the equal ones.
+	reading *share.InFlight
+	shared  share.Group[*calls.Call, reply]
 }
 
 // New returns an Edge.
 func New(config Config) *Edge {
-	return &Edge{config: config, server: []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}}
+	e := &Edge{config: config, server: []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}, reading: share.NewInFlight()}
+	e.shared.Fetch, e.shared.Release = e.fetchShared, reply.release
+	return e
 }
 
 // Register adds each method of etcd's API that has a route to the chain. The others get gRPC's own
@@ -156,26 +162,20 @@ func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
 	if call.Class == routing.Serializable && conn != nil {
 		call.MinRevision = conn.seen()
 	}
-	answer, err := do(ctx, call)
-	if err != nil {
-		return err
+	if call.Method == consensusv1.Method_METHOD_RANGE {
+		return e.read(ctx, x, conn)
 	}
-	if conn != nil {
-		conn.saw(answer.GetRevision())
+	return e.callAlone(ctx, x, conn, do)
+}
+
+// callAlone performs a call whose response is not shared.
+func (e *Edge) callAlone(ctx context.Context, x *Request, conn *connection, do answering) error {
+	r, err := e.ask(ctx, &x.call, do)
+	if err == nil {
+		x.respond(r, conn, e.config.Buffers)
+		r.release()
 	}
-	if bytes := answer.GetWithheldBytes(); bytes > 0 {
-		call.MinRevision = max(call.MinRevision, answer.GetRevision())
-		return e.readLarge(ctx, x, cmp.Or(conn, &connection{}), bytes)
-	}
-	x.revision = answer.GetRevision()
-	response := answer.GetResponse()
-	if term := wire.ResponseTerm(response); term != 0 {
-		if highest := e.config.Topology.RaiseTerm(term); highest > term { // from a member that lags
-			response = wire.WithTerm(response, highest)
-		}
-	}
-	x.Frame = wire.Frame{Data: response, Buffers: e.config.Buffers} // the response buffer belongs to this call alone
-	return nil
+	return err
 }
 
 func (e *Edge) logSlow(ctx context.Context, took time.Duration, method string, x *Request, err error) {

@@ -53,9 +53,14 @@ func (e *Edge) keys(ctx context.Context, call *calls.Call) (*consensusv1.Answer,
 		return e.write(ctx, call)
 	}
 	if call.Large || call.Method == consensusv1.Method_METHOD_TXN {
-		call.Client, call.ResponseBytesMax = e.clientOf(ctx, call.Credentials), answerBytesMax
+		e.limitResponse(ctx, call)
 	}
 	return e.config.Calls.Do(ctx, call)
+}
+
+// limitResponse makes a large response to the read wait for its client's share of the read budget.
+func (e *Edge) limitResponse(ctx context.Context, call *calls.Call) {
+	call.Client, call.ResponseBytesMax = e.clientOf(ctx, call.Credentials), answerBytesMax
 }
 
 // write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.
@@ -80,29 +85,27 @@ var errUnderestimated = errors.New("the response is larger than its reservation"
 
 // readLarge repeats a read whose response has about the given size, too large for an answer. Nodes hold nothing for the read
 // while it waits for memory.
-func (e *Edge) readLarge(ctx context.Context, x *Request, conn *connection, bytes int64) error {
+func (e *Edge) readLarge(ctx context.Context, call *calls.Call, bytes int64) (reply, error) {
 	for restarts := 0; ; {
-		response, err := e.config.Responses.Reserve(ctx, fair.Claim{Client: x.call.Client, Cost: bytes, HeldBytes: len(x.call.Request)})
+		response, err := e.config.Responses.Reserve(ctx, fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)})
 		if err != nil {
-			return err
+			return reply{}, err
 		}
 		f := fetch{into: response}
-		if err = e.fetch(ctx, x.call, &f); err == nil {
-			conn.saw(f.revision)
-			x.revision, x.Frame = f.revision, wire.Frame{Pooled: response.Send(conn)}
-			return nil
+		if err = e.fetch(ctx, *call, &f); err == nil {
+			return reply{revision: f.revision, large: response}, nil
 		}
-		response.Discard()
+		response.Release()
 		switch code := status.Code(err); {
 		case errors.Is(err, errUnderestimated):
 			bytes = f.total
 		case code == codes.Unimplemented: // the node runs an earlier release
-			x.call.ResponseBytesMax = 0
-			return e.call(ctx, x, e.config.Calls.Do)
+			call.ResponseBytesMax = 0
+			return e.ask(ctx, call, e.config.Calls.Do)
 		case code == codes.Unavailable && f.begun && restarts < restartsMax:
 			restarts++
 		default:
-			return err
+			return reply{}, err
 		}
 	}
 }

@@ -33,7 +33,7 @@ type route struct {
 func (e *Edge) routes() map[string]route {
 	const write, linearizable = routing.Write, routing.Linearizable
 	return map[string]route{
-		"Range":       {classify: classifyRange, noServerTimeout: always, large: wire.RangeMany, serve: e.keys},
+		"Range":       {classify: classifyRange, noServerTimeout: always, large: wire.RangeMany}, // see Edge.read
 		"Put":         {class: write, serve: e.keys},
 		"DeleteRange": {class: write, large: wire.DeleteMany, serve: e.keys},
 		"Txn":         {classify: classifyTxn, noServerTimeout: wire.TxnReadOnly, large: wire.TxnMany, serve: e.keys},

@@ -1,0 +1,127 @@
+package budget
+
+import (
+	"runtime"
+	"time"
+
+	"google.golang.org/grpc/mem"
+
+	"github.com/holdfastdb/holdfast/services/buffers"
+)
+
+// Connection is the client connection that a response is sent on.
+type Connection interface {
+	// Closed reports whether the connection has ended. gRPC may then never free the parts.
+	Closed() bool
+	// Evict closes the connection.
+	Evict()
+	// Sent adds to the bytes of large responses that the connection has taken, and returns their total.
+	Sent(bytes int64) (total int64)
+}
+
+// delivery is the sending of a response to one caller. The response's mutex guards it.
+type delivery struct {
+	response *Response
+	conn     Connection
+	unsent   map[*part]struct{}
+	timer    *time.Timer
+	// window is when the current stallWindow began, and sentBefore the connection's total then. stalled is the result
+	// of the previous window.
+	window     time.Time
+	sentBefore int64
+	stalled    bool
+}
+
+// Send returns the parts for one call. A part stays reserved until gRPC has freed it for every call.
+func (r *Response) Send(conn Connection) mem.BufferSlice {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	began := time.Now()
+	d := &delivery{response: r, conn: conn, unsent: make(map[*part]struct{}, len(r.parts)), window: began, sentBefore: conn.Sent(0)}
+	out, pools := make(mem.BufferSlice, len(r.parts)), make([]partPool, len(r.parts))
+	for i, p := range r.parts {
+		if mem.IsBelowBufferPoolingThreshold(cap(p.data)) { // gRPC does not return it
+			p.untracked = true
+		} else {
+			p.users++
+			d.unsent[p] = struct{}{}
+		}
+		pools[i] = partPool{r.budget.buffers, d, p}
+		out[i] = mem.NewBuffer(new(p.data), &pools[i])
+	}
+	if len(d.unsent) == 0 {
+		return out
+	}
+	runtime.AddCleanup(&pools[0], (*delivery).abandon, d) // gRPC may drop the parts of a cancelled call without freeing them
+	d.timer = time.AfterFunc(checkInterval, func() {
+		if conn.Closed() {
+			d.abandon()
+		} else if d.check(time.Since(began)) {
+			d.abandon()
+			r.budget.evicted.Inc()
+			conn.Evict()
+		}
+	})
+	return out
+}
+
+// abandon stops waiting for gRPC to free the parts.
+func (d *delivery) abandon() {
+	d.response.mu.Lock()
+	defer d.response.mu.Unlock()
+	for p := range d.unsent {
+		p.untracked = true
+		d.finish(p)
+	}
+}
+
+func (d *delivery) finish(p *part) {
+	d.response.drop(p)
+	if delete(d.unsent, p); len(d.unsent) == 0 {
+		d.timer.Stop()
+	}
+}
+
+// check applies the rules for slow clients, and reports whether to close the connection.
+func (d *delivery) check(elapsed time.Duration) (evict bool) {
+	r := d.response
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b, now := r.budget, time.Now()
+	switch {
+	case len(d.unsent) == 0:
+		return false
+	case r.queue == b.overdue, elapsed < overdueAfter:
+	case b.overdue.TryAcquire(r.reserved):
+		r.queue.Release(r.reserved)
+		r.queue = b.overdue
+	case r.queue.OthersWait(r.client):
+		b.blockedAt.Store(&now)
+	}
+	if sent := d.conn.Sent(0); now.Sub(d.window) >= stallWindow {
+		d.window, d.sentBefore, d.stalled = now, sent, sent-d.sentBefore < stalledBelow
+	}
+	if blocked := b.blockedAt.Load(); d.stalled && blocked != nil && now.Sub(*blocked) <= 2*checkInterval {
+		return true
+	}
+	d.timer.Reset(checkInterval)
+	return false
+}
+
+// partPool is the mem.BufferPool to which gRPC returns one part of a delivery.
+type partPool struct {
+	*buffers.Pool
+	delivery *delivery
+	part     *part
+}
+
+// Put records that the part has been sent.
+func (p *partPool) Put(data *[]byte) {
+	d := p.delivery
+	d.response.mu.Lock()
+	defer d.response.mu.Unlock()
+	d.conn.Sent(int64(len(*data)))
+	if _, unsent := d.unsent[p.part]; unsent {
+		d.finish(p.part)
+	}
+}
