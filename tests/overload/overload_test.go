@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	os.Setenv("GOMEMLIMIT", "320MiB") // gives the servers a read budget of 40 MiB, which holds one list
-	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast")...))
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcdctl")...))
 }
 
 // The data is 30 MB. It begins with small values, so that the node underestimates a list's size at first.
@@ -157,9 +157,9 @@ func bounded(t *testing.T) context.Context {
 
 func concurrentLists(t *testing.T, c *framework.Cluster, endpoint string) {
 	var group errgroup.Group
-	for range 5 {
+	for i := range int64(5) {
 		ctx, client := bounded(t), c.ClientAt(t, endpoint)
-		group.Go(func() error { return list(ctx, client) })
+		group.Go(func() error { return list(ctx, client, clientv3.WithLimit(1e6+i)) }) // equal lists would share their memory
 	}
 	require.NoError(t, group.Wait())
 	require.Zero(t, metric(t, endpoint, `holdfast_queue_refused_total{queue="large_responses"}`))
