@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -79,40 +78,20 @@ func unreadyWhenCorrupt(t *testing.T, s *system) {
 	readyz(http.StatusServiceUnavailable, "[-]data_corruption failed: alarm activated: CORRUPT\n\n")
 }
 
-// A member that has lost the majority is alive and not ready, and its clients keep it for what it can still do.
-func TestMajorityLost(t *testing.T) {
-	t.Parallel()
-	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
-		"etcd": framework.EtcdCluster, "standalone": framework.StandaloneCluster,
-	} {
-		if *runtimeFlag != "" && *runtimeFlag != name {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			c := start(t, framework.Options{})
-			at := c.ClientURL("s1")
-			health := grpc_health_v1.NewHealthClient(c.Conn(t, at))
-			watch, err := health.Watch(t.Context(), &grpc_health_v1.HealthCheckRequest{})
-			require.NoError(t, err)
-			first, err := watch.Recv()
-			require.NoError(t, err)
-			require.Equal(t, grpc_health_v1.HealthCheckResponse_SERVING, first.Status)
-			for _, other := range []string{"s2", "s3"} {
-				c.Kill(t, other, syscall.SIGKILL)
-			}
-			code, body := framework.Get(t, at+"/readyz")
-			require.Equal(t, http.StatusServiceUnavailable, code)
-			require.Regexp(t, `(?m)^\[-\]linearizable_read failed: etcdserver: request timed out`, body)
-			for _, well := range []string{"data_corruption", "non_learner", "serializable_read"} {
-				require.Contains(t, body, "[+]"+well+" ok\n")
-			}
-			require.True(t, strings.HasSuffix(body, "\n\n"))
-			code, body = framework.Get(t, at+"/livez")
-			require.Equal(t, http.StatusOK, code)
-			require.Equal(t, "ok\n", body)
-			now, err := health.Check(bounded(t), &grpc_health_v1.HealthCheckRequest{})
-			require.NoError(t, err)
-			require.Equal(t, grpc_health_v1.HealthCheckResponse_SERVING, now.Status)
-		})
+// requireAliveAndNotReady checks a member that has lost the majority. Its clients keep it for what it can still do.
+func requireAliveAndNotReady(t *testing.T, at string, health grpc_health_v1.HealthClient) {
+	t.Helper()
+	code, body := framework.Get(t, at+"/readyz")
+	require.Equal(t, http.StatusServiceUnavailable, code)
+	require.Regexp(t, `(?m)^\[-\]linearizable_read failed: etcdserver: request timed out`, body)
+	for _, well := range []string{"data_corruption", "non_learner", "serializable_read"} {
+		require.Contains(t, body, "[+]"+well+" ok\n")
 	}
+	require.True(t, strings.HasSuffix(body, "\n\n"))
+	code, body = framework.Get(t, at+"/livez")
+	require.Equal(t, http.StatusOK, code)
+	require.Equal(t, "ok\n", body)
+	now, err := health.Check(bounded(t), &grpc_health_v1.HealthCheckRequest{})
+	require.NoError(t, err)
+	require.Equal(t, grpc_health_v1.HealthCheckResponse_SERVING, now.Status)
 }

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
@@ -49,6 +50,12 @@ func TestServedWithoutQuorum(t *testing.T) {
 			require.NoError(t, err)
 			w := &rawWatches{t: t, stream: stream}
 			before := w.create(0)
+			health := grpc_health_v1.NewHealthClient(conn)
+			statuses, err := health.Watch(t.Context(), &grpc_health_v1.HealthCheckRequest{})
+			require.NoError(t, err)
+			initial, err := statuses.Recv()
+			require.NoError(t, err)
+			require.Equal(t, grpc_health_v1.HealthCheckResponse_SERVING, initial.Status)
 
 			for _, name := range test.killed {
 				c.Kill(t, name, syscall.SIGKILL)
@@ -72,6 +79,9 @@ func TestServedWithoutQuorum(t *testing.T) {
 			require.Equal(t, canceled, w.await((*pb.WatchResponse).GetCanceled).WatchId)
 			w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 			w.await(func(r *pb.WatchResponse) bool { return len(r.Events) == 0 && !r.Created && !r.Canceled })
+			if test.name != "split" {
+				requireAliveAndNotReady(t, c.Endpoints()[0], health)
+			}
 			asking.Wait()
 
 			c.StartAll(t, test.killed...)
