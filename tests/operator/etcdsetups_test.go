@@ -87,7 +87,12 @@ func TestHashKVAfterCompactionsEqualsEtcds(t *testing.T) {
 		for revision := range int64(head + 1) {
 			lines = append(lines, hash(revision))
 		}
-		return lines
+		emptied, err := client.Delete(bounded(t), "", clientv3.WithPrefix())
+		require.NoError(t, err)
+		before := hash(emptied.Header.Revision)
+		_, err = client.Compact(bounded(t), emptied.Header.Revision, clientv3.WithCompactPhysical())
+		require.NoError(t, err)
+		return append(lines, before, hash(emptied.Header.Revision))
 	}
 	want := transcript(t, framework.Etcd)
 	inEach(t, map[string]starter{"standalone": framework.Standalone, "split": framework.Split}, func(t *testing.T, start starter) {

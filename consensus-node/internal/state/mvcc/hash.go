@@ -65,7 +65,7 @@ func (v *View) CompactionsAfter(compact int64) iter.Seq2[int64, *View] {
 		revisions := append(slices.Clone(v.earlier), v.compact)
 		for i, rev := range revisions[1:] {
 			before := *v
-			before.compact = revisions[i]
+			before.compact, before.compacting = revisions[i], true
 			if rev > compact && !yield(rev, &before) {
 				return
 			}
@@ -131,10 +131,11 @@ func (v *View) kept(rev int64) []Revision {
 // heldAt returns each key's current revision as of rev, if it is at or below the compact revision, and
 // reports whether any key exists at rev. A key that rev deleted and recreated does not count as existing.
 // This matches etcd, whose index uses the key's first generation (from creation to deletion) that did not end
-// before rev.
+// before rev. For the hash of a compaction, etcd counts every key that rev deleted as existing.
 func (v *View) heldAt(rev int64) (held []Revision, exist bool) {
 	v.tree.Scan(func(e entry) bool {
 		h := e.slot.Load()
+		exist = exist || v.compacting && h.ends(rev)
 		if r, ok := h.at(rev); ok {
 			exist = exist || !h.ends(rev)
 			if r.rev.Main <= v.compact {

@@ -26,7 +26,7 @@ func New() *State {
 // same View until the State changes.
 func (s *State) View() *View {
 	if s.view == nil {
-		s.view = &View{s.snapshot}
+		s.view = &View{snapshot: s.snapshot}
 		s.view.tree = s.tree.Copy()
 	}
 	return s.view

@@ -17,7 +17,10 @@ type Values interface {
 
 // View is the key space as of one revision of a State, immutable and safe for
 // use from any goroutine.
-type View struct{ snapshot }
+type View struct {
+	snapshot
+	compacting bool // the view is from CompactionsAfter
+}
 
 // Revision returns the newest main revision that the view holds.
 func (v *View) Revision() int64 { return v.rev }
