@@ -279,6 +279,7 @@ func figures(m *meter, spans []span) (result, error) {
 		OthersCPU: max(0, busy-servers) / seconds, Seconds: seconds,
 		CommitP99Ms: milliseconds(m.inCommits.quantile(0.99)), LoginsPerS: float64(m.logins) / seconds,
 	}
+	r.AnonymousMB = float64(spans[len(spans)-1].after.servers.anonymousBytes) / 1e6
 	r.WatchP99Ms, r.ListsPerS = milliseconds(m.deliveries.quantile(0.99)), float64(m.lists)/seconds
 	for _, h := range m.atEndpoint {
 		r.EndpointP50Ms = append(r.EndpointP50Ms, milliseconds(h.quantile(0.5)))

@@ -92,9 +92,10 @@ func serverEnvironment() []string { return []string{pinnedVariable + "="} }
 
 // usage is the resource usage of a process.
 type usage struct {
-	cpuSeconds    float64
-	peakBytes     int64 // peak resident memory
-	residentBytes int64 // current resident memory
+	cpuSeconds     float64
+	peakBytes      int64 // peak resident memory
+	residentBytes  int64 // current resident memory
+	anonymousBytes int64 // the part of it that maps no file, which the kernel cannot reclaim
 }
 
 // clockTicks is the number of /proc ticks per second, which is 100 on every Linux that Go supports.
@@ -122,34 +123,23 @@ func usageOf(pid int) (usage, error) {
 		}
 		u.cpuSeconds += float64(ticks) / clockTicks
 	}
-	u.peakBytes, u.residentBytes, err = memoryOf(pid)
+	err = u.readMemory(pid)
 	return u, err
 }
 
-func memoryOf(pid int) (peak, resident int64, err error) {
+func (u *usage) readMemory(pid int) error {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
-	found := 0
-	for line := range strings.Lines(string(status)) {
-		for name, to := range map[string]*int64{"VmHWM:": &peak, "VmRSS:": &resident} {
-			rest, ok := strings.CutPrefix(line, name)
-			if !ok {
-				continue
-			}
-			kib, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
-			if err != nil {
-				return 0, 0, err
-			}
-			*to = kib << 10
-			found++
+	for name, to := range map[string]*int64{"VmHWM": &u.peakBytes, "VmRSS": &u.residentBytes, "RssAnon": &u.anonymousBytes} {
+		_, rest, _ := strings.Cut(string(status), "\n"+name+":")
+		if _, err := fmt.Sscan(rest, to); err != nil {
+			return fmt.Errorf("/proc/%d/status has no %s: %w", pid, name, err)
 		}
+		*to <<= 10
 	}
-	if found != 2 {
-		return 0, 0, fmt.Errorf("/proc/%d/status has no memory figures", pid)
-	}
-	return peak, resident, nil
+	return nil
 }
 
 // forgetPeak resets a process's peak resident memory to its current value.

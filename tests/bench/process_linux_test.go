@@ -13,6 +13,8 @@ func TestUsageGrowsWithWork(t *testing.T) {
 	before, err := usageOf(os.Getpid())
 	require.NoError(t, err)
 	require.Greater(t, before.peakBytes, int64(1<<20))
+	require.Positive(t, before.anonymousBytes)
+	require.Less(t, before.anonymousBytes, before.residentBytes)
 	sum := 0.0
 	require.Eventually(t, func() bool {
 		for n := range 1_000_000 {

@@ -10,9 +10,10 @@ const execOnCommand = "exec-on"
 var errLinux = errors.New("the comparison needs Linux")
 
 type usage struct {
-	cpuSeconds    float64
-	peakBytes     int64
-	residentBytes int64
+	cpuSeconds     float64
+	peakBytes      int64
+	residentBytes  int64
+	anonymousBytes int64
 }
 
 func execOn([]string) error                                  { return errLinux }

@@ -22,8 +22,9 @@ type result struct {
 	// endpoints.
 	EndpointP50Ms []float64 `json:"endpoint_p50_ms,omitempty"`
 	EndpointP99Ms []float64 `json:"endpoint_p99_ms,omitempty"`
-	CPUUsPerOp    float64   `json:"cpu_us_per_op"` // all processes of the system
-	RSSMB         float64   `json:"rss_mb"`        // the sum of their peaks
+	CPUUsPerOp    float64   `json:"cpu_us_per_op"`          // all processes of the system
+	RSSMB         float64   `json:"rss_mb"`                 // the sum of their peaks
+	AnonymousMB   float64   `json:"anonymous_mb,omitempty"` // at the end of the measurement
 	// ServerCPU and LoadCPU are the shares of one CPU used by the system and the load generator.
 	ServerCPU float64 `json:"server_cpu"`
 	LoadCPU   float64 `json:"load_cpu"`

@@ -64,6 +64,7 @@ func rows() []row {
 		{name: "keepalive-1000", about: "renewals, 1000 clients with a lease and a stream each", clients: 1000, connections: 20, load: keepAlives},
 	}
 	three = append(three, watchRows()...)
+	three = append(three, hugePutRow())
 	three = append(three, trafficRows()...)
 	for _, r := range []struct {
 		name, about string

@@ -231,6 +231,7 @@ func (r *running) usage() (usage, error) {
 				return sum, fmt.Errorf("%s: %w", p.Name, err)
 			}
 			all = usage{cpuSeconds: all.cpuSeconds + u.cpuSeconds, peakBytes: max(all.peakBytes, u.peakBytes)}
+			sum.anonymousBytes += u.anonymousBytes
 		}
 		sum.cpuSeconds += all.cpuSeconds
 		sum.peakBytes += all.peakBytes

@@ -65,6 +65,7 @@ func columns(results []result) []column {
 		{"lists_per_s", "%.1f", func(r result) float64 { return r.ListsPerS }, true},
 		{"commit_p99_ms", "%.2f", func(r result) float64 { return r.CommitP99Ms }, true},
 		{"rss MB", "%.0f", func(r result) float64 { return r.RSSMB }, false},
+		{"anonymous MB", "%.0f", func(r result) float64 { return r.AnonymousMB }, true},
 		{"nodes us/op", "%.1f", func(r result) float64 { return r.NodesUsPerOp }, true},
 		{"followers us/op", "%.1f", func(r result) float64 { return r.FollowersUsPerOp }, true},
 		{"gap_ms", "%.0f", func(r result) float64 { return r.GapMs }, true},

@@ -37,6 +37,10 @@ func trafficRows() []row {
 			clients: readers, connections: readers, prepare: manyPods.create, load: listAtOnce, steps: wholeLoad, freshPeak: true,
 		},
 		{
+			name: "list-fleet", about: "lists of the same 1 MB, 200 clients", clients: 200, connections: 200,
+			prepare: fewPods.create, load: closedLoop(listing(fewPods)), threeOnly: true,
+		},
+		{
 			name: "watch-create", about: "10,000 watches, created one after another on each of 100 streams",
 			clients: 100, connections: 20, load: creating(watches / 100), steps: wholeLoad, threeOnly: true,
 		},
@@ -47,8 +51,10 @@ func trafficRows() []row {
 	}
 }
 
-// manyPods takes 100 MB.
-var manyPods = resource{pods.prefix, 2 * pods.count, pods.bytes}
+var (
+	manyPods = resource{pods.prefix, 2 * pods.count, pods.bytes} // 100 MB
+	fewPods  = resource{pods.prefix, namespaceSize, pods.bytes}  // 1 MB
+)
 
 func listing(r resource) func(*grpc.ClientConn, *rand.Rand) call {
 	return func(conn *grpc.ClientConn, _ *rand.Rand) call {
