@@ -3,6 +3,7 @@ package operator
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -47,12 +48,13 @@ func TestHTTPAndHTTPSOnOneAddress(t *testing.T) {
 				Cmdline  []string
 				Files    uint64 `json:"file_descriptor_limit"`
 				Memstats struct{ Alloc uint64 }
-				Raft     struct{ RaftState string } `json:"raft.status"`
+				Raft     map[string]any `json:"raft.status"`
 			}
 			require.NoError(t, json.Unmarshal([]byte(body), &vars))
 			for _, value := range []any{vars.Cmdline, vars.Files, vars.Memstats, vars.Raft} {
 				require.NotEmpty(t, value, body)
 			}
+			require.Equal(t, strings.Fields("applied commit id lead leadtransferee progress raftState term vote"), slices.Sorted(maps.Keys(vars.Raft)))
 			_, body = c.Get(t, url+"/metrics")
 			require.Regexp(t, `(?s)\nos_fd_limit [1-9].*\nos_fd_used [1-9]`, body)
 		}

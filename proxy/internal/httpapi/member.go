@@ -114,7 +114,20 @@ func (a *API) alarms(ctx context.Context, member *pb.StatusResponse) ([]pb.Alarm
 	if len(member.GetErrors()) == 0 { // Status lists each alarm among its errors
 		return nil, nil
 	}
-	endpoint, ok := a.config.Topology.Table().Route(a.memberClass(), member.GetHeader().GetMemberId(), "")
+	description, err := a.describe(ctx, member.GetHeader().GetMemberId(), &statusv1.DescribeRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return legacyAlarms(member), nil
+	}
+	var alarms []pb.AlarmType
+	for _, alarm := range description.GetAlarms() {
+		alarms = append(alarms, pb.AlarmType(alarm))
+	}
+	return alarms, err
+}
+
+// describe calls the local member, or else any, preferring the one with the ID.
+func (a *API) describe(ctx context.Context, id uint64, request *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
+	endpoint, ok := a.config.Topology.Table().Route(a.memberClass(), id, "")
 	if !ok {
 		return nil, status.Error(codes.Unavailable, "no member is reachable")
 	}
@@ -124,15 +137,7 @@ func (a *API) alarms(ctx context.Context, member *pb.StatusResponse) ([]pb.Alarm
 	}
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		return legacyAlarms(member), nil
-	}
-	var alarms []pb.AlarmType
-	for _, alarm := range description.GetAlarms() {
-		alarms = append(alarms, pb.AlarmType(alarm))
-	}
-	return alarms, err
+	return statusv1.NewNodeClient(conn).Describe(ctx, request)
 }
 
 // legacyAlarms returns the alarms of a node from a release without Describe. Without a leader, such a

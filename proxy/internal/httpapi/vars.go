@@ -6,22 +6,11 @@ import (
 	"expvar"
 	"net/http"
 	"runtime"
-	"strconv"
 	"syscall"
-	"time"
 
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 )
-
-// raftStatus has the fields of etcd's raft.status that a member's Status reports.
-type raftStatus struct {
-	ID      string `json:"id"`
-	Term    uint64 `json:"term"`
-	Commit  uint64 `json:"commit"`
-	Lead    string `json:"lead"`
-	State   string `json:"raftState"`
-	Applied uint64 `json:"applied"`
-}
 
 // Vars serves etcd's /debug/vars. It does not use expvar's handler, which would show credentials in the
 // command line, and the variables of a program that embeds a member.
@@ -41,21 +30,8 @@ func (a *API) Vars(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// raftStatus returns nil if no member answers.
-func (a *API) raftStatus(ctx context.Context) *raftStatus {
-	const timeout = 5 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	member, err := a.member(ctx)
-	if err != nil {
-		return nil
-	}
-	status := &raftStatus{
-		ID: strconv.FormatUint(member.GetHeader().GetMemberId(), 16), Lead: strconv.FormatUint(member.GetLeader(), 16),
-		State: "StateFollower", Term: member.GetRaftTerm(), Commit: member.GetRaftIndex(), Applied: member.GetRaftAppliedIndex(),
-	}
-	if status.ID == status.Lead {
-		status.State = "StateLeader"
-	}
-	return status
+// raftStatus returns nil if no member answers, or if its release does not report the status.
+func (a *API) raftStatus(ctx context.Context) json.RawMessage {
+	description, _ := a.describe(ctx, 0, &statusv1.DescribeRequest{RaftStatus: true})
+	return description.GetRaftStatus()
 }

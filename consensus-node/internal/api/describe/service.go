@@ -50,7 +50,7 @@ func (s *Service) sample(kv *mvcc.View) sample {
 }
 
 // Describe returns the node's local state.
-func (s *Service) Describe(context.Context, *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
+func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
 	view, err := s.Backend.Node.Current()
 	if err != nil {
 		return nil, err
@@ -75,7 +75,10 @@ func (s *Service) Describe(context.Context, *statusv1.DescribeRequest) (*statusv
 			response.Warnings = append(response.Warnings, warning)
 		}
 	}
-	return response, nil
+	if request.GetRaftStatus() {
+		response.RaftStatus, err = s.Backend.Raft.StatusJSON(ctx)
+	}
+	return response, err
 }
 
 // Report records the state of a backup process.

@@ -558,7 +558,9 @@ func (x *Instance) GetWarnings() []string {
 }
 
 type DescribeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also return raft_status, which waits for the Raft loop.
+	RaftStatus    bool `protobuf:"varint,1,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -593,6 +595,13 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{5}
 }
 
+func (x *DescribeRequest) GetRaftStatus() bool {
+	if x != nil {
+		return x.RaftStatus
+	}
+	return false
+}
+
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Holdfast version of the node.
@@ -612,7 +621,9 @@ type DescribeResponse struct {
 	Importing bool    `protobuf:"varint,8,opt,name=importing,proto3" json:"importing,omitempty"`
 	Growth    *Growth `protobuf:"bytes,9,opt,name=growth,proto3" json:"growth,omitempty"`
 	// The last report of each backup process of the last 24 hours.
-	Backups       []*BackupRecord `protobuf:"bytes,10,rep,name=backups,proto3" json:"backups,omitempty"`
+	Backups []*BackupRecord `protobuf:"bytes,10,rep,name=backups,proto3" json:"backups,omitempty"`
+	// The status of the Raft library in its own JSON encoding, if it was requested.
+	RaftStatus    []byte `protobuf:"bytes,11,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -713,6 +724,13 @@ func (x *DescribeResponse) GetGrowth() *Growth {
 func (x *DescribeResponse) GetBackups() []*BackupRecord {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *DescribeResponse) GetRaftStatus() []byte {
+	if x != nil {
+		return x.RaftStatus
 	}
 	return nil
 }
@@ -1074,8 +1092,10 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x06health\x18\a \x01(\x0e2\x1a.holdfast.status.v1.HealthR\x06health\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x1a\n" +
 	"\bwarnings\x18\t \x03(\tR\bwarningsB\x06\n" +
-	"\x04_lag\"\x11\n" +
-	"\x0fDescribeRequest\"\x9e\x03\n" +
+	"\x04_lag\"2\n" +
+	"\x0fDescribeRequest\x12\x1f\n" +
+	"\vraft_status\x18\x01 \x01(\bR\n" +
+	"raftStatus\"\xbf\x03\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1087,7 +1107,9 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\timporting\x18\b \x01(\bR\timporting\x122\n" +
 	"\x06growth\x18\t \x01(\v2\x1a.holdfast.status.v1.GrowthR\x06growth\x12:\n" +
 	"\abackups\x18\n" +
-	" \x03(\v2 .holdfast.status.v1.BackupRecordR\abackupsB\t\n" +
+	" \x03(\v2 .holdfast.status.v1.BackupRecordR\abackups\x12\x1f\n" +
+	"\vraft_status\x18\v \x01(\fR\n" +
+	"raftStatusB\t\n" +
 	"\a_leases\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
 	"\tperiod_ms\x18\x01 \x01(\x04R\bperiodMs\x12\x14\n" +
