@@ -99,6 +99,11 @@
 // The simulation checks that entries produce the same results on every member, not that the results
 // are correct. Packages mvcc, lease, member and apply have their own models for that.
 //
+// # Automatic membership
+//
+// TestAutoMembership runs the same members on hosts that start empty and decide with package automember. It
+// takes the same flags. It does not cover the files and calls around those decisions (tested in tests/automember).
+//
 // # Testing the checker
 //
 // TestMutations breaks one rule at a time and requires the simulation to detect each within a

@@ -1,0 +1,90 @@
+// Package automember makes the decisions of --auto-membership: a [Newcomer] decides for a process that is not a
+// member, [Self.Goal] for a member, and [Cluster.Decide] for the leader. DESIGN.md has the safety argument.
+//
+// It is a pure core. The caller supplies fresh observations, makes the one step that is returned, and asks again.
+package automember
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+// The goals of a request; membership.proto describes them.
+const (
+	None    = peerv1.ReconcileGoal_RECONCILE_GOAL_UNSPECIFIED
+	Join    = peerv1.ReconcileGoal_RECONCILE_GOAL_JOIN
+	Release = peerv1.ReconcileGoal_RECONCILE_GOAL_RELEASE
+	Confirm = peerv1.ReconcileGoal_RECONCILE_GOAL_CONFIRM
+	Promote = peerv1.ReconcileGoal_RECONCILE_GOAL_PROMOTE
+	Move    = peerv1.ReconcileGoal_RECONCILE_GOAL_MOVE
+	Leave   = peerv1.ReconcileGoal_RECONCILE_GOAL_LEAVE
+	Resize  = peerv1.ReconcileGoal_RECONCILE_GOAL_RESIZE
+)
+
+// Report is the result of inspecting one URL.
+type Report struct {
+	// InspectResponse is nil if there was no answer, and Problem then says why.
+	*peerv1.InspectResponse
+	Problem string
+	// Refused means that nothing listens at the URL.
+	Refused bool
+}
+
+// Reports holds one round of inspections by URL.
+type Reports map[string]Report
+
+// best returns the first answer among the URLs of one process, or else the last failure.
+func (r Reports) best(urls []string) (report Report) {
+	for _, url := range urls {
+		if report = r[url]; report.InspectResponse != nil {
+			break
+		}
+	}
+	return report
+}
+
+const checksumBits = 24
+
+// Ticket returns the ticket for a random number: its low 40 bits, followed by their checksum. It is never 0.
+func Ticket(random uint64) uint64 {
+	high := random << checksumBits
+	return high | hash(fmt.Sprint("ticket ", high))>>(64-checksumBits) | 1
+}
+
+// Joining reports whether m is the learner of an unfinished automatic change.
+func Joining(m member.Member) bool { return m.Learner && isTicket(m.ID) }
+
+func isTicket(id uint64) bool { return Ticket(id>>checksumBits) == id }
+
+func hash(text string) uint64 {
+	sum := sha256.Sum256([]byte(text))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// Self is what a running member knows about itself.
+type Self struct {
+	// Current is set once the member has served a linearizable read in this run.
+	Current bool
+	// Voter is set if its applied member list has it as a voter, and Moved if under other peer URLs than its flags.
+	Voter, Moved bool
+	Damaged      bool
+}
+
+// Goal returns what the member asks of the leader, or None. Nothing else causes an automatic promotion.
+func (s Self) Goal() peerv1.ReconcileGoal {
+	switch {
+	case s.Damaged:
+		return Leave
+	case s.Moved:
+		return Move
+	case !s.Current: // a member that was removed before it received anything has no other way to learn that
+		return Confirm
+	case !s.Voter:
+		return Promote
+	}
+	return None
+}

@@ -1,0 +1,103 @@
+package automember
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+// three returns the members a, b and c, whose URLs are their names.
+func three() (members []member.Member) {
+	for i, name := range []string{"a", "b", "c"} {
+		members = append(members, member.Member{ID: uint64(i + 1), Name: name, PeerURLs: []string{name}})
+	}
+	return members
+}
+
+func empty(ticket uint64) Report {
+	return Report{InspectResponse: &peerv1.InspectResponse{Ticket: ticket, Plan: member.ClusterID(three())}}
+}
+
+func running(id uint64, founders ...uint64) Report {
+	return Report{InspectResponse: &peerv1.InspectResponse{
+		ClusterId: member.ClusterID(three()), MemberId: id, Leader: 1, LeaderUrls: []string{"a"}, Founders: founders,
+	}}
+}
+
+// Tickets and marks are stored in member lists, so every release must compute the same.
+func TestIDsAreStable(t *testing.T) {
+	_, mark := (&Cluster{List: &member.List{}}).marks("a")
+	require.Equal(t, []uint64{0x136b06b, 0x8d3c42137deb9e41}, []uint64{Ticket(1), mark})
+}
+
+func TestBootstrapNeedsTwoEqualRounds(t *testing.T) {
+	n := &Newcomer{Name: "a", Ticket: 1, Listed: three()}
+	round := func(b Report, quiet bool) Step { return n.Decide(Reports{"a": empty(1), "b": b, "c": empty(3)}, quiet) }
+	require.Nil(t, round(empty(2), true).Founders)
+	require.Nil(t, round(empty(4), true).Founders, "b may have voted before it was wiped")
+	require.Contains(t, round(Report{}, true).Wait, "b does not answer")
+	require.Nil(t, round(empty(4), true).Founders)
+	require.Contains(t, round(empty(4), false).Wait, "dialling")
+	require.Equal(t, []uint64{1, 4, 3}, round(empty(4), true).Founders)
+
+	require.NotNil(t, round(running(2, 1, 4, 3), false).Founders, "b bootstrapped first")
+	require.NotNil(t, round(running(2, 9, 4, 3), true).Leader, "this directory was wiped since")
+}
+
+func TestNoJoinBetweenTwoHistories(t *testing.T) {
+	restored := running(2)
+	restored.Generation = 5
+	leader, wait := Reports{"a": running(1), "b": restored}.Leader()
+	require.Nil(t, leader)
+	require.Contains(t, wait, "different clusters or histories")
+}
+
+func TestReplacement(t *testing.T) {
+	type request = peerv1.ReconcileRequest
+	elsewhere := func(old Report, down int) func(*Cluster, *request) {
+		return func(c *Cluster, r *request) {
+			r.PeerUrls, c.Reports["d"], c.Reports["c"], c.Links[3] = []string{"d"}, c.Reports["c"], old, Link{DownTimeouts: down}
+		}
+	}
+	learner := func(id uint64) func(*Cluster, *request) {
+		return func(c *Cluster, _ *request) {
+			c.List = member.NewList(append(three(), member.Member{ID: id, Name: "e", PeerURLs: []string{"e"}, Learner: true}), nil, member.Version{})
+		}
+	}
+	for name, test := range map[string]struct {
+		change func(*Cluster, *request)
+		wait   string // empty if c is removed
+	}{
+		"wiped":               {func(*Cluster, *request) {}, ""},
+		"old URL refuses":     {elsewhere(Report{Refused: true}, refusedTimeouts), ""},
+		"restarting":          {elsewhere(Report{Refused: true}, 1), "may still be running"},
+		"old URL is silent":   {elsewhere(Report{}, 1000), "may still be running"},
+		"duplicate":           {elsewhere(running(3), 1000), "may still be running"},
+		"still connected":     {func(c *Cluster, _ *request) { c.Links[3] = Link{Connected: true} }, "may still be running"},
+		"other token":         {func(_ *Cluster, r *request) { r.Token = "x" }, "--initial-cluster-token"},
+		"other name":          {func(_ *Cluster, r *request) { r.Name = "x" }, "has this member's peer URL"},
+		"restored data":       {func(_ *Cluster, r *request) { r.Goal, r.Generation = Release, 1 }, "later history"},
+		"firewall":            {func(c *Cluster, _ *request) { c.Reports["c"] = Report{Problem: "timeout"} }, "does not reach"},
+		"b is damaged":        {func(c *Cluster, _ *request) { c.Reports["b"].Faulty = true }, "no quorum"},
+		"b lags":              {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},
+		"another join":        {learner(Ticket(8)), "one at a time"},
+		"a permanent learner": {learner(8), "--max-learners"},
+		"misspelled resize":   {func(_ *Cluster, r *request) { r.Goal, r.Names = Resize, []string{"a", "B"} }, "B is not a healthy voter"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			up := Link{Connected: true, CaughtUp: true}
+			c := &Cluster{
+				Leader: 1, List: member.NewList(three(), nil, member.Version{}), LearnersMax: 1,
+				Reports: Reports{"a": running(1), "b": running(2), "c": empty(Ticket(7))}, Links: map[uint64]Link{1: up, 2: up},
+			}
+			r := &request{Goal: Join, Name: "c", PeerUrls: []string{"c"}, Ticket: Ticket(7)}
+			test.change(c, r)
+			d := c.Decide(r)
+			require.Contains(t, d.Wait, test.wait)
+			require.Equal(t, test.wait == "", d.Kind == member.Remove && d.Member.GetMemberId() == 3, d)
+		})
+	}
+}

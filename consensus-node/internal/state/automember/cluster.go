@@ -1,0 +1,186 @@
+package automember
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+// How long a member must have been disconnected, in election timeouts.
+const (
+	// refusedTimeouts lets a member restart before a process at another address can take its name.
+	refusedTimeouts = 5
+	// abandonedTimeouts lets a joining member restart before it must begin again.
+	abandonedTimeouts = 15
+)
+
+// Cluster is the leader's observation of its cluster.
+type Cluster struct {
+	Leader, Generation uint64
+	// List is linearizable, and Reports has the URLs of its members and of the caller, inspected afterwards.
+	List    *member.List
+	Reports Reports
+	Links   map[uint64]Link
+	// Token, Names (from --initial-cluster) and LearnersMax are the leader's flags.
+	Token       string
+	Names       []string
+	LearnersMax uint32
+}
+
+// Link is the state of replication from the leader to one member.
+type Link struct {
+	Connected bool
+	// DownTimeouts is for how many election timeouts there has been no connection.
+	DownTimeouts int
+	// CaughtUp is set if the member's log has reached the index of Cluster.List.
+	CaughtUp bool
+}
+
+// Decision is the leader's next step. The zero value means that the goal is reached.
+type Decision struct {
+	// Kind and Member are a change to propose, and Why its reason.
+	Kind   member.Kind
+	Member *journalv1.MemberContext
+	Why    string
+	// Successor, if not 0, must become the leader first.
+	Successor uint64
+	// Barrier means that the goal is reached only if List is unchanged once a new entry has been applied. A change of
+	// an interrupted request may still be in the log.
+	Barrier bool
+	// Wait and Removed are as in ReconcileResponse.
+	Wait    string
+	Removed bool
+}
+
+func waitf(format string, args ...any) Decision { return Decision{Wait: fmt.Sprintf(format, args...)} }
+
+func remove(m member.Member, why string) Decision {
+	return Decision{Kind: member.Remove, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name}, Why: why}
+}
+
+// Refusal returns why the caller has no business with this cluster, or "". It reads only Token and Generation.
+func (c *Cluster) Refusal(r *peerv1.ReconcileRequest) string {
+	switch {
+	case r.GetToken() != c.Token:
+		return "the cluster's leader has another --initial-cluster-token"
+	case r.GetGeneration() > c.Generation:
+		return "this member's data is of a later history than the running cluster: stop that cluster, or empty --data-dir to join it"
+	}
+	return ""
+}
+
+// Decide returns the next step towards the goal of a request.
+func (c *Cluster) Decide(r *peerv1.ReconcileRequest) Decision {
+	if refusal := c.Refusal(r); refusal != "" {
+		return Decision{Wait: refusal}
+	}
+	// Members that have moved do not answer at their listed URLs, and a move changes no quorum.
+	if healthy, voters := c.healthyVoters(); healthy <= voters/2 && r.GetGoal() != Move {
+		return waitf("only %d of %d voters are healthy, which is no quorum", healthy, voters)
+	}
+	switch r.GetGoal() {
+	case Join, Release:
+		return c.join(r)
+	case Resize:
+		return c.resize(r.GetNames())
+	default:
+		return c.serveMember(r)
+	}
+}
+
+func (c *Cluster) serveMember(r *peerv1.ReconcileRequest) Decision {
+	m, listed := c.List.Get(r.GetMemberId())
+	switch goal := r.GetGoal(); {
+	case c.List.IsRemoved(r.GetMemberId()):
+		return Decision{Removed: true}
+	case !listed:
+		return waitf("the running cluster has never had member %x: empty --data-dir to join it", r.GetMemberId())
+	case goal == Confirm:
+		return Decision{}
+	case goal == Promote:
+		return c.promote(m)
+	case goal == Move:
+		return c.move(m, r)
+	case goal != Leave:
+		return waitf("the leader's release does not support the request %v", goal)
+	case m.ID == c.Leader || c.healthy(m):
+		return waitf("member %x must report its damage and give up leadership first", m.ID)
+	}
+	return remove(m, "its database is damaged")
+}
+
+func (c *Cluster) promote(m member.Member) Decision {
+	switch {
+	case !m.Learner:
+		return Decision{}
+	case c.retired(m.Name):
+		return remove(m, "its name is retired")
+	case !c.healthy(m):
+		return waitf("learner %x has not caught up with the leader", m.ID)
+	}
+	return Decision{Kind: member.Promote, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name}, Why: "it has caught up"}
+}
+
+func (c *Cluster) move(m member.Member, r *peerv1.ReconcileRequest) Decision {
+	switch old := c.Reports.best(m.PeerURLs); {
+	case slices.Equal(m.PeerURLs, r.GetPeerUrls()):
+		return Decision{}
+	case old.GetMemberId() == m.ID && old.GetTicket() != r.GetTicket():
+		return waitf("another process runs as member %x at %v: stop the one that has a copy of the data directory", m.ID, m.PeerURLs)
+	case !c.reaches(r):
+		return c.unreached(r)
+	}
+	return Decision{
+		Kind: member.Update, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name, PeerUrls: r.GetPeerUrls()}, Why: "its peer URLs have changed",
+	}
+}
+
+// CleanUp returns the removal of a learner that an interrupted change left behind, if there is one. It reads only
+// List and Links.
+func (c *Cluster) CleanUp() Decision {
+	for _, m := range c.List.Members() {
+		switch {
+		case isMark(m):
+			return remove(m, "it only marks a resize")
+		case Joining(m) && c.Links[m.ID].DownTimeouts >= abandonedTimeouts:
+			return remove(m, "its join was abandoned")
+		}
+	}
+	return Decision{}
+}
+
+// Follows reports whether m answered as a member of this leader, without a fault.
+func (c *Cluster) Follows(m member.Member) bool {
+	r := c.Reports.best(m.PeerURLs)
+	return r.GetMemberId() == m.ID && r.GetLeader() == c.Leader && !r.GetFaulty()
+}
+
+func (c *Cluster) healthy(m member.Member) bool { return c.Follows(m) && c.Links[m.ID].CaughtUp }
+
+func (c *Cluster) healthyVoters() (healthy, voters int) {
+	for _, m := range c.List.Members() {
+		if m.Learner {
+			continue
+		}
+		if voters++; c.healthy(m) {
+			healthy++
+		}
+	}
+	return healthy, voters
+}
+
+// reaches reports whether the caller's URLs lead from the leader to the caller.
+func (c *Cluster) reaches(r *peerv1.ReconcileRequest) bool {
+	return isTicket(r.GetTicket()) && c.Reports.best(r.GetPeerUrls()).GetTicket() == r.GetTicket()
+}
+
+func (c *Cluster) unreached(r *peerv1.ReconcileRequest) Decision {
+	problem := c.Reports.best(r.GetPeerUrls()).Problem
+	if problem == "" {
+		problem = "another process answers there"
+	}
+	return waitf("the leader does not reach this member at %v: %s", r.GetPeerUrls(), problem)
+}

@@ -1,0 +1,91 @@
+package automember
+
+import (
+	"slices"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+// join decides on a Join or a Release. It checks everything before the first change, so that no member is
+// removed for a successor that cannot join.
+func (c *Cluster) join(r *peerv1.ReconcileRequest) Decision {
+	own, added := c.List.Get(r.GetTicket())
+	switch {
+	case c.List.IsRemoved(r.GetTicket()):
+		return Decision{Removed: true}
+	case r.GetName() == "":
+		return waitf("a member needs a name")
+	case c.retired(r.GetName()):
+		return waitf(`a resize has retired the name %s: stop this member, or run "resize" with an --initial-cluster that lists it`, r.GetName())
+	case !c.reaches(r):
+		return c.unreached(r)
+	case added && own.Name == r.GetName() && slices.Equal(own.PeerURLs, r.GetPeerUrls()):
+		return Decision{}
+	case added:
+		return remove(own, "its flags changed while it was joining")
+	}
+	replaced, decision := c.predecessors(r)
+	switch {
+	case decision.Wait != "":
+		return decision
+	case len(replaced) > 0:
+		return remove(replaced[0], "it is gone, and a process without its data has its name")
+	case r.GetGoal() == Release:
+		return Decision{}
+	}
+	return addLearner(r.GetTicket(), r.GetName(), r.GetPeerUrls(), "it asked to join")
+}
+
+func addLearner(id uint64, name string, urls []string, why string) Decision {
+	return Decision{Kind: member.Add, Member: &journalv1.MemberContext{MemberId: id, Name: name, PeerUrls: urls, Learner: true}, Why: why}
+}
+
+// predecessors returns the members that the caller replaces, or a reason to wait.
+func (c *Cluster) predecessors(r *peerv1.ReconcileRequest) (replaced []member.Member, _ Decision) {
+	var others []member.Member
+	for _, m := range c.List.Members() {
+		sharesURL := slices.ContainsFunc(m.PeerURLs, func(url string) bool { return c.Reports[url].GetTicket() == r.GetTicket() })
+		switch {
+		case m.Name != r.GetName() && !sharesURL:
+			others = append(others, m)
+		case m.Name != r.GetName() && m.Started():
+			return nil, waitf(`member %x (%s) has this member's peer URL: fix --name or the URL, or run "member remove %[1]x"`, m.ID, m.Name)
+		case !c.gone(m):
+			return nil, waitf(`member %x (%s) may still be running at %v: stop it or, if it is permanently lost, run "member remove %[1]x"`,
+				m.ID, m.Name, m.PeerURLs)
+		default:
+			replaced = append(replaced, m)
+		}
+	}
+	return replaced, c.checkRoom(others)
+}
+
+// checkRoom returns a reason to wait unless a learner can be added to the members.
+func (c *Cluster) checkRoom(members []member.Member) Decision {
+	var learners uint32
+	for _, m := range members {
+		if Joining(m) {
+			return waitf("member %x (%s) is joining, and members join one at a time", m.ID, m.Name)
+		}
+		if m.Learner {
+			learners++
+		}
+	}
+	if learners >= c.LearnersMax {
+		return waitf("the cluster has %d learners and no room for another: promote or remove one, or raise --max-learners", learners)
+	}
+	return Decision{}
+}
+
+// gone reports whether there is evidence that m does not run. Silence is none.
+func (c *Cluster) gone(m member.Member) bool {
+	link := c.Links[m.ID]
+	return !link.Connected && !slices.ContainsFunc(m.PeerURLs, func(url string) bool {
+		if r := c.Reports[url]; r.InspectResponse != nil {
+			return r.GetMemberId() == m.ID
+		}
+		return !c.Reports[url].Refused || link.DownTimeouts < refusedTimeouts
+	})
+}
