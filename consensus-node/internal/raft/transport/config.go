@@ -152,11 +152,14 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	case h.GetFrom() == 0 || h.GetFrom() == c.ID:
 		return refuse("invalid sender member ID %x", h.GetFrom())
 	}
-	// A member that --force-new-cluster removed gets that answer, so that it exits.
-	if err := c.checkMember(h.GetFrom()); err != nil {
+	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
+	// history does not: a restore can give it an ID that this history has removed.
+	own := c.hello(h.GetFrom())
+	later := otherHistory(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage())
+	if err := c.checkMember(h.GetFrom()); err != nil && !later {
 		return err
 	}
-	if own := c.hello(h.GetFrom()); otherHistory(own, h) || otherHistory(h, own) {
+	if otherHistory(own, h) || otherHistory(h, own) {
 		return refuse("member %x belongs to another history of the cluster than member %x: "+
 			"one of them was left out of a restore, and must be restored from the same snapshot or replaced", h.GetFrom(), c.ID)
 	}
