@@ -68,10 +68,11 @@ x-consensus-environment: &consensus-environment
   ETCD_DATA_DIR: /data
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
   ETCD_INITIAL_CLUSTER: consensus-1=http://consensus-1:2380,consensus-2=http://consensus-2:2380,consensus-3=http://consensus-3:2380
-  ETCD_INITIAL_CLUSTER_STATE: new
   ETCD_INITIAL_CLUSTER_TOKEN: holdfast-compose
   ETCD_ADVERTISE_CLIENT_URLS: "${HOLDFAST_ADVERTISE_CLIENT_URLS:-http://haproxy:2379}"
   HOLDFAST_LISTEN_ADMIN_URLS: http://0.0.0.0:2381
+  # A node whose volume is lost or damaged replaces itself. docs/membership.md explains resizing.
+  HOLDFAST_AUTO_MEMBERSHIP: "true"
   HOLDFAST_AUTO_DEFRAG: "true"
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9100
   HOLDFAST_NATS_URL: nats://nats:4222

@@ -51,11 +51,11 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 		return nil, err
 	}
 	if err := n.openDisk(); err != nil {
-		return nil, err
+		return nil, n.markUnusable(err)
 	}
 	n.defragmentAtStart()
 	if err := n.build(); err != nil {
-		return nil, errors.Join(err, n.Close())
+		return nil, errors.Join(n.markUnusable(err), n.Close())
 	}
 	n.reportAuth()
 	n.storage.Check() // before Raft writes anything
@@ -80,6 +80,7 @@ func (n *Node) build() error {
 	n.buildAPI()
 	n.buildLoops()
 	n.buildAutoDefrag()
+	n.buildAutoMembership()
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
@@ -102,6 +103,7 @@ func (n *Node) openDisk() error {
 		return err
 	}
 	member.Joined = n.cfg.discovered.Joined
+	member.Existing = member.Existing || n.cfg.discovered.Ticket.Used // its list may not have it yet
 	storage := n.cfg.storage
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
@@ -251,7 +253,7 @@ func (n *Node) buildAPI() {
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Observer: n.metrics, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
-		Network: n.deps.Network,
+		Network: n.deps.Network, Joining: n.joining,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,

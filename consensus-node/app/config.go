@@ -51,6 +51,7 @@ type Config struct {
 	Consistency Consistency
 	storage     storageConfig
 	autoDefrag  autoDefragConfig
+	auto        bootstrap.Auto
 	learnersMax uint32
 	discovery   initialcluster.Config
 	// listedCluster is InitialCluster as the operator gave it, before a default or discovery filled it in.
@@ -140,6 +141,8 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.StringVar(&c.InitialCluster, "initial-cluster", "", "Initial members, name=url,... (default \"${name}=${initial-advertise-peer-urls}\").")
 		f.Var(c.InitialState, "initial-cluster-state", "\"new\" to start a cluster, \"existing\" to join one.")
 		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "Token that keeps the members of different clusters apart.")
+		f.BoolVar(&c.auto.Enabled, "auto-membership", false,
+			"Bootstrap, join, or replace this member after its data is lost or damaged, without member commands. Set it on every member.")
 		f.Uint32Var(&c.learnersMax, "max-learners", 1, "Maximum number of learners. The leader's value applies when a learner is added.")
 		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "Reject membership changes that would risk the quorum.")
 		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
@@ -205,7 +208,7 @@ func (c *Config) checkRequestSize() error {
 func (c *Config) flags() *bootstrap.Flags {
 	return &bootstrap.Flags{
 		Name: c.Name, Dir: c.dir(), PeerURLs: c.AdvertisePeerURLs, Cluster: c.InitialCluster, Token: c.InitialToken,
-		Existing: c.InitialState.String() == "existing", Force: c.ForceNewCluster, Election: c.election(), Discovery: c.discovery,
+		Existing: c.InitialState.String() == "existing", Force: c.ForceNewCluster, Election: c.election(), Discovery: c.discovery, Auto: c.auto,
 	}
 }
 

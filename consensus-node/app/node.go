@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/describe"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
@@ -60,7 +62,7 @@ type Dependencies struct {
 	SpeakAlways bool
 	// Network dials the other members; nil means the defaults.
 	Network *network.Network
-	// Audit, if not nil, receives lease expiries and the calls on the admin port.
+	// Audit, if not nil, receives lease expiries, the steps of --auto-membership and the calls on the admin port.
 	Audit *audit.Log
 }
 
@@ -89,6 +91,8 @@ type Node struct {
 	client     peers.Client
 	events     *peers.Events
 	tracker    *peers.Tracker
+	keeper     *peers.Keeper
+	admission  *membership.Auto
 	levels     peers.Levels
 	hashes     consistency.Members
 
@@ -116,6 +120,7 @@ func (n *Node) Identity() (clusterID, memberID uint64) { return n.clusterID, n.m
 func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 	peerv1.RegisterPeerServer(registrar, n.peerServer)
 	peerv1.RegisterStorageServer(registrar, n.defrag)
+	peerv1.RegisterMembershipServer(registrar, n.admission)
 	n.RegisterConsensus(registrar)
 }
 
@@ -141,17 +146,21 @@ func (n *Node) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *cons
 // Cancel reports that the client of a call started by Take has gone.
 func (n *Node) Cancel(id uint64) { n.server.Cancel(id) }
 
-// Healthy returns nil if the node's database is not known to be damaged, its disk has space and it can
+// Healthy returns nil if the node has joined, its database is not known to be damaged, its disk has space and it can
 // answer a linearizable read within the context. Otherwise the error names the cause.
 func (n *Node) Healthy(ctx context.Context) error {
 	if fault := n.raft.Fault(); fault != nil {
 		return fault
 	}
-	return n.machine.Readable(ctx)
+	err := n.machine.Readable(ctx) // first, because a join may finish meanwhile
+	return cmp.Or(n.joining(), err)
 }
 
-// Listed reports whether the applied member list has this node's name and client URLs.
-func (n *Node) Listed() bool { return n.tracker.Listed() }
+// Listed reports whether the applied member list has this node's name and client URLs and, with
+// --auto-membership, whether the node has become a voter with current data.
+func (n *Node) Listed() bool {
+	return n.tracker.Listed() && (!n.cfg.auto.Enabled || n.keeper.Settled())
+}
 
 // PeerAddresses returns each config.DialAddress at which others may reach this node: first those in
 // the applied member list, then those that it started with.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autocompact"
@@ -30,7 +31,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Raft: n.raft, Always: n.deps.SpeakAlways,
 		Generation: n.views.Generation, Tracer: n.deps.Tracers.Tracer(Program),
 	}
-	return append([]lifecycle.Part{
+	return slices.Concat([]lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
 		{Name: "startup memory", Run: freeStartMemory},
 		{Name: "database check", Run: n.verifySkipped},
@@ -42,7 +43,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "proposals", Run: n.packer.Run},
 		{Name: "leases", Run: n.server.RunLeases},
 		{Name: "tokens", Run: n.extendTokens},
-		{Name: "members", Run: n.tracker.Run},
+		{Name: "members", Run: n.trackMembers},
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},
 		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
@@ -53,7 +54,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "changelog", Run: n.markCurrent},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
-	}, n.autoDefragParts()...)
+	}, n.autoDefragParts(), n.autoMembershipParts())
 }
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while

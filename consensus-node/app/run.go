@@ -27,7 +27,15 @@ const Program = "consensus-node"
 // Main runs the subcommand that the arguments name, or else a node until ctx ends. Errors are one line
 // each.
 func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	cfg := NewConfig()
+	for cfg := NewConfig(); ; {
+		err := mainWith(ctx, cfg, src, stdout, stderr)
+		if cfg = NewConfig(); !cfg.RejoinAfter(err) {
+			return err
+		}
+	}
+}
+
+func mainWith(ctx context.Context, cfg *Config, src config.Source, stdout, stderr io.Writer) error {
 	return process.Program{
 		Name: Program, Audited: true, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
 		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
@@ -37,7 +45,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 	}.Main(ctx, src, stdout, stderr)
 }
 
-// Commands returns the offline subcommands, snapshot, log and migrate, for the named program.
+// Commands returns the subcommands snapshot, log, migrate and resize for the named program.
 func Commands(program string) []process.Command { return cli.Commands(program) }
 
 // Snapshot runs "snapshot restore" or "snapshot status" with etcdutl's arguments and flags. Like
@@ -57,12 +65,14 @@ func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 // JoinWith determines this member's identity and peer URLs from its data directory and the other
 // members, and records them in cfg. It uses the Logger and Network of deps. It takes up to 10 s for a
 // member that joins a running cluster, and up to 2 s on the first start of a new cluster. With a
-// discovery service it waits until all initial members have registered.
+// discovery service it waits until all initial members have registered. With --auto-membership it waits until
+// the member may bootstrap or join, serves the peer and metrics URLs meanwhile, and uses Metrics and Audit too.
 //
 // Call it before Open and before binding the peer address, so that members that start together do
 // not wait for each other. Errors are one line each, of kind failure.Config.
 func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 	flags := cfg.flags()
+	flags.Auto = cfg.waitWith(deps)
 	cfg.discovered, err = bootstrap.Discover(ctx, flags, peers.Client{Network: deps.Network}, deps.Logger)
 	cfg.InitialCluster = flags.Cluster
 	if urls := cfg.discovered.PeerURLs; err == nil && len(urls) > 0 {

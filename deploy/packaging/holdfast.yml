@@ -7,8 +7,12 @@ advertise-client-urls: http://127.0.0.1:2379
 listen-peer-urls: http://127.0.0.1:2380
 initial-advertise-peer-urls: http://127.0.0.1:2380
 
-# For more members, set a unique name and reachable URLs above, and list all members before the first start.
+# For more members, set a unique name and reachable URLs above, and list all members.
 #initial-cluster: m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380,m3=https://10.0.0.3:2380
+
+# Join the listed members, and rejoin them if this member's data is lost or damaged. To shrink the cluster,
+# shorten the list and run "holdfast resize --config-file" with this file before you stop any member.
+auto-membership: true
 
 # Use https URLs and certificates on every address that other hosts can reach. The user holdfast must be
 # able to read the files.

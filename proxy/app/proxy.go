@@ -375,7 +375,7 @@ func (p *Proxy) readiness(ctx context.Context) {
 		condition, judged := p.fresh.Health()
 		_, serving := table.Route(routing.Write, 0, "")
 		state, _ := p.topology.State()
-		serving = serving && state.Conflict() == nil
+		serving = serving && state.Conflict() == nil && (announced || joined(state, p.config.Own))
 		healthy := serving && condition == fanout.Current
 		member := announced && p.config.Own != "" && (condition == fanout.Current || condition == fanout.NoQuorum)
 		p.server.SetServing((healthy || member) && !p.http.Draining())

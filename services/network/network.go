@@ -99,10 +99,12 @@ func (n *Network) ListenPeers(ctx context.Context, urls *config.URLs) ([]net.Lis
 	n.peer.warnPlaintext(urls)
 	n.open.mu.Lock()
 	for _, url := range urls.Strings() {
+		known := &n.open.unverified
 		if usesTLS(url) && n.peer.verifiesCallers() {
-			n.open.verified = append(n.open.verified, url)
-		} else {
-			n.open.unverified = append(n.open.unverified, url)
+			known = &n.open.verified
+		}
+		if !slices.Contains(*known, url) { // a member binds its URLs again after waiting to join
+			*known = append(*known, url)
 		}
 	}
 	n.open.mu.Unlock()

@@ -41,6 +41,11 @@ func (prog Program) commandTree(set *config.Set, security *config.TLS, src confi
 		}
 		return unknownCommand(cmd, args[0])
 	}
+	for _, c := range prog.Commands {
+		if cmd, _, err := root.Find([]string{c.Use}); err == nil && c.RunAsPeer != nil {
+			c.bindAsPeer(cmd, set, security, src)
+		}
+	}
 	root.SilenceErrors, root.SilenceUsage = true, true
 	help := helpCommand()
 	root.SetHelpCommand(help)

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// Command is a subcommand of a Program. It has either Run or Commands.
+// Command is a subcommand of a Program. It has one of Run, Commands and RunAsPeer.
 type Command struct {
 	// Use is the name, followed by any positional arguments, as in "restore FILE".
 	Use string
@@ -24,6 +24,10 @@ type Command struct {
 	// Run receives the unparsed arguments that follow the name. It must handle --help.
 	Run      func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	Commands []Command
+	// RunAsPeer is for a top-level command that takes the server's settings. It gets the parsed flags and a
+	// Process with only Logger, Network and Stdout. ServerFlags names the flags that its help lists.
+	RunAsPeer   func(ctx context.Context, flags *pflag.FlagSet, p *Process) error
+	ServerFlags []string
 }
 
 // cobra converts c and its subcommands. Cobra selects the command but parses no flags, because it

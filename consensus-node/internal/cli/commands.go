@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// Commands returns the offline commands for the named program.
+// Commands returns the subcommands for the named program.
 func Commands(program string) []process.Command {
 	restore := process.Command{
 		Use: "restore FILE", Summary: "Create a member's data directory from a snapshot of Holdfast or etcd.",
@@ -46,5 +46,6 @@ func Commands(program string) []process.Command {
 		{Use: "snapshot", Summary: "Restore or inspect a snapshot file.", Commands: []process.Command{restore, status}},
 		{Use: "log", Summary: "Inspect the Raft log of a stopped member.", Commands: []process.Command{dump}},
 		{Use: "migrate", Summary: "Move data from etcd to Holdfast.", Commands: []process.Command{dataDir}},
+		resizeCommand(),
 	}
 }

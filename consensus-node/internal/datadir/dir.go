@@ -87,8 +87,7 @@ func (d Dir) Check(name string) error {
 func (d Dir) Create(m Member) error {
 	switch _, err := os.Stat(d.DatabasePath()); {
 	case err == nil:
-		return failure.New(failure.Storage, d.Path+" holds a database but no raft log in "+d.LogDir()+
-			": put the log back, set --wal-dir to where it is, or remove this member and add it again with an empty --data-dir")
+		return failure.Wrap(failure.Storage, d.Path+" holds a database but no raft log in "+d.LogDir(), errNoLog)
 	case !errors.Is(err, fs.ErrNotExist):
 		return failure.Wrap(failure.Config, "the database in "+d.Path+" cannot be read: fix its permissions", err)
 	}

@@ -25,8 +25,9 @@ func Main() { process.Exec("holdfast", heapHeadroom, run) }
 
 // run runs the subcommand that the arguments name, or else the server.
 func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	prog := standalone.Program()
-	prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
-	prog.Commands = append(migrate.Extend(consensus.Commands(prog.Name)), ctl.Command(), status.Command(), top.Command(), backup.Command())
-	return prog.Main(ctx, src, stdout, stderr)
+	return standalone.Serve(func(prog process.Program) error {
+		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
+		prog.Commands = append(migrate.Extend(consensus.Commands(prog.Name)), ctl.Command(), status.Command(), top.Command(), backup.Command())
+		return prog.Main(ctx, src, stdout, stderr)
+	})
 }

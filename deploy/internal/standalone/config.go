@@ -29,6 +29,7 @@ const feedBuffer = 8 << 20
 func newSettings() *settings {
 	s := &settings{node: consensus.NewConfig(), proxy: proxy.NewConfig(), lease: lease.NewConfig()}
 	s.node.FeedBufferBytes = feedBuffer
+	s.node.ListenMetricsURLs = s.proxy.ListenMetricsURLs // the node serves them while it waits to join
 	return s
 }
 

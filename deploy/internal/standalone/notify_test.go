@@ -27,7 +27,7 @@ func TestSystemdIsNotifiedOfReadiness(t *testing.T) {
 			ended := make(chan error, 1)
 			var stderr bytes.Buffer
 			go func() {
-				ended <- Program().Main(ctx, config.Source{Args: []string{
+				ended <- newSettings().program(announce).Main(ctx, config.Source{Args: []string{
 					"--data-dir", t.TempDir(),
 					"--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:1",
 					"--listen-peer-urls", "http://127.0.0.1:0", "--initial-advertise-peer-urls", "http://127.0.0.1:2",

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -13,16 +14,31 @@ import (
 // program is the name of the process and of its traces.
 const program = "holdfast"
 
-// Program returns the server as a program without subcommands.
-func Program() process.Program { return newSettings().program(announce) }
+// Serve passes the server, as a program without subcommands, to main. It does so again each time that
+// --auto-membership replaces the member.
+func Serve(main func(process.Program) error) error { return serve(announce, main) }
+
+func serve(ready readyFunc, main func(process.Program) error) error {
+	for s := newSettings(); ; {
+		err := main(s.program(ready))
+		if s = newSettings(); !s.node.RejoinAfter(err) {
+			return err
+		}
+	}
+}
 
 // Embed runs a member with the given flags until ctx ends or the member fails. It reads no HOLDFAST_
 // or ETCD_ variable and changes no process-wide setting. It calls ready with the advertised client
 // URLs once the member serves.
 func Embed(ctx context.Context, flags []string, log io.Writer, ready func(clientURLs []string)) error {
-	prog := newSettings().program(func(_ context.Context, _ *process.Process, urls *config.URLs) { ready(urls.Strings()) })
-	prog.Embedded = true
-	return prog.Main(ctx, config.Source{Args: flags, ReadFile: os.ReadFile}, log, log)
+	var once sync.Once
+	first := func(_ context.Context, _ *process.Process, urls *config.URLs) {
+		once.Do(func() { ready(urls.Strings()) })
+	}
+	return serve(first, func(prog process.Program) error {
+		prog.Embedded = true
+		return prog.Main(ctx, config.Source{Args: flags, ReadFile: os.ReadFile}, log, log)
+	})
 }
 
 // readyFunc is called once every service is ready.

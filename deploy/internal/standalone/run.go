@@ -29,7 +29,7 @@ import (
 
 // run runs all four services as one group, starting the node first and the proxy last.
 func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc) error {
-	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network}
+	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network, Metrics: p.Metrics, Audit: p.Audit}
 	if err := consensus.JoinWith(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}

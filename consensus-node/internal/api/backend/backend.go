@@ -69,6 +69,8 @@ type Backend struct {
 	Limits   Limits
 	Logger   *slog.Logger
 	Tracer   trace.Tracer
+	// Joining returns why the member has not finished joining its cluster, or nil.
+	Joining func() error
 }
 
 // Header returns a response header with the given revision and the current term.

@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -60,7 +61,7 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View)
 	if raft.Leader == 0 {
 		response.Errors = append(response.Errors, rpctypes.ErrNoLeader.Error())
 	}
-	if fault := s.backend.Raft.Fault(); fault != nil {
+	if fault := cmp.Or(s.backend.Raft.Fault(), s.backend.Joining()); fault != nil {
 		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
 	}
 	for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {

@@ -7,6 +7,8 @@
 //     10 s, for its member list, which must match the flags.
 //   - Restart: the stored member list takes precedence over the flags.
 //
+// With --auto-membership, the first two are replaced by a wait without a limit; see package automember.
+//
 // Until the member has applied an entry, DNS or a discovery service may supply --initial-cluster.
 //
 // Errors are one line each, of kind failure.Config.
@@ -51,6 +53,7 @@ type Flags struct {
 	Election time.Duration
 	// Discovery selects a source of the initial members other than Cluster.
 	Discovery initialcluster.Config
+	Auto      Auto
 }
 
 // Finish fills in the default data directory and cluster, and checks that the flags agree. It may
@@ -120,6 +123,8 @@ type Result struct {
 	Others []string
 	// Joined is the reply of the cluster to join.
 	Joined *datadir.Joined
+	// Ticket is set if --auto-membership created the member.
+	Ticket datadir.Ticket
 }
 
 // discovery is one call of Discover.
@@ -127,9 +132,11 @@ type discovery struct {
 	*Flags
 	client peers.Client
 	log    *slog.Logger
+	// joinedAs is the member's ID if --auto-membership chose it. The stored list may still have its predecessor.
+	joinedAs uint64
 }
 
-// Discover reads the data directory and queries the other members. It writes nothing, except to convert a
+// Discover reads the data directory and queries the other members. It writes only for --auto-membership and to convert a
 // directory that etcdutl restored. With discovery it sets flags.Cluster. Call it before binding the peer
 // address, so that members that start together get "connection refused" from each other instead of waiting
 // for each other's replies.
@@ -141,14 +148,17 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 		return Result{}, err
 	}
 	warnIfShared(flags.Dir.Path, log)
-	d, fresh := discovery{flags, client, log}, !flags.Dir.HasLog()
+	d, fresh := discovery{Flags: flags, client: client, log: log}, !flags.Dir.HasLog()
 	if flags.Discovery.V2URL != "" {
 		log.Warn("--discovery is ignored: there is no v2 discovery, and this member does not need it")
 	}
-	if flags.Discovery.Enabled() && (fresh || d.databaseEmpty()) {
+	if flags.Discovery.Enabled() && (fresh || flags.Auto.Unusable != nil || d.databaseEmpty()) {
 		if err := d.findCluster(ctx); err != nil {
 			return Result{}, err
 		}
+	}
+	if flags.Auto.Enabled {
+		return d.automatic(ctx)
 	}
 	if !fresh && (!flags.Existing || !d.databaseEmpty()) {
 		return d.restart(ctx)

@@ -13,6 +13,9 @@ func (f *Flags) checkDiscovery() error {
 	if f.Discovery.Enabled() && f.Cluster == DefaultName+"="+DefaultPeerURL { // etcd's sample value
 		f.Cluster = ""
 	}
+	if f.Auto.Enabled && f.Discovery.Enabled() && f.Discovery.Domain == "" {
+		return refuse("--auto-membership cannot use a discovery service, which only starts new clusters: use --initial-cluster or --discovery-srv")
+	}
 	listed := f.Cluster != ""
 	if f.Discovery.V2URL != "" && !listed && !f.Discovery.Enabled() && !f.Dir.HasLog() && !exists(f.Dir.DatabasePath()) {
 		return refuse("--discovery is refused: there is no v2 discovery, and this member would start a cluster of its own; " +

@@ -33,7 +33,7 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 	var result Result
 	var named []member.Member
 	for _, m := range members {
-		if m.Name == d.Name {
+		if m.ID == d.joinedAs || d.joinedAs == 0 && m.Name == d.Name {
 			named = append(named, m)
 		} else {
 			result.Others = append(result.Others, m.PeerURLs...)
@@ -95,7 +95,7 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 	if slices.Equal(flagged, []string{DefaultPeerURL}) {
 		flagged = nil
 	}
-	if flagged != nil && !config.SameURLs(ctx, listed, flagged) {
+	if flagged != nil && !d.Auto.Enabled && !config.SameURLs(ctx, listed, flagged) {
 		d.log.Warn("the member list has other peer URLs for this member than --initial-advertise-peer-urls: if it has moved, run etcdctl member update",
 			"peer_urls", listed, "flag", flagged)
 	}

@@ -1,0 +1,117 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// RejoinAfter reports whether a run that ended with err should be followed by another in the same process,
+// because --auto-membership replaces the member. It prepares c, which must be new, for that run.
+func (c *Config) RejoinAfter(err error) bool { return errors.As(err, &c.auto.Unusable) }
+
+// waitWith returns the settings of --auto-membership with all that a waiting process serves.
+func (c *Config) waitWith(deps Dependencies) bootstrap.Auto {
+	auto := c.auto
+	auto.ListenURLs, auto.MetricsURLs, auto.Audit = c.ListenPeerURLs, c.ListenMetricsURLs, deps.Audit
+	if registry, ok := deps.Metrics.(*prometheus.Registry); ok {
+		auto.Metrics = telemetry.MetricsHandler(registry)
+	}
+	return auto
+}
+
+// listed returns --initial-cluster, which Finish has checked.
+func (c *Config) listed() config.Cluster {
+	cluster, _ := config.ParseCluster(c.InitialCluster)
+	return cluster
+}
+
+// flagURLs returns --initial-advertise-peer-urls as given, or nil for the default.
+func (c *Config) flagURLs() []string {
+	urls := c.AdvertisePeerURLs.Strings()
+	if c.discovered.PeerURLs != nil { // they have replaced the flag
+		urls = c.discovered.FlagURLs
+	}
+	if slices.Equal(urls, []string{bootstrap.DefaultPeerURL}) {
+		return nil
+	}
+	return urls
+}
+
+func (n *Node) buildAutoMembership() {
+	c := n.cfg
+	n.keeper = &peers.Keeper{
+		Tracker: n.tracker, Token: c.InitialToken, Listed: c.listed(), FlagURLs: c.flagURLs(),
+		Ticket: automember.Ticket(rand.Uint64()), Founders: c.discovered.Ticket.Founders, Readable: n.machine.Readable,
+	}
+	n.admission = &membership.Auto{
+		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),
+		Election: c.election(), Client: n.client, Describe: n.keeper.Describe,
+	}
+	n.keeper.Reconcile = n.admission.Serve
+}
+
+func (n *Node) autoMembershipParts() []lifecycle.Part {
+	if !n.cfg.auto.Enabled {
+		return nil
+	}
+	return []lifecycle.Part{{Name: "own membership", Run: n.keeper.Run}, {Name: "admission", Run: n.admission.Run}}
+}
+
+// trackMembers runs the Tracker. A working member that is removed exits, and rejoins only if it is started again.
+func (n *Node) trackMembers(ctx context.Context) error {
+	err := n.tracker.Run(ctx)
+	if n.keeper.Settled() && n.disk.Store.Damage() == nil {
+		return err
+	}
+	return n.markUnusable(err)
+}
+
+// markUnusable marks err for RejoinAfter if it says that the member is removed or damaged, and there are others to ask.
+func (n *Node) markUnusable(err error) error {
+	c := n.cfg
+	if !c.auto.Enabled || c.ForceNewCluster || !failure.Is(err, failure.Removed) && !datadir.Damaged(err) {
+		return err
+	}
+	unusable := &bootstrap.UnusableError{Cause: err, Others: slices.Concat(c.discovered.Others, c.listed().PeerURLs(c.Name))}
+	for _, m := range n.views.Members().Members() {
+		if m.ID != n.memberID {
+			unusable.Others = append(unusable.Others, m.PeerURLs...)
+		}
+	}
+	if len(unusable.Others) == 0 {
+		return err
+	}
+	if n.keeper != nil {
+		unusable.Generation = n.keeper.Generation()
+		unusable.Cause = errors.Join(n.disk.Store.Damage(), err)
+	}
+	return unusable
+}
+
+// joining returns an error until the member has applied the entry that added it, and so has the cluster's data. With
+// --auto-membership it must vote too: a rolling restart takes a ready member for part of the quorum.
+func (n *Node) joining() error {
+	list := n.views.Members()
+	switch self, listed := list.Get(n.memberID); {
+	case !listed && !list.IsRemoved(n.memberID):
+		return errors.New("joining the cluster: this member does not have the data yet")
+	case self.Learner && n.cfg.auto.Enabled:
+		return errors.New("joining the cluster: this member is not a voter yet")
+	}
+	return nil
+}

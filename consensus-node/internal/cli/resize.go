@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// resizeTimeout is how long resize keeps trying.
+const resizeTimeout = time.Minute
+
+func resizeCommand() process.Command {
+	return process.Command{
+		Use: "resize", Summary: "Remove the members that --initial-cluster does not list, and let those that it lists join.",
+		ServerFlags: []string{
+			"initial-cluster", "initial-cluster-token", "config-file",
+			"peer-trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-client-cert-file", "peer-client-key-file",
+		},
+		RunAsPeer: resize,
+	}
+}
+
+func resize(ctx context.Context, flags *pflag.FlagSet, p *process.Process) error {
+	listed := flags.Lookup("initial-cluster").Value.String()
+	if listed == "" {
+		return failure.New(failure.Config, "--initial-cluster is empty: list the members that the cluster should have, as name=url,name=url")
+	}
+	cluster, err := config.ParseCluster(listed)
+	if err != nil {
+		return err
+	}
+	request := &peerv1.ReconcileRequest{
+		Goal: automember.Resize, Token: flags.Lookup("initial-cluster-token").Value.String(), Names: slices.Sorted(maps.Keys(cluster)),
+	}
+	client, waiting := peers.Client{Network: p.Network}, peers.Waiting{Log: p.Logger, Message: "waiting to resize the cluster"}
+	for began := time.Now(); ; {
+		leader, wait := client.Inspect(ctx, cluster.PeerURLs("")).Leader()
+		if leader != nil {
+			wait = client.Reconcile(ctx, leader.GetLeaderUrls(), request).GetWait()
+		}
+		if wait == "" {
+			_, err := fmt.Fprintf(p.Stdout, "The cluster is resized to %s. Start those that do not run, and stop all other members.\n",
+				strings.Join(request.GetNames(), ", "))
+			return err
+		}
+		if time.Since(began) > resizeTimeout || clock.Pause(ctx, waiting.Note(wait)) != nil {
+			return failure.New(failure.Unavailable, "the resize is not complete, so stop no member, and run it again: "+wait)
+		}
+	}
+}

@@ -1,0 +1,100 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/network"
+)
+
+// quietPeriod exceeds the longest pause between a member's attempts to connect to another.
+const quietPeriod = 1500 * time.Millisecond
+
+var errNotMember = status.Error(codes.Unavailable, "this process is waiting to join a cluster")
+
+// waiter answers on the peer and metrics URLs while the process is not a member.
+type waiter struct {
+	peerv1.UnsafeMembershipServer
+	self    atomic.Pointer[peerv1.InspectResponse]
+	reason  atomic.Pointer[string]
+	dialled atomic.Pointer[time.Time] // when a member last tried to connect, or listening began
+}
+
+// Inspect implements peerv1.MembershipServer.
+func (w *waiter) Inspect(context.Context, *peerv1.InspectRequest) (*peerv1.InspectResponse, error) {
+	if self := w.self.Load(); self != nil {
+		return self, nil
+	}
+	return nil, errNotMember
+}
+
+// Reconcile implements peerv1.MembershipServer.
+func (*waiter) Reconcile(context.Context, *peerv1.ReconcileRequest) (*peerv1.ReconcileResponse, error) {
+	return nil, errNotMember
+}
+
+// refuse answers all other calls. Unimplemented would make the caller take this process for an older release.
+func (w *waiter) refuse(_ any, stream grpc.ServerStream) error {
+	if method, _ := grpc.MethodFromServerStream(stream); method == peerv1.Peer_Identify_FullMethodName {
+		w.dialled.Store(new(time.Now()))
+	}
+	return errNotMember
+}
+
+func (w *waiter) quiet() bool { return time.Since(*w.dialled.Load()) > quietPeriod }
+
+// routes lets liveness probes pass, and gives readiness probes the reason for the wait.
+func (w *waiter) routes(metrics http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/", health.Handler(func() error { return errors.New("waiting to join a cluster: " + *w.reason.Load()) }))
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
+	if metrics != nil {
+		mux.Handle("GET /metrics", metrics)
+	}
+	return mux
+}
+
+// listen serves a waiter until stop is called.
+func (d discovery) listen(ctx context.Context) (_ *waiter, stop func(), _ error) {
+	ports := d.client.Network
+	if ports == nil {
+		ports = network.New(d.log)
+	}
+	peerListeners, err := ports.ListenPeers(ctx, d.Auto.ListenURLs)
+	if err != nil {
+		return nil, nil, err
+	}
+	w := &waiter{}
+	w.reason.Store(new("asking the listed members"))
+	w.dialled.Store(new(time.Now()))
+	peer := ports.Serve(grpcserver.Config{
+		Logger: d.log, Internal: true, GraceMax: time.Millisecond, Options: []grpc.ServerOption{grpc.UnknownServiceHandler(w.refuse)},
+	}, peerListeners...)
+	peerv1.RegisterMembershipServer(peer, w)
+	metricsListeners, err := ports.ListenMetrics(ctx, d.Auto.MetricsURLs)
+	if err != nil {
+		peer.CloseUnused()
+		return nil, nil, err
+	}
+	metrics := ports.Serve(grpcserver.Config{Logger: d.log, GraceMax: time.Millisecond, HTTP: w.routes(d.Auto.Metrics)}, metricsListeners...)
+	var serving sync.WaitGroup
+	for _, server := range []*grpcserver.Server{peer, metrics} {
+		serving.Go(func() {
+			if err := server.Serve(); err != nil {
+				d.log.Error("a listener failed while waiting to join a cluster", "error", err)
+			}
+		})
+	}
+	return w, func() { peer.Stop(ctx); metrics.Stop(ctx); serving.Wait() }, nil
+}

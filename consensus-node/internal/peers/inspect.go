@@ -1,0 +1,131 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// reconcileTimeout limits a request to the leader, which may inspect the members once for each of several changes.
+const reconcileTimeout = 5 * QueryTimeout
+
+// Inspect queries all URLs concurrently. It takes at most QueryTimeout.
+func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Reports {
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	peerURLs = slices.Compact(slices.Sorted(slices.Values(peerURLs)))
+	results := make([]automember.Report, len(peerURLs))
+	var queries sync.WaitGroup
+	for i, url := range peerURLs {
+		queries.Go(func() { results[i] = c.inspect(ctx, url) })
+	}
+	queries.Wait()
+	reports := automember.Reports{}
+	for i, url := range peerURLs {
+		reports[url] = results[i]
+	}
+	return reports
+}
+
+func (c Client) inspect(ctx context.Context, url string) automember.Report {
+	response, err := dial(c, []string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
+		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{})
+	})
+	if status.Code(err) == codes.Unimplemented {
+		response, err = c.inspectReleased(ctx, url)
+	}
+	switch {
+	case err == nil:
+		return automember.Report{InspectResponse: response}
+	case refuses(ctx, url):
+		return automember.Report{Problem: url + " refuses connections", Refused: true}
+	}
+	return automember.Report{Problem: url + ": " + status.Convert(err).Message()}
+}
+
+// inspectReleased describes a member of a release without the Membership service.
+func (c Client) inspectReleased(ctx context.Context, url string) (*peerv1.InspectResponse, error) {
+	t, err := c.Topology(ctx, url)
+	response := &peerv1.InspectResponse{
+		ClusterId: t.GetClusterId(), MemberId: t.GetMemberId(), Generation: t.GetView().GetLineage(),
+		Term: t.GetTerm(), Leader: t.GetLeader(), Faulty: t.GetUnhealthy(),
+	}
+	for _, m := range t.GetMembers() {
+		if m.GetId() == t.GetLeader() {
+			response.LeaderUrls = m.GetPeerUrls()
+		}
+	}
+	return response, err
+}
+
+// refuses reports whether nothing listens at url. gRPC gives that cause only as text.
+func refuses(ctx context.Context, url string) bool {
+	socket, err := config.ParseSocket(url)
+	if err != nil {
+		return false
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, socket.Network, socket.Address)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// Reconcile sends a request to the leader. A failure is returned as a reason to wait.
+func (c Client) Reconcile(ctx context.Context, leaderURLs []string, request *peerv1.ReconcileRequest) *peerv1.ReconcileResponse {
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	defer cancel()
+	response, err := dial(c, leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
+		return peerv1.NewMembershipClient(conn).Reconcile(ctx, request)
+	})
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		return &peerv1.ReconcileResponse{Wait: "the leader runs a release without --auto-membership: upgrade it"}
+	case err != nil:
+		return &peerv1.ReconcileResponse{Wait: "the request to the leader failed: " + status.Convert(err).Message()}
+	}
+	return response
+}
+
+// Waiting paces the attempts at one goal and logs why they fail. It is not safe for concurrent use.
+type Waiting struct {
+	Log *slog.Logger
+	// Message is the text of the log lines.
+	Message string
+
+	began, logged time.Time
+	reason        string
+}
+
+// Note records a failed attempt and returns the pause before the next, which grows with the wait. It logs
+// nothing at first, because short waits are normal.
+func (w *Waiting) Note(reason string) time.Duration {
+	const (
+		shortest, longest       = 20 * time.Millisecond, time.Second
+		otherReason, sameReason = 2 * time.Second, 30 * time.Second
+	)
+	if w.began.IsZero() {
+		w.began, w.logged = time.Now(), time.Now()
+	}
+	if since := time.Since(w.logged); since >= sameReason || since >= otherReason && reason != w.reason {
+		w.Log.Warn(w.Message, "reason", reason)
+		w.logged, w.reason = time.Now(), reason
+	}
+	return min(shortest+time.Since(w.began)/10, longest)
+}
+
+// Reset begins a new wait.
+func (w *Waiting) Reset() { w.began, w.reason = time.Time{}, "" }

@@ -1,0 +1,223 @@
+// Package automember tests --auto-membership with real processes.
+package automember
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func TestMain(m *testing.M) {
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd")...))
+}
+
+const (
+	timeout = 90 * time.Second
+	poll    = 50 * time.Millisecond
+	auto    = "--auto-membership"
+)
+
+func bounded(t *testing.T) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// member is a standalone member. Unlike the framework's, it may be started in any state and with any list.
+type member struct {
+	t                     *testing.T
+	name, dir, program    string
+	peer, client, metrics string
+	flags                 []string
+
+	cmd    *exec.Cmd
+	log    string
+	exited chan struct{}
+}
+
+type members []*member
+
+func newMembers(t *testing.T, names ...string) (all members) {
+	t.Helper()
+	for _, name := range names {
+		plan, err := runner.FreePorts(t.Context(), "127.0.0.1")
+		require.NoError(t, err)
+		url := func(port int) string { return fmt.Sprint("http://127.0.0.1:", port) }
+		m := &member{
+			t: t, name: name, dir: filepath.Join(t.TempDir(), "data"), log: filepath.Join(t.TempDir(), "log"), program: framework.Program(t, "holdfast"),
+			peer: url(plan["n1"].Peer), client: url(plan["n1"].Admin), metrics: url(plan["n1"].Metrics), flags: []string{auto},
+		}
+		t.Cleanup(func() {
+			if m.stop(syscall.SIGKILL); t.Failed() {
+				text := m.output()
+				t.Logf("the last output of %s:\n%s", name, text[max(0, len(text)-3000):])
+			}
+		})
+		all = append(all, m)
+	}
+	return all
+}
+
+func (all members) flag() string {
+	var entries []string
+	for _, m := range all {
+		entries = append(entries, m.name+"="+m.peer)
+	}
+	return "--initial-cluster=" + strings.Join(entries, ",")
+}
+
+// start starts the members with the given --initial-cluster, and does not wait.
+func (all members) start(listed members) members {
+	for _, m := range all {
+		m.start(listed)
+	}
+	return all
+}
+
+func (all members) ready() {
+	for _, m := range all {
+		m.await("ready to serve client requests")
+	}
+}
+
+func (all members) wipe() members {
+	for _, m := range all {
+		m.stop(syscall.SIGKILL)
+		require.NoError(m.t, os.RemoveAll(m.dir))
+	}
+	return all
+}
+
+// found starts a cluster and writes the key that whole expects.
+func (all members) found() members {
+	all.start(all).ready()
+	all[0].put("key", "the first value")
+	return all
+}
+
+// whole waits until exactly these members are ready voters, each with the data, and returns their IDs.
+func (all members) whole() (ids map[string]uint64) {
+	t, want := all[0].t, map[string]string{}
+	t.Helper()
+	all.ready()
+	for _, m := range all {
+		want[m.name] = m.peer
+	}
+	for _, m := range all {
+		conn := framework.Dial(t, framework.HostPort(t, m.client))
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			list, err := pb.NewClusterClient(conn).MemberList(bounded(t), &pb.MemberListRequest{Linearizable: true})
+			require.NoError(c, err)
+			ids = map[string]uint64{}
+			for _, listed := range list.GetMembers() {
+				require.False(c, listed.GetIsLearner())
+				require.Equal(c, []string{want[listed.GetName()]}, listed.GetPeerURLs())
+				ids[listed.GetName()] = listed.GetID()
+			}
+			require.Equal(c, slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(ids)))
+			got, err := pb.NewKVClient(conn).Range(bounded(t), &pb.RangeRequest{Key: []byte("key"), Serializable: true})
+			require.NoError(c, err)
+			require.Len(c, got.GetKvs(), 1)
+			require.Equal(c, ids[m.name], got.GetHeader().GetMemberId())
+		}, timeout, poll, m.name)
+	}
+	return ids
+}
+
+func (m *member) start(listed members, more ...string) *member {
+	output, err := os.Create(m.log)
+	require.NoError(m.t, err)
+	defer output.Close()
+	cmd, exited := exec.Command(m.program, slices.Concat([]string{
+		"--name", m.name, "--data-dir", m.dir, listed.flag(), "--listen-metrics-urls", m.metrics,
+		"--listen-client-urls", m.client, "--advertise-client-urls", m.client, "--listen-peer-urls", m.peer, "--initial-advertise-peer-urls", m.peer,
+	}, m.flags, more)...), make(chan struct{})
+	cmd.Stdout, cmd.Stderr = output, output
+	require.NoError(m.t, cmd.Start())
+	m.cmd, m.exited = cmd, exited
+	go func() { _ = cmd.Wait(); close(exited) }()
+	return m
+}
+
+func (m *member) stop(signal syscall.Signal) *member {
+	if m.cmd != nil {
+		_ = m.cmd.Process.Signal(signal)
+		m.exitCode()
+	}
+	return m
+}
+
+func (m *member) exitCode() int {
+	select {
+	case <-m.exited:
+	case <-time.After(timeout):
+		m.t.Fatalf("%s is still running", m.name)
+	}
+	return m.cmd.ProcessState.ExitCode()
+}
+
+func (m *member) output() string {
+	data, _ := os.ReadFile(m.log)
+	return string(data)
+}
+
+// await waits until the current run has printed text.
+func (m *member) await(text string) {
+	m.t.Helper()
+	require.Eventually(m.t, func() bool { return strings.Contains(m.output(), text) }, timeout, poll, "%s does not print %q", m.name, text)
+}
+
+// waits waits until the health check fails for the reason, while the liveness probes pass.
+func (m *member) waits(reason string) {
+	m.t.Helper()
+	m.await("looking for a cluster")
+	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
+		code, body := framework.Get(m.t, m.metrics+"/health")
+		require.Equal(c, http.StatusServiceUnavailable, code)
+		require.Contains(c, body, reason)
+	}, timeout, poll)
+	for _, path := range []string{"/livez", "/metrics"} {
+		code, _ := framework.Get(m.t, m.metrics+path)
+		require.Equal(m.t, http.StatusOK, code, path)
+	}
+}
+
+func (m *member) put(key, value string) {
+	kv := pb.NewKVClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
+		_, err := kv.Put(bounded(m.t), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+		require.NoError(c, err)
+	}, timeout, poll)
+}
+
+func (m *member) database() string { return filepath.Join(m.dir, "member", "snap", "db") }
+
+// setAside returns the databases that the member has set aside.
+func (m *member) setAside() []string {
+	paths, _ := filepath.Glob(filepath.Join(m.dir, "set-aside-*", "member", "snap", "db"))
+	return paths
+}
+
+// holdfast runs a command that must succeed.
+func holdfast(t *testing.T, args ...string) {
+	t.Helper()
+	output, err := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), args...).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+}

@@ -1,0 +1,68 @@
+package automember
+
+import (
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+// A member of the release follows the changes, and the release starts from what they leave.
+func TestClusterOfARelease(t *testing.T) {
+	t.Parallel()
+	for _, release := range framework.Releases() {
+		t.Run(release.Commit, func(t *testing.T) {
+			t.Parallel()
+			all := newMembers(t, "a", "b", "c")
+			a, b, current, released := all[0], all[1], all[0].program, release.Program(t, "holdfast")
+			a.program, a.flags = released, nil
+			a.start(all[:1]).put("key", "value")
+			b.start(all).waits("a release without --auto-membership")
+			a.stop(syscall.SIGTERM).program = current
+			a.start(all[:1], auto)
+			all[2].start(all)
+			all.whole()
+
+			b.stop(syscall.SIGTERM).program, b.flags = released, nil
+			b.start(all, "--election-timeout=50000").await("holdfast: ready") // never leads
+			holdfast(t, "resize", all[:2].flag())
+			require.Equal(t, 3, all[2].exitCode())
+			b.put("key", "needs both members")
+		})
+	}
+}
+
+func TestClusterConvertedFromEtcd(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b")
+	a := all[0]
+	a.program, a.flags = framework.Program(t, "etcd"), nil
+	all[:1].found()
+	holdfast(t, "migrate", "data-dir", "--from", a.stop(syscall.SIGTERM).dir, "--data-dir", a.dir+".new")
+	a.program, a.flags, a.dir = all[1].program, all[1].flags, a.dir+".new"
+	all.start(all).whole()
+	all[1:].wipe().start(all)[0].waits("--force-new-cluster") // one of two is no quorum
+}
+
+// The restore gives a the ID that the old history has removed, and c of that history keeps running.
+func TestRestoreBesideTheOldHistory(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	all[:1].wipe().start(all)
+	all.whole()
+	snapshot := filepath.Join(t.TempDir(), "saved.db")
+	holdfast(t, "ctl", "--endpoints", all[0].client, "snapshot", "save", snapshot)
+	for _, m := range all[:2].wipe() {
+		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
+	}
+	all[:2].start(all).ready()
+	all[2].await("another history")
+	for _, m := range all {
+		require.Empty(t, m.setAside())
+	}
+	all[2:].wipe().start(all)
+	all.whole()
+}
