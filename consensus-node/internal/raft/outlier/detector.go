@@ -1,0 +1,204 @@
+package outlier
+
+import (
+	"slices"
+	"time"
+
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+const (
+	// After silentRounds without an echo, a peer may be dead or paused rather than slow, and its score stops
+	// changing. After staleRounds, nothing that it has reported counts any more.
+	silentRounds = 8
+	staleRounds  = 35
+	// votersLeast is the smallest cluster that has a quorum without one of its voters.
+	votersLeast = 3
+)
+
+// Local is what a member measures about itself.
+type Local struct {
+	// Sync is the latency of its log.
+	Sync Latency
+	// Commit is the time from appending an entry to committing it, measured while the member led.
+	Commit Latency
+	// CPU is the CPU time of its process so far, divided by the number of CPUs that the process may use.
+	CPU time.Duration
+	// Faulty is set if it must not lead because of a storage fault.
+	Faulty bool
+}
+
+// Verdict says that a member is degraded.
+type Verdict struct {
+	Member uint64
+	Cause  string
+	// Delay is what the member added to a commit when it was last slow, and Reference what a quorum without
+	// it added.
+	Delay, Reference time.Duration
+	// ByQuorum is false if the member has only judged itself.
+	ByQuorum bool
+}
+
+// voter is what a Detector knows of one voter, which may be its own member.
+type voter struct {
+	id        uint64
+	report    *peerv1.LatencyReport // the latest, or nil
+	link      link
+	suspicion suspicion
+}
+
+// Detector is one voter's part in finding degraded members. It is not safe for concurrent use.
+type Detector struct {
+	self     *voter
+	voters   []*voter // by ID; empty unless Active
+	interval time.Duration
+	due      time.Duration // 0 before the first round
+	stalls   samples
+	// rounds holds the times of the last rounds, and cpu the values of Local.CPU then.
+	rounds, cpu samples
+}
+
+// New returns the Detector of member self, in a cluster with the given heartbeat interval.
+func New(self uint64, heartbeat time.Duration) *Detector {
+	// Linux enforces CPU limits in periods of 100 ms. Eight rounds sample all phases of such a period.
+	return &Detector{self: &voter{id: self}, interval: max(heartbeat, 100*time.Millisecond) * 7 / 8}
+}
+
+// SetVoters sets the current voters.
+func (d *Detector) SetVoters(ids []uint64) {
+	if len(ids) < votersLeast || !slices.Contains(ids, d.self.id) {
+		*d = Detector{self: &voter{id: d.self.id}, interval: d.interval}
+		return
+	}
+	var voters []*voter
+	for _, id := range slices.Sorted(slices.Values(ids)) {
+		v := d.voter(id)
+		if v == nil {
+			v = &voter{id: id}
+		}
+		voters = append(voters, v)
+	}
+	d.voters = voters
+}
+
+func (d *Detector) voter(id uint64) *voter {
+	if id == d.self.id {
+		return d.self
+	}
+	if i := slices.IndexFunc(d.voters, func(v *voter) bool { return v.id == id }); i >= 0 {
+		return d.voters[i]
+	}
+	return nil
+}
+
+func (d *Detector) quorum() int { return len(d.voters)/2 + 1 }
+
+// Active reports whether rounds are needed: this member is one of at least three voters.
+func (d *Detector) Active() bool { return len(d.voters) > 0 }
+
+// Due returns the time of the next round.
+func (d *Detector) Due() time.Duration { return d.due }
+
+// Receive records another voter's report, which it retains.
+func (d *Detector) Receive(now time.Duration, from uint64, report *peerv1.LatencyReport) {
+	if v := d.voter(from); v != nil && v != d.self {
+		v.report = report
+		v.link.receive(now, report)
+	}
+}
+
+// Round judges each voter, and calls send with the report for each of the others. send must not retain it.
+func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, report *peerv1.LatencyReport)) {
+	report := d.measure(now, local)
+	d.self.report = report
+	for _, v := range d.voters {
+		v.suspicion.expire(now)
+		if v == d.self {
+			d.judgeSelf(now, local.Commit)
+		} else {
+			d.judgePeer(now, v)
+		}
+		if s := v.suspicion.message(); s != nil {
+			report.Suspicions = append(report.Suspicions, s)
+		}
+	}
+	for _, v := range d.voters {
+		if v != d.self {
+			report.Echoes = v.link.send(now)
+			send(v.id, report)
+		}
+	}
+}
+
+// measure schedules the next round and returns this member's own figures.
+func (d *Detector) measure(now time.Duration, local Local) *peerv1.LatencyReport {
+	if d.due == 0 {
+		d.due = now
+	}
+	stall := max(0, now-d.due)
+	d.due += (stall/d.interval + 1) * d.interval
+	d.stalls.add(stall)
+	d.rounds.add(now)
+	d.cpu.add(local.CPU)
+	const oldest = len(d.rounds) - 1
+	busy := 100 * (local.CPU - d.cpu[oldest]) / max(1, now-d.rounds[oldest])
+	return &peerv1.LatencyReport{
+		SentNs: int64(now), SyncNs: int64(local.Sync.Took), SyncAgeNs: int64(local.Sync.Age),
+		StallNs: int64(typical(d.stalls)), BusyPercent: uint32(min(max(busy, 0), 100)),
+		Faulty: local.Faulty, Isolated: d.isolated(now),
+	}
+}
+
+// current reports whether the voter's report counts.
+func (d *Detector) current(now time.Duration, v *voter) bool {
+	return v == d.self || v.link.answered(now, staleRounds*d.interval)
+}
+
+// Replaceable reports whether a voter that is neither degraded nor faulty is there to lead.
+func (d *Detector) Replaceable(now time.Duration) bool {
+	return slices.ContainsFunc(d.voters, func(v *voter) bool {
+		_, degraded := d.verdict(now, v)
+		return !degraded && !v.report.GetFaulty() && (v == d.self || v.link.answered(now, silentRounds*d.interval))
+	})
+}
+
+// Verdicts returns the degraded members in ID order.
+func (d *Detector) Verdicts(now time.Duration) (verdicts []Verdict) {
+	for _, v := range d.voters {
+		if verdict, degraded := d.verdict(now, v); degraded {
+			verdicts = append(verdicts, verdict)
+		}
+	}
+	return verdicts
+}
+
+// verdict depends only on the latest reports, so all voters that hear each other reach the same one.
+func (d *Detector) verdict(now time.Duration, about *voter) (verdict Verdict, degraded bool) {
+	others := 0
+	for _, by := range d.voters {
+		s := d.suspicionOf(now, by, about)
+		if !s.GetConfirmed() {
+			continue
+		}
+		if by == about {
+			degraded = true
+		} else {
+			others++
+		}
+		verdict = Verdict{
+			Member: about.id, Cause: s.GetCause(), Delay: time.Duration(s.GetDelayNs()), Reference: time.Duration(s.GetReferenceNs()),
+			ByQuorum: others >= d.quorum(),
+		}
+	}
+	return verdict, degraded || verdict.ByQuorum
+}
+
+// suspicionOf returns what one voter currently reports about another, or nil.
+func (d *Detector) suspicionOf(now time.Duration, by, about *voter) *peerv1.Suspicion {
+	for _, s := range by.report.GetSuspicions() {
+		if s.GetMemberId() == about.id && d.current(now, by) {
+			return s
+		}
+	}
+	return nil
+}
