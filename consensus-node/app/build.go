@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
@@ -160,6 +161,7 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
+		AvoidDegraded: n.cfg.avoidDegraded, CPU: load.CPUTime, DegradedChanged: n.registry.Changed,
 		Hooks: raftnode.Hooks{Snapshot: n.cfg.onSnapshot},
 	})
 	if _, ok := errors.AsType[*raftnode.StartError](err); ok {

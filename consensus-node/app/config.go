@@ -59,6 +59,8 @@ type Config struct {
 	finished      bool
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
+	// avoidDegraded enables the detection of members that are much slower than the others.
+	avoidDegraded bool
 	// logSegmentBytes is the size of the log's segments; 0 means the default. Tests use small ones.
 	logSegmentBytes int64
 	// onSnapshot is called at each step of installing a received snapshot. Tests crash the node there.
@@ -128,6 +130,8 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for the other members and services.")
 		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "Interval in milliseconds between the leader's heartbeats.")
 		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "Time in milliseconds without a heartbeat before an election starts.")
+		f.BoolVar(&c.avoidDegraded, "avoid-degraded-members", true,
+			"Move leadership, reads, watches and leases off a member whose disk, CPU or network is much slower than the others'.")
 		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "Maximum number of applied entries between truncations of the Raft log.")
 		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "Entries kept for lagging members; entries that all members have are dropped sooner.")
 		f.Uint64Var(&c.SnapshotBytesPerSecond, "snapshot-send-bytes-per-second", defaultSnapshotRate,

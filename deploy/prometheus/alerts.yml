@@ -36,6 +36,13 @@ groups:
         annotations:
           summary: "The Raft log of {{ $labels.instance }} takes {{ $value }} s to sync at the 99th percentile"
           description: Every write waits for a majority of the members to sync their logs. Check the disk.
+      - alert: HoldfastMemberDegraded
+        expr: holdfast_member_degraded == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than the other members: check its {{ $labels.cause }}"
+          description: The others have taken over its work. If one of them fails, every write may have to wait for this member.
       - alert: HoldfastDatabaseNearlyFull
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.85
         for: 5m

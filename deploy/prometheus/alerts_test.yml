@@ -319,3 +319,16 @@ tests:
             exp_annotations:
               summary: The newest snapshot of backup b is more than a day old
               description: Restores get slower and retention deletes nothing newer. Check the log and the space in --temp-dir.
+  - interval: 15s
+    input_series:
+      - {series: 'holdfast_member_degraded{job="holdfast-etcd",instance="a",cause="disk"}', values: "1x20"}
+      - {series: 'holdfast_member_degraded{job="holdfast-etcd",instance="a",cause="cpu"}', values: "0x20"}
+      - {series: 'holdfast_member_degraded{job="holdfast-etcd",instance="b",cause="network"}', values: "0x9 1x3 0x6"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: HoldfastMemberDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast-etcd, instance: a, cause: disk}
+            exp_annotations:
+              summary: "a is much slower than the other members: check its disk"
+              description: The others have taken over its work. If one of them fails, every write may have to wait for this member.

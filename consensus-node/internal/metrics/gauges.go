@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/outlier"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
@@ -172,6 +173,9 @@ var (
 		"Entries of the leader's log that a member has not acknowledged. Reported by the leader only.", []string{"peer"}, nil)
 	alarmsDesc = prometheus.NewDesc("etcd_debugging_server_alarms", "1 for each active alarm.", []string{"server_id", "alarm_type"}, nil)
 	gatesDesc  = prometheus.NewDesc("etcd_server_feature_enabled", "1 if a feature gate is enabled, 0 otherwise.", []string{"name", "stage"}, nil)
+
+	degradedDesc = prometheus.NewDesc("holdfast_member_degraded",
+		"1 while this member is much slower than the others for this cause, and therefore does not lead or serve them.", []string{"cause"}, nil)
 )
 
 // raftTimeout limits the wait for the Raft loop, which may be blocked on the disk.
@@ -182,6 +186,7 @@ func (n *Sources) Describe(out chan<- *prometheus.Desc) {
 	out <- lagDesc
 	out <- alarmsDesc
 	out <- gatesDesc
+	out <- degradedDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -191,6 +196,9 @@ func (n *Sources) Collect(out chan<- prometheus.Metric) {
 	}
 	for id, lag := range n.lags() {
 		one(lagDesc, float64(lag), fmt.Sprintf("%x", id))
+	}
+	for _, cause := range []string{outlier.Disk, outlier.CPU, outlier.Network} {
+		one(degradedDesc, truth(n.Raft.Degraded()[n.MemberID] == cause), cause)
 	}
 	for name, enabled := range n.Gates {
 		one(gatesDesc, truth(enabled), name, "ALPHA")

@@ -49,22 +49,22 @@ func (l *load) sample(used float64) (changed bool) {
 	return true
 }
 
-// cpuTime returns the CPU time used by this process.
-func cpuTime() time.Duration {
+// CPUTime returns the CPU time used by this process, divided by the number of CPUs that it may use.
+func CPUTime() time.Duration {
 	var u unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
 		return 0
 	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	return time.Duration(u.Utime.Nano()+u.Stime.Nano()) / time.Duration(runtime.GOMAXPROCS(0))
 }
 
 // Watch calls setBusy whenever the state changes, until ctx ends.
 func Watch(ctx context.Context, log *slog.Logger, setBusy func(bool)) error {
 	var l load
-	last, at := cpuTime(), time.Now()
+	last, at := CPUTime(), time.Now()
 	for clock.Pause(ctx, sampleInterval) == nil {
-		used, now := cpuTime(), time.Now()
-		if l.sample(float64(used-last) / float64(now.Sub(at)) / float64(runtime.GOMAXPROCS(0))) {
+		used, now := CPUTime(), time.Now()
+		if l.sample(float64(used-last) / float64(now.Sub(at))) {
 			log.DebugContext(ctx, "CPU load state changed", "busy", l.busy)
 			setBusy(l.busy)
 		}

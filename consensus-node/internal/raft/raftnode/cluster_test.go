@@ -240,6 +240,7 @@ func (m *member) start(bootstrap []raft.Peer) {
 		ID: m.id, Snapshot: d.base, Entries: d.entries, HardState: d.hard,
 		Applied: m.state.durable.Index, AppliedTerm: m.state.durable.Term, ConfState: m.state.durable.confState(),
 		Bootstrap: bootstrap, Log: m.log,
+		AvoidDegraded: true, Now: func() time.Duration { return time.Duration(time.Now().UnixNano()) },
 	}
 	if m.c.tune != nil {
 		m.c.tune(&cfg)

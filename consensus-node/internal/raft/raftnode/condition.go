@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 )
 
 // Condition is the state of a member's own storage. The zero value is a healthy member. DESIGN.md
@@ -36,7 +35,7 @@ const (
 	// pauseAfterTicks is how long a member that is low on space still accepts entries, so that
 	// reads in progress can reach their read index.
 	pauseAfterTicks = 3
-	// campaignAfterTimeouts is how many election timeouts a member with a Condition.Fault waits before
+	// campaignAfterTimeouts is how many election timeouts a faulty or degraded member waits before
 	// campaigning. It must campaign eventually, because its log may be the only one that can win.
 	campaignAfterTimeouts = 2
 )
@@ -186,7 +185,7 @@ func (c *conditions) releases(m *raftpb.Message) bool {
 			m.Index = new(uint64(flagFaulty))
 		}
 	case raftpb.MsgPreVote:
-		return c.n.Fault() == nil || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
+		return !c.unfit() || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
 	case raftpb.MsgApp: // a peer that is low on space would drop it, unless writes are restricted
 		return !c.has(m.GetTo(), flagLowSpace) || c.n.WritesRestricted()
 	}
@@ -209,10 +208,11 @@ func (c *conditions) tick() {
 	if c.has(c.l.raw.BasicStatus().LeadTransferee, flagFaulty) {
 		c.l.raw.TransferLeader(c.n.cfg.ID) // aborts the transfer, which that member would ignore
 	}
-	if c.n.Fault() != nil {
-		c.stepDown()
-	}
+	c.stepDown()
 }
+
+// unfit reports whether this member should leave leadership to another.
+func (c *conditions) unfit() bool { return c.n.Fault() != nil || c.l.outliers.degraded(c.n.cfg.ID) }
 
 // forgetPeers clears the peers' reports and the write restriction when this node is not the leader.
 func (c *conditions) forgetPeers() {
@@ -257,22 +257,25 @@ func (c *conditions) updateRestriction() {
 	}
 }
 
-// stepDown hands leadership to a voter that has reported itself healthy and holds all that is
-// committed. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
+// stepDown makes a faulty or degraded leader hand over to a voter that has reported itself healthy and holds
+// all that is committed. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
 func (c *conditions) stepDown() {
-	if c.leadTicks < c.nextHandOver || c.l.raw.BasicStatus().LeadTransferee != 0 {
+	if !c.unfit() || c.leadTicks < c.nextHandOver || c.l.raw.BasicStatus().LeadTransferee != 0 {
 		return
 	}
-	peers := c.l.peers()
-	for _, id := range c.l.voters {
-		r, reported := c.reports[id]
-		p := peers[id]
-		if !reported || r.flags&flagFaulty != 0 || !p.Active || p.State != tracker.StateReplicate || p.Match < c.l.commit {
-			continue
-		}
-		c.n.cfg.Logger.Warn("this member is unhealthy: transferring leadership", "member", fmt.Sprintf("%x", id), "cause", c.n.Fault())
-		c.l.raw.TransferLeader(id)
-		c.nextHandOver = c.leadTicks + 2*c.n.cfg.ElectionTicks
+	// A degraded successor is better only than a leader that cannot work at all.
+	fault := c.n.Fault()
+	desperate := fault != nil || c.l.outliers.hung()
+	to, _ := c.l.successor(func(id uint64, p Peer) bool {
+		_, reported := c.reports[id]
+		return reported && p.Match >= c.l.commit && (desperate || !c.l.outliers.degraded(id))
+	})
+	if to == 0 {
 		return
 	}
+	if fault != nil {
+		c.n.cfg.Logger.Warn("this member is unhealthy: transferring leadership", "member", fmt.Sprintf("%x", to), "cause", fault)
+	}
+	c.l.raw.TransferLeader(to)
+	c.nextHandOver = c.leadTicks + 2*c.n.cfg.ElectionTicks
 }

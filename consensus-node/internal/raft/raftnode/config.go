@@ -71,6 +71,14 @@ type Config struct {
 	// the last write detectable (default 50 ms).
 	ConfirmAfter time.Duration
 
+	// AvoidDegraded makes the voters compare their latencies, and keeps one that is much slower than the
+	// others from leading.
+	AvoidDegraded bool
+	// CPU returns the CPU time of the process, divided by the number of CPUs that it may use. Nil means 0.
+	CPU func() time.Duration
+	// DegradedChanged, if set, is called when the result of Node.Degraded has changed. It must not block.
+	DegradedChanged func()
+
 	// Snapshot, Entries and HardState are the log's content at startup (zero for a new log). Entries
 	// must follow Snapshot.Index without a gap.
 	Snapshot  wal.SnapshotRecord
@@ -106,6 +114,12 @@ func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = clock.Boottime{}.Now
+	}
+	if c.CPU == nil {
+		c.CPU = func() time.Duration { return 0 }
+	}
+	if c.DegradedChanged == nil {
+		c.DegradedChanged = func() {}
 	}
 	c.ConfState = cmp.Or(c.ConfState, &raftpb.ConfState{})
 	return c

@@ -65,7 +65,7 @@ func (ts *transfers) start(done chan<- error, to uint64) {
 		done <- nil
 	case !slices.Contains(ts.l.voters, to):
 		done <- fmt.Errorf("raft: member %x is not a voter", to)
-	case ts.l.conditions.has(to, flagFaulty):
+	case ts.l.conditions.has(to, flagFaulty), ts.l.outliers.degraded(to):
 		done <- ErrFaultyTransferee
 	default:
 		ts.l.raw.TransferLeader(to)
@@ -84,7 +84,7 @@ func (n *Node) HandOver(ctx context.Context) error {
 	checks := max(4, n.cfg.ElectionTicks/2)
 	for check := 1; ; check++ {
 		to, others := uint64(0), false
-		err := n.do(ctx, func() { to, others = n.loop.successor() })
+		err := n.do(ctx, func() { to, others = n.loop.successor(func(uint64, Peer) bool { return true }) })
 		switch {
 		case err != nil:
 			return err
@@ -99,20 +99,27 @@ func (n *Node) HandOver(ctx context.Context) error {
 	}
 }
 
-// successor returns the active, healthy voter with the longest log, or 0. others reports whether
-// any other healthy voter exists. A node that is not the leader has no successor.
-func (l *loop) successor() (to uint64, others bool) {
+// successor returns the active, eligible voter without a fault that has the longest log, or 0. A degraded one
+// is the last resort. others reports whether any other voter without a fault exists. A node that is not the
+// leader has no successor.
+func (l *loop) successor(eligible func(id uint64, p Peer) bool) (to uint64, others bool) {
 	if l.raw.BasicStatus().RaftState != raft.StateLeader {
 		return 0, false
 	}
-	match := uint64(0)
-	for id, p := range l.peers() {
-		if id == l.n.cfg.ID || p.Learner || l.conditions.has(id, flagFaulty) {
+	peers := l.peers()
+	better := func(id uint64) bool {
+		if degraded := l.outliers.degraded(id); degraded != l.outliers.degraded(to) {
+			return !degraded
+		}
+		return peers[id].Match > peers[to].Match
+	}
+	for _, id := range l.voters {
+		if id == l.n.cfg.ID || l.conditions.has(id, flagFaulty) {
 			continue
 		}
 		others = true
-		if p.Active && p.State == tracker.StateReplicate && p.Match > match {
-			to, match = id, p.Match
+		if p := peers[id]; p.Active && p.State == tracker.StateReplicate && eligible(id, p) && (to == 0 || better(id)) {
+			to = id
 		}
 	}
 	return to, others

@@ -40,7 +40,7 @@ type loop struct {
 	obeyed         obeyed
 	succession     succession
 	called         called
-	paces          paces
+	outliers       outliers
 }
 
 // init connects the loop and its parts to n.
@@ -53,6 +53,7 @@ func (l *loop) init(n *Node) {
 		n: n, l: l, byMember: map[uint64]*raftpb.Message{}, beaten: map[uint64]uint64{}, eager: map[uint64]bool{},
 	}
 	l.conditions = conditions{n: n, l: l, reports: map[uint64]report{}}
+	l.outliers.init(l)
 }
 
 func (l *loop) makeRaft() (err error) {
@@ -121,6 +122,8 @@ func (l *loop) run() (err error) {
 	delay := time.NewTimer(time.Hour)
 	defer delay.Stop()
 	l.delayedCommits.timer = delay
+	l.outliers.timer = time.NewTimer(0)
+	defer l.outliers.timer.Stop()
 	l.begin()
 	for {
 		urgent, bulk, proposals := l.n.urgent, l.n.bulk, l.n.proposals
@@ -150,6 +153,8 @@ func (l *loop) run() (err error) {
 			l.reads.startRound()
 		case <-delay.C:
 			l.delayedCommits.delayEnded()
+		case <-l.outliers.timer.C:
+			l.outliers.round()
 		case <-ticks:
 			l.tick()
 		}
@@ -224,7 +229,6 @@ func (l *loop) tick() {
 		l.raw.Tick()
 		l.countHeartbeat()
 		l.succession.tick(l)
-		l.paces.leaveSlowLog(l)
 	}
 	l.called.ticks++
 	l.sends.tick()
@@ -256,7 +260,11 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgReadIndex && l.alone() && l.voters[0] == l.n.cfg.ID && !l.termBegan() {
 		return
 	}
-	if !l.conditions.admits(m) {
+	if m.GetType() == msgReport {
+		l.outliers.receive(m)
+		return
+	}
+	if l.succession.ignores(m) || !l.conditions.admits(m) {
 		return
 	}
 	l.delayedCommits.noteEager(m)
@@ -285,6 +293,7 @@ func (l *loop) flush() {
 	for !l.storageBusy() && l.raw.HasReady() {
 		rd := l.raw.Ready()
 		l.noteReady(&rd)
+		l.outliers.timeCommit(len(rd.Entries) > 0)
 		l.dispatch(rd.Messages)
 		l.observe()
 		l.transfers.settle() // after observe, so that waiters see the new Status
@@ -374,6 +383,7 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 func (l *loop) setMembers(cs *raftpb.ConfState) {
 	l.obeyed.moved(l.n.cfg.Now())
 	l.voters, l.joint = slices.Clone(cs.GetVoters()), len(cs.GetVotersOutgoing()) > 0
+	l.outliers.setVoters(l.voters)
 	l.others = 0
 	for _, id := range slices.Concat(cs.GetVoters(), cs.GetLearners()) {
 		if id != l.n.cfg.ID {

@@ -179,8 +179,11 @@ func (n *Node) Step(ctx context.Context, m *raftpb.Message) error {
 
 // acceptable reports whether a peer may send m to this member on a message stream.
 func acceptable(m *raftpb.Message, self uint64) bool {
-	if from := m.GetFrom(); from == 0 || from == self || raft.IsLocalMsgTarget(from) || m.GetTo() != self || raft.IsLocalMsg(m.GetType()) {
+	if from := m.GetFrom(); from == 0 || from == self || raft.IsLocalMsgTarget(from) || m.GetTo() != self {
 		return false
+	}
+	if m.GetType() == msgReport { // Raft never sees it
+		return true
 	}
 	if m.GetTerm() == 0 && m.GetType() != raftpb.MsgReadIndex {
 		return false // Raft treats a message without a term as local

@@ -341,9 +341,9 @@ func TestALeaderWhoseDiskHesitatesStays(t *testing.T) {
 		defer c.write(8)()
 		leader := c.leader()
 		term := leader.node.Status().Term
-		for _, syncTime := range []time.Duration{550 * time.Millisecond, 0, 550 * time.Millisecond, 0} {
+		for _, syncTime := range []time.Duration{550 * time.Millisecond, 0, 0, 550 * time.Millisecond, 0, 0} {
 			leader.log.slow(syncTime)
-			for range 20 {
+			for range 10 { // in which two slow syncs begin
 				time.Sleep(testTick)
 				require.Equal(t, term, c.leader().node.Status().Term)
 			}
@@ -435,7 +435,7 @@ func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
 		time.Sleep(time.Second)
 		old := c.leader()
 		require.NoError(t, old.node.do(t.Context(), func() {
-			for to := uint64(1); to != 0; to, _ = old.node.loop.successor() {
+			for to := uint64(1); to != 0; to, _ = old.node.loop.successor(func(uint64, Peer) bool { return true }) {
 				old.node.loop.raw.Tick()
 			}
 		}))

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -13,7 +14,7 @@ import (
 // schedule.
 //
 // A Stepper is not safe for concurrent use. A failed step returns a [*FatalError], after which no
-// more steps may be taken. The only Node methods that may be called are Status, Leadership and
+// more steps may be taken. The only Node methods that may be called are Status, Leadership, Degraded and
 // ApplyConfChange (from within Apply).
 type Stepper struct {
 	n      *Node
@@ -83,6 +84,15 @@ func (s *Stepper) Busy() bool { return s.n.loop.storageBusy() }
 
 // Tick advances the clock by one tick.
 func (s *Stepper) Tick() error { return s.input(s.n.loop.tick) }
+
+// ReportDue returns the value of Config.Now at which Report is due, or false if the node sends no reports.
+func (s *Stepper) ReportDue() (time.Duration, bool) {
+	detector := s.n.loop.outliers.detector
+	return detector.Due(), detector.Active()
+}
+
+// Report sends the latency reports of one round.
+func (s *Stepper) Report() error { return s.input(s.n.loop.outliers.round) }
 
 // Deliver delivers messages from other members, like Step. Do not call it while the node is Busy.
 func (s *Stepper) Deliver(msgs ...*raftpb.Message) error {

@@ -22,6 +22,21 @@ type succession struct {
 	gone  uint64 // the leader reported as gone, or 0
 	term  uint64 // that leader's term
 	quiet int    // ticks since the leader's last message
+	// deposing is set if that leader is not gone but degraded, and this node ignores it.
+	deposing bool
+}
+
+// depose treats the leader as gone for half an election timeout. If no quorum does the same, the pre-votes fail
+// and the leader stays.
+func (s *succession) depose(l *loop) {
+	l.n.cfg.Logger.Info("the degraded leader has not stepped down: starting an election", "leader", fmt.Sprintf("%x", l.leader))
+	*s = succession{gone: l.leader, term: l.term, quiet: quietTicks - 1, deposing: true}
+	_ = l.raw.ForgetLeader()
+}
+
+// ignores reports whether m would make this node follow the leader that it is deposing.
+func (s *succession) ignores(m *raftpb.Message) bool {
+	return s.deposing && m.GetFrom() == s.gone && m.GetTerm() == s.term && m.GetType() != raftpb.MsgTimeoutNow
 }
 
 // ReportGone reports that member id refuses connections, so its process has probably exited. It
@@ -42,7 +57,7 @@ func (s *succession) noteGone(l *loop, id uint64) {
 
 // heard resets the failover state if m comes from the leader.
 func (s *succession) heard(l *loop, m *raftpb.Message) {
-	if from := m.GetFrom(); from == l.leader || from == s.gone {
+	if from := m.GetFrom(); !s.deposing && (from == l.leader || from == s.gone) {
 		*s = succession{}
 	}
 }
@@ -55,8 +70,12 @@ func (s *succession) tick(l *loop) {
 		return
 	}
 	// After an election timeout, Raft has started its own election or no member can win one.
-	if l.term != s.term || l.leader != 0 && l.leader != s.gone || s.quiet > l.n.cfg.ElectionTicks+quietTicks {
-		s.gone = 0
+	limit := l.n.cfg.ElectionTicks
+	if s.deposing {
+		limit /= 2
+	}
+	if l.term != s.term || l.leader != 0 && l.leader != s.gone || s.quiet > limit+quietTicks {
+		s.gone, s.deposing = 0, false
 		return
 	}
 	rank, ranks := l.rankOf(s.gone)
