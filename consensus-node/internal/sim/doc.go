@@ -53,6 +53,8 @@
 //   - partition, one-way partition, heal: affect the links between a random group and the others.
 //   - pause: a process takes no steps while its messages queue up.
 //   - skew: a process's ticks become shorter or longer.
+//   - illness: a machine has slow syncs, a starved CPU or a lossy network. degraded_test.go mixes this
+//     with the other faults, and checks on a finer clock when leadership moves and when it stays.
 //   - kill (of any node, or of a non-leader): the process exits and its writes survive, synced or
 //     not.
 //   - power cut: each write since the last sync is kept, lost or torn. Like kill, it happens

@@ -27,6 +27,10 @@ type Faults struct {
 	SyncFail, WriteFail, Full, StoreFail, Flip int
 	// Transfer moves leadership, Members changes the membership, Stop ends a process in good order.
 	Transfer, Members, Stop int
+	// Illness makes one machine slow. The nodes react if AvoidDegraded is set, and measure a moment as Moment.
+	Illness       int
+	AvoidDegraded bool
+	Moment        time.Duration
 
 	// Voters is the size of the first cluster.
 	Voters int
@@ -63,6 +67,7 @@ func randomFaults(r *rand.Rand) Faults {
 		Kill: some(r, 6), PowerCut: some(r, 6), Cut: some(r, 6), All: some(r, 2), Fringe: some(r, 2),
 		SyncFail: some(r, 3), WriteFail: some(r, 2), Full: some(r, 1), StoreFail: some(r, 2), Flip: some(r, 2),
 		Transfer: some(r, 4), Members: some(r, 6), Stop: some(r, 2),
+		Moment:        tickTime / tickMoments,
 		Voters:        oneOf(r, 1, 2, 3, 3, 3, 3, 4, 5),
 		ElectionTicks: oneOf(r, 3, 5, 10),
 		SnapshotCount: oneOf[uint64](r, 1, 5, 20, 1000), CatchUpEntries: oneOf[uint64](r, 1, 3, 10),

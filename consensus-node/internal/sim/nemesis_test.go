@@ -46,6 +46,7 @@ func (w *world) fault() {
 		{f.Transfer, w.transfer},
 		{f.Members, w.changeMembers},
 		{f.Stop, w.stop},
+		{f.Illness, w.fallIll},
 	}
 	total := 0
 	for _, c := range choices {

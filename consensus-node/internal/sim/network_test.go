@@ -72,7 +72,7 @@ func (n *network) send(from *machine, msg *raftpb.Message) {
 		copies = 2
 	}
 	for range copies {
-		n.put(&packet{from: from.id, to: to, msg: msg}, 1+w.rng.Uint64N(f.DelayMax))
+		n.put(&packet{from: from.id, to: to, msg: msg}, 1+w.rng.Uint64N(f.DelayMax)+w.linkDelay(from.id, to))
 	}
 }
 

@@ -30,7 +30,7 @@ func (m *machine) step() bool {
 		m.start()
 		return true
 	}
-	if w.now < m.pausedUntil {
+	if m.starve(); w.now < m.pausedUntil {
 		return false
 	}
 	first := w.rng.IntN(len(memberSteps))
@@ -64,7 +64,7 @@ func (m *machine) next() uint64 {
 	case w.now < m.pausedUntil:
 		return m.pausedUntil
 	}
-	next = min(next, m.nextTick)
+	next = min(next, m.nextTick, m.nextTimed())
 	if m.db.pending() > 0 {
 		next = min(next, m.nextCommit)
 	}
@@ -94,6 +94,9 @@ func (m *machine) stepDeliver() (bool, error) {
 }
 
 func (m *machine) stepTick() (bool, error) {
+	if m.w.now >= m.reportDue() {
+		return true, m.stepper.Report()
+	}
 	if m.w.now < m.nextTick {
 		return false, nil
 	}
@@ -116,7 +119,7 @@ func (m *machine) stepAppend() (bool, error) {
 	if !m.stepper.CanAppend() {
 		return false, nil
 	}
-	return true, m.stepper.Append()
+	return m.appendSlowly()
 }
 
 func (m *machine) stepApply() (bool, error) {

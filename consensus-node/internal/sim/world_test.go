@@ -255,7 +255,7 @@ func (w *world) heal() {
 	w.healed, w.check.healedAt = true, w.check.known
 	w.net.heal()
 	for _, m := range w.members {
-		m.tick, m.pausedUntil, m.doomed = tickMoments, 0, false
+		m.tick, m.pausedUntil, m.doomed, m.ill = tickMoments, 0, false, illness{}
 		m.fs.SetFault(nil)
 		m.fs.CutAfter(-1)
 		m.fs.SetCapacity(-1)
