@@ -120,8 +120,9 @@ func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 // Close closes the connections. Call it after the Parts have ended.
 func (i *Instance) Close() { i.nodes.Pool().Close() }
 
-// Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives.
-func (i *Instance) Serving() bool { return i.service.Serving() }
+// Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives,
+// or leaves that to the others because the member in its process is degraded.
+func (i *Instance) Serving() bool { return i.service.Serving() || i.nodes.Degraded() }
 
 // HTTP returns the handler for /health and /metrics. /health returns 200 while the instance is
 // Serving.

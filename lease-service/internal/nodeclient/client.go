@@ -17,6 +17,7 @@ var ErrNoNode = errors.New("nodeclient: no consensus node can be reached")
 // Client is a cluster.Client with a preferred node. It is safe for concurrent use.
 type Client struct {
 	*cluster.Client
+	own string // the address of the node in this process, or empty
 
 	mu        sync.Mutex
 	endpoints []cluster.Endpoint
@@ -40,7 +41,7 @@ type call struct {
 
 // New returns a Client that prefers the first endpoint. It sets config.OnChange.
 func New(config cluster.Config) *Client {
-	t := &Client{asked: map[*call]bool{}}
+	t := &Client{own: config.Own, asked: map[*call]bool{}}
 	config.OnChange = t.follow
 	t.Client = cluster.New(config)
 	state, _ := t.State()
@@ -65,6 +66,12 @@ func (t *Client) follow(state *cluster.State) {
 	if t.position() < 0 {
 		t.next()
 	}
+}
+
+// Degraded reports whether this process contains a member that is much slower than the others.
+func (t *Client) Degraded() bool {
+	state, _ := t.State()
+	return t.own != "" && slices.ContainsFunc(state.Members, func(m cluster.Member) bool { return m.Address == t.own && m.Degraded != "" })
 }
 
 // Node is one consensus node.

@@ -74,7 +74,8 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
 	// The ownership lease counts from before the send, because the response's delay is unknown.
 	sent := s.cfg.Clock.Now()
-	response, err := s.consensus.heartbeat(ctx, false, s.inbound.check(sent))
+	// The instance of a degraded member goes on standby, like one that proxies cannot reach.
+	response, err := s.consensus.heartbeat(ctx, false, s.inbound.check(sent) && !s.cfg.Nodes.Degraded())
 	if err != nil {
 		s.cfg.Metrics.heartbeats.WithLabelValues("failed").Inc()
 		s.cfg.Logger.DebugContext(ctx, "heartbeat failed", "error", err)

@@ -109,8 +109,8 @@ func (a *attempts) try(table *routing.Table) (*consensusv1.Answer, routing.Outco
 	endpoint, ok := table.Route(a.class, hint, a.avoid)
 	if a.class == routing.Spread {
 		leader := endpoint
-		if followers := table.Followers(); a.count == 1 && len(followers) > 0 {
-			endpoint = followers[rand.N(len(followers))]
+		if readers := table.Readers(); a.count == 1 && len(readers) > 0 {
+			endpoint = readers[rand.N(len(readers))]
 		}
 		if endpoint == leader || a.client.lag.lagging(endpoint) {
 			a.class, endpoint = routing.Linearizable, leader

@@ -196,3 +196,23 @@ func TestAHubThatFallsBehind(t *testing.T) {
 		require.Equal(t, staleAfter, time.Since(c.currentAt()), "since the last message of the better hub")
 	})
 }
+
+// Watches leave the hub of a degraded member, even the proxy's own, while another is healthy.
+func TestWatchesLeaveTheHubOfADegradedMember(t *testing.T) {
+	c := newChoices(t.Context())
+	table := &routing.Table{Own: "a:1", Hubs: []routing.Hub{c.a, c.b}, Nodes: []routing.Node{{Endpoint: "a:1", Degraded: "disk"}}}
+	c.links[c.a].regs[1] = registration{watch: &watch.Watch{}}
+	c.hears(5, c.a)
+	moves, _ := c.check(table)
+	require.Empty(t, moves, "the other hub has not responded yet")
+	require.Empty(t, c.left)
+
+	c.hears(5, c.b)
+	moves, _ = c.check(table)
+	require.Len(t, moves, 1)
+	require.Equal(t, []routing.Hub{c.b}, c.candidates(table, time.Now()))
+
+	table.Nodes[0].Degraded = ""
+	c.check(table)
+	require.Equal(t, map[string]int{"b": 1}, c.left)
+}

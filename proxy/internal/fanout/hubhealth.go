@@ -125,25 +125,36 @@ func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
 }
 
 // some returns the hubs that have not just failed (h.avoid) and whose stream, which may be nil, satisfies the
-// predicate is. If the local hub qualifies, it returns only that one.
+// predicate is. Those of degraded members count only if there is no other. Of the rest, if the local hub
+// qualifies, it returns only that one.
 func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
-	var hubs []routing.Hub
+	var hubs, degraded []routing.Hub
 	for _, hub := range table.Hubs {
-		if _, avoided := h.avoid[hub]; avoided || !is(h.links[hub]) {
-			continue
-		}
-		if table.Own != "" && hub.Address == table.Own {
+		switch _, avoided := h.avoid[hub]; {
+		case avoided || !is(h.links[hub]):
+		case table.Degraded(hub.Address):
+			degraded = append(degraded, hub)
+		case sufficient(table, hub):
 			return []routing.Hub{hub}
+		default:
+			hubs = append(hubs, hub)
 		}
-		hubs = append(hubs, hub)
+	}
+	if len(hubs) == 0 {
+		return degraded
 	}
 	return hubs
+}
+
+// sufficient reports whether the proxy needs no other hub while this one is healthy.
+func sufficient(table *routing.Table, hub routing.Hub) bool {
+	return table.Own != "" && hub.Address == table.Own && !table.Degraded(hub.Address)
 }
 
 // probe opens a stream to each hub that has none, so that its health is known before it is needed.
 // A proxy with a healthy local hub needs no others. The caller holds h.mu.
 func (h *Hubs) probe(table *routing.Table, healthyHubs []routing.Hub) {
-	if h.ctx == nil || h.ctx.Err() != nil || len(healthyHubs) > 0 && healthyHubs[0].Address == table.Own {
+	if h.ctx == nil || h.ctx.Err() != nil || len(healthyHubs) > 0 && sufficient(table, healthyHubs[0]) {
 		return
 	}
 	for _, hub := range h.some(table, func(l *link) bool { return l == nil }) {

@@ -58,7 +58,7 @@ type Cause string
 const (
 	// HubLost means that the stream to the hub ended.
 	HubLost Cause = "hub_lost"
-	// HubUnhealthy means that the hub was lagging, unhealthy or unresponsive.
+	// HubUnhealthy means that the hub was lagging, unhealthy or unresponsive, or its member degraded.
 	HubUnhealthy Cause = "hub_unfit"
 	// Balance means that the watch maps to a different hub since hubs were added.
 	Balance Cause = "balance"
@@ -231,9 +231,9 @@ func (h *Hubs) check(table *routing.Table) (moves []placement, soon bool) {
 		case len(healthyHubs) == 0 || len(healthyHubs) == 1 && healthyHubs[0] == hub:
 			// With no other hub available, keep using this one.
 			soon = soon || l.leaving.Load()
-		case !stays, l.leaving.Load(), healthyHubs[0].Address == table.Own && hub != healthyHubs[0]:
+		case !stays, l.leaving.Load(), sufficient(table, healthyHubs[0]) && hub != healthyHubs[0]:
 			l.cancel()
-		case l.stale(now) && !slices.Contains(healthyHubs, hub):
+		case (l.stale(now) || table.Degraded(hub.Address)) && !slices.Contains(healthyHubs, hub):
 			moves = append(moves, l.registrations()...)
 		}
 	}

@@ -148,6 +148,9 @@ func memberRows(members []member) []verdict.Instance {
 			if m.stalled {
 				problems = append(problems, verdict.Stalled)
 			}
+			if m.Degraded != "" {
+				problems = append(problems, verdict.DegradedPrefix+m.Degraded)
+			}
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, strings.Join(problems, "; "))
 		}
 		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description}

@@ -77,6 +77,11 @@ func topology(t *testing.T, d *datadriven.TestData) *consensusv1.Topology {
 			_, err := fmt.Sscan(f[2], &a.Run)
 			require.NoError(t, err)
 			top.Services = append(top.Services, a)
+		case "degraded":
+			var id uint64
+			_, err := fmt.Sscan(f[1], &id)
+			require.NoError(t, err)
+			top.Degraded = map[uint64]string{id: f[2]}
 		case "view":
 			top.View = &feedv1.View{}
 			_, err := fmt.Sscan(f[1], &top.View.Epoch)
@@ -104,7 +109,7 @@ func describe(state *cluster.State, table *routing.Table) string {
 		route(routing.Write, 2, ""), route(routing.Linearizable, 0, ""),
 		route(routing.Serializable, 0, ""), route(routing.Serializable, 0, "a:1"))
 	if table.SpareLeader {
-		fmt.Fprintf(&b, "spread over %v\n", table.Followers())
+		fmt.Fprintf(&b, "spread over %v\n", table.Readers())
 	}
 	if table.Own != "" {
 		fmt.Fprintf(&b, "member=%s avoiding-a=%s serves-own=%v\n", route(routing.Member, 0, ""), route(routing.Linearizable, 0, "a:1"),

@@ -18,12 +18,13 @@ func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
 		report, up := state.Reports[member.Address]
 		t.Nodes = append(t.Nodes, Node{
 			ID: member.ID, Endpoint: member.Address, Learner: member.Learner, Up: up, Unhealthy: report.GetUnhealthy(),
+			Degraded: member.Degraded,
 			Follows: up && !member.Learner && !report.GetUnhealthy() &&
 				t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
 		})
 		busy = busy || member.ID == t.Leader && report.GetBusy()
 	}
-	t.SpareLeader = busy && own == "" && len(t.Followers()) > 1
+	t.SpareLeader = busy && own == "" && len(t.Readers()) > 1
 	return t
 }
 

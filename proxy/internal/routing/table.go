@@ -42,6 +42,8 @@ type Node struct {
 	Follows bool
 	// Unhealthy means that it has reported a storage fault. It gets reads only as a last resort.
 	Unhealthy bool
+	// Degraded is why it is much slower than the others, or empty. It gets no reads that another can answer sooner.
+	Degraded string
 }
 
 // Hub is one announced watch-hub. Run changes at each start of its process.
@@ -84,7 +86,7 @@ func (t *Table) Route(class Class, hint uint64, avoid string) (string, bool) {
 	case Member:
 		return t.Own, t.Own != ""
 	case Linearizable:
-		if t.Own != avoid && t.ownFollows() {
+		if t.Own != avoid && t.ownFollows() && !t.leaderIsFaster() {
 			return t.Own, true
 		}
 	case Write, Spread: // for Spread, this is the leader's share of the reads
@@ -110,10 +112,10 @@ func (t *Table) Endpoints(class Class) []string {
 	return append(t.voters(false), t.voters(true)...)
 }
 
-// voters returns the endpoints of the reachable voting members that are, or are not, unhealthy.
+// voters returns the endpoints of the reachable voting members that are, or are not, unhealthy or slow.
 func (t *Table) voters(unhealthy bool) (endpoints []string) {
 	for _, node := range t.Nodes {
-		if node.Up && !node.Learner && node.Unhealthy == unhealthy {
+		if node.Up && !node.Learner && (node.Unhealthy || t.slow(node)) == unhealthy {
 			endpoints = append(endpoints, node.Endpoint)
 		}
 	}
@@ -167,6 +169,29 @@ func (t *Table) Followers() (endpoints []string) {
 	return endpoints
 }
 
+// Readers returns the Followers that are not degraded.
+func (t *Table) Readers() []string { return slices.DeleteFunc(t.Followers(), t.Degraded) }
+
+// Degraded reports whether the address is that of a degraded member, and so of the services in its process.
+func (t *Table) Degraded(address string) bool {
+	return slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.Degraded != "" && n.Endpoint == address })
+}
+
+// leaderIsFaster reports whether the local node is degraded and the leader can answer its linearizable reads.
+func (t *Table) leaderIsFaster() bool {
+	if !t.Degraded(t.Own) {
+		return false
+	}
+	_, reachable := t.member(t.Leader)
+	return reachable
+}
+
+// slow reports whether other members answer serializable reads sooner than this node. The proxy shares the
+// CPU and the network of its local node, so it can avoid only that node's disk.
+func (t *Table) slow(node Node) bool {
+	return node.Degraded != "" && (node.Endpoint != t.Own || node.Degraded == "disk")
+}
+
 // ownFollows reports whether the local node can serve linearizable reads. A learner, an unhealthy member and
 // one that does not hear the leader cannot.
 func (t *Table) ownFollows() bool {
@@ -200,6 +225,8 @@ func (t *Table) any(avoid string) (endpoint string, ok bool) {
 		case node.Endpoint == avoid:
 		case node.Unhealthy && node.ID != t.Leader:
 			worth = 2
+		case node.Follows && t.slow(node):
+			worth = 4
 		case node.Follows || t.Leader == 0:
 			return node.Endpoint, true
 		default:

@@ -54,8 +54,8 @@ func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
 }
 
 // order returns the nodes in the order to try them: the one that answered last, the connected ones
-// in random order, and then the unreachable ones. If revision is not 0, the nodes that are known to
-// have it go before all others.
+// in random order, the degraded ones, and then the unreachable ones. If revision is not 0, the nodes that
+// are known to have it go before all others.
 func (n *Nodes) order(revision int64) []string {
 	state, _ := n.topology.State()
 	n.mu.Lock()
@@ -72,6 +72,12 @@ func (n *Nodes) order(revision int64) []string {
 	order = append(order, unreachable...)
 	if at := slices.Index(order, n.first); at > 0 {
 		order = slices.Insert(slices.Delete(order, at, at+1), 0, n.first)
+	}
+	for _, m := range state.Members {
+		if at := slices.Index(order, m.Address); m.Degraded != "" && state.Reports[m.Address] != nil && at >= 0 {
+			order = slices.Delete(order, at, at+1)
+			order = slices.Insert(order, len(order)-len(unreachable), m.Address)
+		}
 	}
 	var known, others []string
 	for _, node := range order {

@@ -20,6 +20,9 @@ import (
 // Stalled is the reason of a voter that knows a leader but cannot confirm a read with a quorum.
 const Stalled = "linearizable reads time out"
 
+// DegradedPrefix precedes the cause in the reason of a voter that is much slower than the others.
+const DegradedPrefix = "degraded: "
+
 const (
 	ok       = statusv1.Severity_SEVERITY_OK
 	warning  = statusv1.Severity_SEVERITY_WARNING
@@ -74,7 +77,7 @@ func (c cluster) verdict() *statusv1.Verdict {
 	nats, natsFindings := c.nats()
 	backups, backupFindings := c.backups()
 	findings := slices.Concat(
-		c.experience(), []*statusv1.Finding{c.margin()}, processFindings(own), natsFindings, backupFindings,
+		c.experience(), []*statusv1.Finding{c.margin(), c.slowVoters()}, processFindings(own), natsFindings, backupFindings,
 		[]*statusv1.Finding{c.nearQuota(), c.uncompacted(), c.evenVoters(), c.mixedVersions()}, ownWarnings(own),
 	)
 	return &statusv1.Verdict{Findings: present(findings...), Processes: slices.Concat(own, nats, backups)}
