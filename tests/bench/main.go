@@ -17,9 +17,11 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/impair"
 )
 
 func main() {
+	impair.Main()
 	if len(os.Args) > 1 && os.Args[1] == execOnCommand {
 		fmt.Fprintln(os.Stderr, "bench:", execOn(os.Args[2:]))
 		os.Exit(1)
@@ -65,6 +67,9 @@ type settings struct {
 	loadCPU     int
 	list        bool
 	verbose     bool
+	faults      faultSettings
+	// via is not a flag: it maps nodes to the ports of the relays that lead to their peer ports.
+	via map[string]int
 	// tls is not a flag: start sets it for the layout of a row that uses TLS.
 	tls *runner.Credentials
 }
@@ -98,6 +103,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.IntVar(&s.loadCPU, "load-cpu", 1, "CPU for the load generator")
 	set.BoolVar(&s.list, "list", false, "list the rows and exit")
 	set.BoolVar(&s.verbose, "v", false, "print the servers' output")
+	s.faults.declare(set)
 	if err := set.Parse(args); err != nil {
 		return s, err
 	}
@@ -115,7 +121,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 		}
 	}
 	s.measured, s.warmup = inSeconds(*seconds), inSeconds(*warmup)
-	return s, s.check()
+	return s, errors.Join(s.check(), s.faults.check())
 }
 
 func (s settings) check() error {

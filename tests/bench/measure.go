@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/tests/internal/impair"
 )
 
 // steps runs alongside a row's load. It opens and shuts the stage around each interval to be
@@ -24,7 +26,7 @@ type stage struct {
 
 	meter     *meter
 	nodes     nodes
-	away      string // the follower that no client uses; empty if there is none
+	away      string // the node that no client uses; empty if there is none
 	installed func(name string) int
 	profiles  map[string]string // address of each process to profile
 	databases []string          // the nodes' database files
@@ -44,6 +46,10 @@ type stage struct {
 	large     largeFigures
 	highest   int64  // calls per second; see rising
 	owner     string // a lease-service process; empty if the nodes own the leases
+
+	disks map[string]*impair.Disk
+	pids  func(names []string) (named, all []int)
+	fault faultFigures
 }
 
 // span is the interval between two samples.
@@ -167,6 +173,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		settings: s, meter: &meter{}, nodes: sys.nodes(), away: away, installed: sys.installs.of, owner: sys.owner,
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
+		disks:  sys.rig.disks, pids: sys.pids,
 		target: target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
 	}
 	if slices.Contains(s.against, s.bin) { // keeps its profiles apart from those of the current build

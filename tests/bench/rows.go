@@ -23,6 +23,8 @@ type row struct {
 	proxyArgs   func(dir string) []string // flags for each Holdfast process that serves clients, given a directory for it; may be nil
 	identity    identity                  // turns on TLS and authentication unless it is anonymous
 	tmpfs       bool                      // store the data on a tmpfs
+	slowSyncs   bool                      // the steps can delay the nodes' syncs
+	distant     bool                      // the nodes' peer ports are -distance away
 	threeOnly   bool                      // has no single-node variant
 	freshPeak   bool                      // reset peak memory when measurement starts
 	starts      bool                      // the load signals when its setup is done
@@ -91,6 +93,7 @@ func rows() []row {
 				"gap_ms is the longest time between two acknowledged writes",
 		})
 	three = append(three, cutoverRow(), largeRow())
+	three = append(three, faultRows()...)
 	three = append(three, leaseRows()...)
 	three = append(three, backupRows()...)
 	three = append(three, secureRows()...)

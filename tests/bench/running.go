@@ -37,6 +37,7 @@ type running struct {
 	names     []string                    // node names
 	admins    map[string]*grpc.ClientConn // direct connection to each node
 	installs  *counter
+	rig       *rig
 	profiles  map[string]string // address of each process that serves profiles
 
 	mu   sync.Mutex
@@ -67,19 +68,25 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 			return nil, errors.Join(err, os.RemoveAll(data))
 		}
 	}
-	layout := sys.layout(s, r, data, ports)
+	faults := &rig{}
+	undo := func(err error) error { return errors.Join(err, faults.close(), os.RemoveAll(data)) }
+	layout, err := faults.layOut(sys, s, r, data, ports)
+	if err != nil {
+		return nil, undo(err)
+	}
 	var profiles map[string]string
 	if s.profileTo != "" {
 		if err := os.MkdirAll(s.profileTo, 0o750); err != nil {
-			return nil, errors.Join(err, os.RemoveAll(data))
+			return nil, undo(err)
 		}
 		profiles = profileLayout(layout)
 	}
 	if err := pinLayout(s, layout); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(data))
+		return nil, undo(err)
 	}
+	faults.wrap(layout)
 	up := &running{
-		system: sys, data: data, tls: s.tls, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
+		system: sys, rig: faults, data: data, tls: s.tls, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
 		installs: newCounter(output, sys.installed), profiles: profiles, down: map[string]bool{}, past: map[string]usage{},
 	}
 	up.cluster = runner.New(layout, runner.Options{Output: up.installs, Grace: stopGrace})
@@ -90,7 +97,7 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := up.cluster.Start(ctx); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(data))
+		return nil, undo(err)
 	}
 	if err := up.dialNodes(ports); err != nil {
 		return nil, errors.Join(err, up.stop(ctx))
@@ -120,19 +127,20 @@ func (r *running) stop(ctx context.Context) error {
 			errs = append(errs, conn.Close())
 		}
 	}
-	return errors.Join(append(errs, r.cluster.Stop(context.WithoutCancel(ctx)), os.RemoveAll(r.data))...)
+	return errors.Join(append(errs, r.cluster.Stop(context.WithoutCancel(ctx)), r.rig.close(), os.RemoveAll(r.data))...)
 }
 
 // placement selects the endpoints that a row's clients use.
 type placement int
 
 const (
-	everywhere    placement = iota // all, evenly
-	atLeader                       // only the leader's
-	besideAMember                  // all except that of one follower, which may be killed
+	everywhere      placement = iota // all, evenly
+	atLeader                         // only the leader's
+	besideAMember                    // all except that of one follower, which may be killed
+	besideTheLeader                  // all except the leader's
 )
 
-// place returns the endpoints for a row's clients and the name of the follower that they avoid.
+// place returns the endpoints for a row's clients and the name of the node that they avoid.
 // Proxy endpoints belong to no node, so all of them are used.
 func (r *running) place(ctx context.Context, row row) (endpoints []string, away string, err error) {
 	if row.place == everywhere {
@@ -150,8 +158,11 @@ func placed(where placement, all, names []string, leader string, direct bool) (e
 	if where == besideAMember {
 		away = names[(slices.Index(names, leader)+1)%len(names)]
 	}
+	if where == besideTheLeader {
+		away = leader
+	}
 	for i, endpoint := range all {
-		if !direct || (where == atLeader && names[i] == leader) || (where == besideAMember && names[i] != away) {
+		if !direct || (where == atLeader && names[i] == leader) || (away != "" && names[i] != away) {
 			endpoints = append(endpoints, endpoint)
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -92,7 +93,7 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 	for _, name := range []string{"proxy1", "proxy2"} {
 		extra[name] = r.argsOfProxy(filepath.Join(data, name))
 	}
-	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, TLS: s.tls})
+	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, Via: s.via, TLS: s.tls})
 	for i, tier := range layout.Tiers {
 		layout.Tiers[i] = slices.DeleteFunc(tier, func(p runner.Process) bool { return slices.Contains(s.without, p.Name) })
 	}
@@ -110,9 +111,10 @@ func members(program string) func(settings, row, string, runner.PortPlan) runner
 		url := func(port int) string { return fmt.Sprintf("%s://%s:%d", scheme, host, port) }
 		// The port plan is for the split system. Here the nodes' admin ports serve clients.
 		names := nodeNames()[:r.nodes]
+		advertised := func(name string) string { return url(cmp.Or(s.via[name], ports[name].Peer)) }
 		var initial, clients []string
 		for _, name := range names {
-			initial = append(initial, name+"="+url(ports[name].Peer))
+			initial = append(initial, name+"="+advertised(name))
 			clients = append(clients, url(ports[name].Admin))
 		}
 		var tier []runner.Process
@@ -123,7 +125,7 @@ func members(program string) func(settings, row, string, runner.PortPlan) runner
 				Args: append([]string{
 					"--name", name, "--data-dir", dir,
 					"--listen-client-urls", clients[i], "--advertise-client-urls", clients[i],
-					"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+					"--listen-peer-urls", peer, "--initial-advertise-peer-urls", advertised(name),
 					"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
 					"--initial-cluster-token", "holdfast-bench",
 				}, slices.Concat(r.args, r.argsOfProxy(dir+"-proxy"))...),

@@ -19,9 +19,11 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/impair"
 )
 
 func TestMain(m *testing.M) {
+	impair.Main()
 	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcdctl")...))
 }
 

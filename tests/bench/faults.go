@@ -1,0 +1,134 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"io"
+	"net"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/internal/impair"
+)
+
+// faultSettings holds the flags of the rows that slow members down.
+type faultSettings struct {
+	sync, runs, period, distance, steady time.Duration
+	lossPercent                          float64
+}
+
+func (f *faultSettings) declare(set *flag.FlagSet) {
+	set.DurationVar(&f.sync, "slow-sync", 200*time.Millisecond, "delay of a slow sync")
+	set.DurationVar(&f.runs, "cpu-runs", 50*time.Millisecond, "time for which a starved process runs in each -cpu-period")
+	set.DurationVar(&f.period, "cpu-period", 250*time.Millisecond, "period in which a starved process stops and continues")
+	set.Float64Var(&f.lossPercent, "loss-percent", 20, "share of the packets that a lossy network drops, in each direction")
+	set.DurationVar(&f.distance, "distance", 50*time.Millisecond, "one-way delay between distant members")
+	set.DurationVar(&f.steady, "steady-for", 10*time.Minute, "duration of the steady rows")
+}
+
+func (f *faultSettings) check() error {
+	if min(f.sync, f.runs, f.period-f.runs, f.distance, f.steady) <= 0 || !(f.lossPercent > 0 && f.lossPercent <= 100) {
+		return errors.New("-slow-sync, -cpu-runs, -distance and -steady-for must be positive, " +
+			"-cpu-period longer than -cpu-runs, and -loss-percent above 0 and at most 100")
+	}
+	return nil
+}
+
+// rig holds the parts of faults that must be in place before the nodes start.
+type rig struct {
+	disks   map[string]*impair.Disk
+	closers []io.Closer
+}
+
+// layOut returns the system's layout with the relays and disks that the row needs. The caller closes the rig,
+// also after an error.
+func (g *rig) layOut(sys system, s settings, r row, data string, ports runner.PortPlan) (runner.Layout, error) {
+	g.disks, s.via = map[string]*impair.Disk{}, map[string]int{}
+	for _, name := range nodeNames() {
+		if r.distant {
+			relay, err := impair.Distant(net.JoinHostPort(host, strconv.Itoa(ports[name].Peer)), s.faults.distance)
+			if err != nil {
+				return runner.Layout{}, err
+			}
+			s.via[name], g.closers = relay.Addr().(*net.TCPAddr).Port, append(g.closers, relay)
+		}
+		if r.slowSyncs {
+			disk, err := impair.NewDisk(filepath.Join(data, name+".sock"))
+			if err != nil {
+				return runner.Layout{}, err
+			}
+			g.disks[name], g.closers = disk, append(g.closers, disk)
+		}
+	}
+	return sys.layout(s, r, data, ports), nil
+}
+
+// wrap puts the nodes on the rig's disks.
+func (g *rig) wrap(layout runner.Layout) {
+	for _, tier := range layout.Tiers {
+		for i, p := range tier {
+			if disk := g.disks[p.Name]; disk != nil {
+				tier[i].Path, tier[i].Args = disk.Wrap(p.Path, p.Args)
+			}
+		}
+	}
+}
+
+func (g *rig) close() (err error) {
+	for _, c := range g.closers {
+		err = errors.Join(err, c.Close())
+	}
+	return err
+}
+
+// fault impairs the named nodes until ctx is done.
+type fault func(ctx context.Context, st *stage, names []string) error
+
+func noFault(context.Context, *stage, []string) error { return nil }
+
+// slowSyncs delays one sync in every oneIn.
+func slowSyncs(oneIn int64) fault {
+	return func(ctx context.Context, st *stage, names []string) error {
+		for _, name := range names {
+			st.disks[name].Slow(st.faults.sync, oneIn)
+			defer st.disks[name].Slow(0, 1)
+		}
+		<-ctx.Done()
+		return nil
+	}
+}
+
+// starvedCPU starves the nodes out of phase, as separate machines would.
+func starvedCPU(ctx context.Context, st *stage, names []string) error {
+	var starving errgroup.Group
+	victims, _ := st.pids(names)
+	for _, pid := range victims {
+		starving.Go(func() error { return impair.Starve(ctx, pid, st.faults.runs, st.faults.period) })
+		_ = pause(ctx, st.faults.period/time.Duration(len(victims)))
+	}
+	return starving.Wait()
+}
+
+// lossyNetwork drops -loss-percent of the packets, times the factor.
+func lossyNetwork(factor float64) fault {
+	return func(ctx context.Context, st *stage, names []string) error {
+		victims, all := st.pids(names)
+		return impair.LosePackets(ctx, factor*st.faults.lossPercent/100, victims, all)
+	}
+}
+
+// pids returns the IDs of the named processes, and those of all.
+func (r *running) pids(names []string) (named, all []int) {
+	for _, p := range r.cluster.Processes() {
+		if all = append(all, p.PID); slices.Contains(names, p.Name) {
+			named = append(named, p.PID)
+		}
+	}
+	return named, all
+}

@@ -1,0 +1,18 @@
+//go:build !linux
+
+package impair
+
+import (
+	"context"
+	"errors"
+	"net"
+)
+
+var errLinux = errors.New("this fault needs Linux")
+
+func launch(string, []string) error { return errLinux }
+
+func (*Disk) supervise(conn *net.UnixConn) { _ = conn.Close() }
+
+// LosePackets needs Linux.
+func LosePackets(context.Context, float64, []int, []int) error { return errLinux }
