@@ -194,7 +194,7 @@ func (r *run) gone(t *testing.T, n *node) {
 func (r *run) again(t *testing.T, rng *rand.Rand, name string) {
 	t.Helper()
 	if slices.Contains(r.first, name) {
-		r.join(t, rng, name, rng.IntN(2) == 0)
+		r.join(t, rng, name, rng.IntN(2) == 0 && !r.oracle()) // an etcd learner ends the watches at its client URL
 		return
 	}
 	r.agreed(t)

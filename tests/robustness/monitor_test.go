@@ -21,13 +21,17 @@ const (
 	tick = 200 * time.Millisecond
 	// stalledTick is the real duration of a tick from which the machine may be to blame for a lost lease.
 	stalledTick = 3 * tick
+	// stalledShare is the same limit for the share of time in which a server waits for a CPU. starvedMax caps
+	// that share, so that the bounds stay finite.
+	stalledShare, starvedMax = 0.7, 0.9
 )
 
 // monitor is the availability oracle. At each tick it compares what the probes experience with what the
 // situation allows, and reports the differences that outlast their bounds.
 //
-// A tick needs the CPU several times and the disk once, as a write does, but nothing from the cluster. An
-// overloaded machine therefore stretches the bounds, and a stuck cluster does not.
+// A tick needs the CPU several times and the disk once, as a write does, but nothing from the cluster. The
+// bounds also leave out the time in which a server waits for a CPU. An overloaded machine therefore
+// stretches them, and a stuck cluster does not.
 type monitor struct {
 	run     *run
 	outage  *outage
@@ -39,10 +43,13 @@ type monitor struct {
 	mu     sync.Mutex // also guards the probes
 	now    time.Duration
 	ticked *sync.Cond
-	probes map[string]*probe
-	since  map[suspicion]time.Duration
-	leader string
-	term   uint64
+	// counted is the time that counts towards the bounds, and starved the share of a tick that does not.
+	counted time.Duration
+	starved float64
+	probes  map[string]*probe
+	since   map[suspicion]time.Duration
+	leader  string
+	term    uint64
 	// acknowledged is the highest revision that a probe has written.
 	acknowledged int64
 	// authSince is when authentication was enabled, or never.
@@ -73,27 +80,21 @@ func startMonitor(ctx context.Context, t *testing.T, r *run, o *outage, report f
 			m.step(time.Since(begun) > stalledTick)
 		}
 	})
+	m.running.Go(func() { m.watchCPU(t) })
 	return m
 }
 
-// awaitTick takes one tick on an idle machine, and longer while goroutines have to wait for a CPU.
-func awaitTick() {
-	const wakeups = 5
-	for range wakeups {
-		time.Sleep(tick / wakeups)
-	}
-}
-
-// withStretchedTimeout is like context.WithTimeout, but counts ticks.
-func withStretchedTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		defer cancel()
-		for ; timeout > 0 && ctx.Err() == nil; timeout -= tick {
-			awaitTick()
+// watchCPU keeps m.starved current.
+func (m *monitor) watchCPU(t *testing.T) {
+	var s starvation
+	for last := time.Now(); m.sleep(probeEvery); last = time.Now() {
+		var pids []int
+		for _, name := range m.run.Running() {
+			pids = append(pids, m.run.PID(t, name))
 		}
-	}()
-	return ctx, cancel
+		share := float64(s.measure(pids)) / float64(time.Since(last))
+		m.locked(func() { m.starved = min(share, starvedMax) })
+	}
 }
 
 func (m *monitor) stop() {
@@ -121,11 +122,12 @@ func (m *monitor) step(stalled bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.ticked.Broadcast()
-	m.now += tick
+	previous := m.counted
+	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-m.starved)*float64(tick))
 	s, running, before := m.situation(), m.run.Running(), m.since
 	m.since = map[suspicion]time.Duration{}
 	for name, p := range m.probes {
-		if stalled || s.reach(name) != intact {
+		if stalled || m.starved > stalledShare || s.reach(name) != intact {
 			p.excused = m.now
 		}
 		if !slices.Contains(running, name) {
@@ -135,9 +137,9 @@ func (m *monitor) step(stalled bool) {
 		for _, found := range s.suspicions(name, e) {
 			since, known := before[found]
 			if !known {
-				since = m.now
+				since = m.counted
 			}
-			if m.since[found] = since; m.now-since == found.bound {
+			if m.since[found] = since; previous-since < found.bound && m.counted-since >= found.bound {
 				m.report(fmt.Sprintf("%s %s for %v: %+v; last errors %v; %s leads", name, found.text, found.bound, e, p.failures, m.leader))
 			}
 		}
@@ -172,7 +174,7 @@ func (m *monitor) observe(d time.Duration) {
 	var open map[suspicion]time.Duration
 	m.locked(func() { open = maps.Clone(m.since) })
 	m.await(func() bool {
-		maps.DeleteFunc(open, func(s suspicion, since time.Duration) bool { return m.since[s] != since || m.now-since >= s.bound })
+		maps.DeleteFunc(open, func(s suspicion, since time.Duration) bool { return m.since[s] != since || m.counted-since >= s.bound })
 		return len(open) == 0
 	})
 }

@@ -152,7 +152,7 @@ func raiseReplicas(t *testing.T, x *trial, args []string) {
 		x.retire(t, syscall.SIGKILL, name)
 	}
 	for _, n := range surplus {
-		x.join(t, x.rng, n.name, true)
+		x.join(t, x.rng, n.name, !x.oracle())
 	}
 }
 

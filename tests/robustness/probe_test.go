@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -125,7 +126,9 @@ func (p *probe) checkHealth(ctx context.Context, web *http.Client, url string) e
 		defer response.Body.Close()
 		body, err = io.ReadAll(response.Body)
 	}
-	p.locked(func() { p.healthy, p.reason = err == nil && response.StatusCode == http.StatusOK, string(body) })
+	p.locked(func() {
+		p.healthy, p.reason = err == nil && response.StatusCode == http.StatusOK, strings.TrimSpace(string(body))
+	})
 	return err
 }
 

@@ -98,7 +98,7 @@ func (m *monitor) leaseEnded(id int64) {
 	}
 	delete(m.leases, id)
 	m.running.Go(func() {
-		m.sleep(tick) // a stall is known only when its tick ends
+		m.sleep(probeEvery + tick) // a stall is known only after it has ended
 		m.locked(func() {
 			if l.holder.excused < l.renewed-probeEvery {
 				m.report(fmt.Sprintf("%s lost a renewed lease: %x, last acknowledged %v ago; last errors %v",

@@ -83,7 +83,7 @@ func (x *trial) startClients(t *testing.T) {
 func (x *trial) checkHistory(t *testing.T) {
 	t.Helper()
 	x.monitor.stop()
-	t.Logf("the monitor counted %v of %v", x.monitor.now-recent, x.Now().Round(tick))
+	t.Logf("the monitor counted %v of %v", x.monitor.counted.Round(tick), x.Now().Round(tick))
 	x.finish(t, x.stopWriters, x.stopReaders)
 	x.backup.verify(t)
 	x.checkTopology(t)
@@ -106,8 +106,9 @@ func (x *trial) violation(t *testing.T, text string) {
 }
 
 // etcdDiffers reports whether a violation is one of etcd's that README.md lists.
-func etcdDiffers(_, summary string) bool {
-	return strings.Contains(summary, "from before auth was enabled")
+func etcdDiffers(scenario, summary string) bool {
+	return strings.Contains(summary, "from before auth was enabled") ||
+		strings.Contains(scenario, "stalled:") && strings.HasSuffix(summary, impairedBound.String())
 }
 
 // timestamp returns the time of day, for comparison with the processes' logs.
