@@ -25,6 +25,13 @@ func leasesLeaveFollower(r *rig) (check func()) {
 	}
 }
 
+// leasesSurvive expects that the follower's leases move before clientv3 gives them up, although the leader
+// may still receive what the follower sends.
+func leasesSurvive(r *rig) (check func()) {
+	kept := r.keep([]int64{9}, r.leader, r.other)
+	return func() { kept.survive(1) }
+}
+
 // leasesStay expects that no lease of proxy1 moves or is lost, because the other proxy reaches the owners.
 func leasesStay(r *rig) (check func()) {
 	kept := r.keep(short, "proxy1")

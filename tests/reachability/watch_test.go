@@ -42,7 +42,9 @@ func staleCases() []staleCase {
 		{name: "link dropped with auth on", start: members, prepare: enableAuth, fault: linkDropped, delivers: true},
 		{name: "link dropped beside released members", start: releasedMembers, prepare: upgradeWatched, fault: linkDropped, delivers: true},
 		{name: "link refused", start: members, delivers: true, fault: func(_ *testing.T, r *rig) { r.cut(relay.Refused, r.follower, r.leader) }},
-		{name: "link dropped from the leader", start: members, delivers: true, fault: func(_ *testing.T, r *rig) { r.drop(r.leader, r.follower) }},
+		{name: "link dropped from the leader", start: members, leases: leasesSurvive, delivers: true, fault: func(_ *testing.T, r *rig) {
+			r.drop(r.leader, r.follower)
+		}},
 		{name: "link dropped to the leader", start: members, delivers: true, fault: func(_ *testing.T, r *rig) { r.drop(r.follower, r.leader) }},
 		{name: "follower cannot be dialled", start: members, leases: leasesLeaveFollower, delivers: true, healthy: true, fault: func(_ *testing.T, r *rig) {
 			r.block(relay.Held, r.follower)

@@ -5,8 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
@@ -22,6 +26,8 @@ type consensusClient struct {
 	nodes    *nodeclient.Client
 	instance *feedv1.Instance
 	address  func() string
+	// unanswered has the address of each node whose last heartbeat timed out.
+	unanswered sync.Map
 }
 
 // awaitCluster waits until a node has reported the cluster ID.
@@ -46,8 +52,31 @@ func (c *consensusClient) heartbeat(ctx context.Context, leave, reachable bool) 
 	instance := proto.CloneOf(c.instance)
 	instance.Address = c.advertised()
 	return call(ctx, c, "heartbeat to", beatTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.LeaseHeartbeatResponse, error) {
-		return node.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave, Reachable: &reachable})
+		if _, silent := c.unanswered.Load(node.Address); silent && !leave {
+			if err := c.ping(ctx, node); err != nil {
+				return nil, err
+			}
+			c.unanswered.Delete(node.Address)
+		}
+		response, err := node.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave, Reachable: &reachable})
+		if status.Code(err) == codes.DeadlineExceeded {
+			c.unanswered.Store(node.Address, nil)
+		}
+		return response, err
 	})
+}
+
+// ping returns nil if the node's responses arrive. If only requests did, further heartbeats would keep this
+// instance the owner of leases that it cannot renew.
+func (c *consensusClient) ping(ctx context.Context, node nodeclient.Node) error {
+	conn, err := c.nodes.Pool().Get(node.Address)
+	if err == nil {
+		_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+	}
+	if status.Code(err) == codes.Unimplemented {
+		return nil
+	}
+	return err
 }
 
 func (c *consensusClient) present(response *consensusv1.LeaseHeartbeatResponse) bool {
