@@ -202,7 +202,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
 		Generation:             n.generation,
 		SnapshotBytesPerSecond: int64(min(n.cfg.SnapshotBytesPerSecond, math.MaxInt64)), ClaimCopy: n.volume.ClaimSnapshot,
-		KeepRate: n.cfg.SnapshotBytesPerSecond < defaultSnapshotRate, // a lower setting reflects the network's capacity
+		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}
@@ -254,8 +254,8 @@ func (n *Node) buildAPI() {
 	}
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
-		Buffers: n.deps.Buffers, Observer: n.metrics, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
-		Network: n.deps.Network, Joining: n.joining,
+		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport},
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,

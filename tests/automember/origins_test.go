@@ -2,6 +2,7 @@ package automember
 
 import (
 	"path/filepath"
+	"regexp"
 	"syscall"
 	"testing"
 
@@ -65,4 +66,27 @@ func TestRestoreBesideTheOldHistory(t *testing.T) {
 	}
 	all[2:].wipe().start(all)
 	all.whole()
+}
+
+// The releases neither offer nor send compressed snapshots.
+func TestSnapshotsBetweenReleases(t *testing.T) {
+	t.Parallel()
+	for _, release := range framework.Releases() {
+		for old, role := range []string{"sends", "receives"} {
+			t.Run(release.Commit+" "+role, func(t *testing.T) {
+				all := newMembers(t, "a", "b")
+				a, b := all[0], all[1]
+				all[old].program, a.flags, b.flags = release.Program(t, "holdfast"), nil, nil
+				a.start(all[:1], "--snapshot-count=2", "--snapshot-catchup-entries=1").await("holdfast: ready")
+				for truncated := false; !truncated; {
+					a.put("key", "value")
+					_, metrics := framework.Get(t, a.metrics+"/metrics")
+					truncated = regexp.MustCompile(`(?m)^holdfast_raft_log_begins_index \d\d`).MatchString(metrics)
+					require.Contains(t, metrics, "holdfast_raft_log_begins_index")
+				}
+				holdfast(t, "ctl", "--endpoints", a.client, "member", "add", "b", "--learner", "--peer-urls", b.peer)
+				b.start(all, "--initial-cluster-state=existing").await("snapshot installed")
+			})
+		}
+	}
 }

@@ -45,6 +45,9 @@ func (f largeFigures) describe() string {
 	if f.DatabaseGB == 0 {
 		return ""
 	}
+	if f.SnapshotS == 0 {
+		return fmt.Sprintf("  %.2f GB: replaced in %.1f s", f.DatabaseGB, f.ReplaceS)
+	}
 	return fmt.Sprintf("  %.1f GB: replaced in %.0f s, stopped in %.0f ms and started in %.0f ms, snapshot %.0f s, defragmentation %.0f s",
 		f.DatabaseGB, f.ReplaceS, f.CleanStopMs, f.CleanStartMs, f.SnapshotS, f.DefragmentS)
 }
@@ -88,9 +91,12 @@ func (l largeRun) fill(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for client := range largeWriters {
 		group.Go(func() error {
-			kv, v := pb.NewKVClient(l.target.conn(client)), value(rand.New(rand.NewPCG(2, uint64(client))), largeValueBytes)
+			kv, random := pb.NewKVClient(l.target.conn(client)), rand.New(rand.NewPCG(2, uint64(client)))
 			for n := client * txnPuts; n < l.keys; n += largeWriters * txnPuts {
-				txn := putsOf(n, min(n+txnPuts, l.keys), l.keys, v)
+				txn := putsOf(n, min(n+txnPuts, l.keys), l.keys, nil)
+				for _, op := range txn.GetSuccess() {
+					op.GetRequestPut().Value = podLike(random)
+				}
 				if err := await(ctx, func() error { _, err := kv.Txn(ctx, txn); return err }); err != nil {
 					return err
 				}
@@ -101,27 +107,32 @@ func (l largeRun) fill(ctx context.Context) error {
 	return group.Wait()
 }
 
-// replace removes the member id and adds it again with an empty data directory.
-func (l largeRun) replace(ctx context.Context, id uint64) error {
+// addAgain removes the member id and adds one with its peer URLs.
+func (l largeRun) addAgain(ctx context.Context, id uint64, learner bool) error {
 	cluster := pb.NewClusterClient(l.admin(l.nodes.but(l.away)[0]))
 	list, err := cluster.MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
 		return err
 	}
-	add := &pb.MemberAddRequest{}
+	add := &pb.MemberAddRequest{IsLearner: learner}
 	for _, m := range list.GetMembers() {
 		if m.GetID() == id {
 			add.PeerURLs = m.GetPeerURLs()
 		}
 	}
+	if _, err := cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id}); err != nil {
+		return err
+	}
+	return await(ctx, func() error { _, err := cluster.MemberAdd(ctx, add); return err })
+}
+
+// replace removes the member id and adds it again with an empty data directory.
+func (l largeRun) replace(ctx context.Context, id uint64) error {
 	filled, err := l.nodes.ask(ctx, l.nodes.but(l.away)[0])
 	if err != nil {
 		return err
 	}
-	if _, err := cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id}); err != nil {
-		return err
-	}
-	if err := await(ctx, func() error { _, err := cluster.MemberAdd(ctx, add); return err }); err != nil {
+	if err := l.addAgain(ctx, id, false); err != nil {
 		return err
 	}
 	if err := l.nodes.reset(l.away); err != nil {

@@ -55,6 +55,7 @@ type settings struct {
 	warmup      time.Duration
 	connections int // 0: use the row's value
 	largeGB     float64
+	replaceGB   float64
 	bin         string
 	data        string
 	tmpfs       string
@@ -91,6 +92,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.IntVar(&s.runs, "runs", 5, "runs of each row on each system")
 	set.IntVar(&s.connections, "connections", 0, "number of client connections (default set by the row)")
 	set.Float64Var(&s.largeGB, "large-gb", 10, "size of the database in the row large")
+	set.Float64Var(&s.replaceGB, "replace-gb", 1, "size of the database in the rows replace-idle and replace-put")
 	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "directory that contains the programs")
 	set.StringVar(&s.data, "data", "", "directory for the servers' data (default the temporary directory)")
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
@@ -125,8 +127,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 }
 
 func (s settings) check() error {
-	if s.runs < 1 || s.measured <= 0 || s.largeGB < 0.001 || s.warmup < 0 || s.connections < 0 {
-		return errors.New("-runs, -seconds and -large-gb must be positive, and -warmup and -connections must not be negative")
+	if s.runs < 1 || s.measured <= 0 || min(s.largeGB, s.replaceGB) < 0.001 || s.warmup < 0 || s.connections < 0 {
+		return errors.New("-runs, -seconds, -replace-gb and -large-gb must be positive, and -warmup and -connections must not be negative")
 	}
 	for _, name := range s.systems {
 		if _, err := systemNamed(name); err != nil {

@@ -24,6 +24,7 @@ type steps func(ctx context.Context, st *stage) error
 type stage struct {
 	settings
 
+	system    string
 	meter     *meter
 	nodes     nodes
 	away      string // the node that no client uses; empty if there is none
@@ -170,7 +171,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		}
 	}
 	st := &stage{
-		settings: s, meter: &meter{}, nodes: sys.nodes(), away: away, installed: sys.installs.of, owner: sys.owner,
+		settings: s, system: name, meter: &meter{}, nodes: sys.nodes(), away: away, installed: sys.installs.of, owner: sys.owner,
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
 		disks:  sys.rig.disks, pids: sys.pids,

@@ -20,6 +20,7 @@ type row struct {
 	steps       steps                     // runs alongside the load; nil means once
 	place       placement                 // which endpoints the clients use
 	args        []string                  // flags for every node, the same on all systems
+	ownArgs     []string                  // more flags for every Holdfast node
 	proxyArgs   func(dir string) []string // flags for each Holdfast process that serves clients, given a directory for it; may be nil
 	identity    identity                  // turns on TLS and authentication unless it is anonymous
 	tmpfs       bool                      // store the data on a tmpfs
@@ -94,6 +95,7 @@ func rows() []row {
 		})
 	three = append(three, cutoverRow(), largeRow())
 	three = append(three, faultRows()...)
+	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)
 	three = append(three, backupRows()...)
 	three = append(three, secureRows()...)

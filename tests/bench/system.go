@@ -88,7 +88,7 @@ func nodeNames() []string { return []string{"n1", "n2", "n3"} }
 func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.Layout {
 	extra := map[string][]string{}
 	for _, name := range nodeNames() {
-		extra[name] = r.args
+		extra[name] = slices.Concat(r.args, r.ownArgs)
 	}
 	for _, name := range []string{"proxy1", "proxy2"} {
 		extra[name] = r.argsOfProxy(filepath.Join(data, name))
@@ -104,6 +104,9 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 // flags needed to form a cluster and those of the row.
 func members(program string) func(settings, row, string, runner.PortPlan) runner.Layout {
 	return func(s settings, r row, data string, ports runner.PortPlan) runner.Layout {
+		if program != etcd {
+			r.args = slices.Concat(r.args, r.ownArgs)
+		}
 		scheme := "http"
 		if s.tls != nil {
 			scheme = "https"

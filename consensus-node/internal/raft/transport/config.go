@@ -70,7 +70,7 @@ type Config struct {
 	// Reporter, if set, is notified of lost messages and of members that refuse connections.
 	Reporter Reporter
 	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
-	// MiB/s; 0 means no limit.
+	// MiB/s, before compression. With 0 the rate follows the latencies given to Transport.ObserveWrite.
 	SnapshotBytesPerSecond int64
 	// KeepRate applies the rate limit even to snapshots that the Raft node marks as urgent, so that they
 	// cannot starve the leader's heartbeats on a slow network.

@@ -21,7 +21,8 @@
 //     and the file and its name are durable. A stream that breaks or stalls leaves no file behind;
 //     the next attempt starts over with a new snapshot.
 //   - Snapshots share a token bucket with a rate of Config.SnapshotBytesPerSecond and a burst of 2
-//     MiB. Urgent snapshots bypass it unless Config.KeepRate is set.
+//     MiB. Urgent snapshots bypass it unless Config.KeepRate is set. Without a configured rate, it
+//     follows the latency of writes.
 //
 // # Caller requirements
 //

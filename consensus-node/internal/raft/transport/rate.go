@@ -15,11 +15,10 @@ const burstBytes = 4 * chunkBytes
 // bucket is a token bucket shared by all outgoing snapshots, so that their disk, network and CPU
 // cost does not grow with the number of lagging members. It is safe for concurrent use.
 type bucket struct {
+	mu        sync.Mutex
 	perSecond float64 // 0 means no limit
-
-	mu     sync.Mutex
-	tokens float64 // negative if tokens were taken in advance
-	at     time.Time
+	tokens    float64 // negative if tokens were taken in advance
+	at        time.Time
 }
 
 func newBucket(perSecond int64) *bucket {
@@ -28,11 +27,11 @@ func newBucket(perSecond int64) *bucket {
 
 // take consumes n tokens and returns how long to wait before sending n bytes.
 func (b *bucket) take(n int, now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.perSecond <= 0 {
 		return 0
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	if !b.at.IsZero() {
 		b.tokens = min(burstBytes, b.tokens+now.Sub(b.at).Seconds()*b.perSecond)
 	}
@@ -44,7 +43,20 @@ func (b *bucket) take(n int, now time.Time) time.Duration {
 	return time.Duration(-b.tokens / b.perSecond * float64(time.Second))
 }
 
-// wait blocks until n bytes may be sent, or returns the context's error.
-func (b *bucket) wait(ctx context.Context, n int) error {
-	return clock.Pause(ctx, b.take(n, time.Now()))
+func (b *bucket) setRate(perSecond float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.perSecond = perSecond
+}
+
+// throttle blocks until n bytes of a snapshot may be sent, or returns the context's error.
+func (t *Transport) throttle(ctx context.Context, n int, urgent func() bool) error {
+	if !t.cfg.KeepRate && urgent() {
+		return ctx.Err()
+	}
+	now := time.Now()
+	if t.cfg.SnapshotBytesPerSecond == 0 {
+		t.dbSnapshots.setRate(t.pacer.next(n, now))
+	}
+	return clock.Pause(ctx, t.dbSnapshots.take(n, now))
 }

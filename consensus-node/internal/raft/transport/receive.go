@@ -147,7 +147,8 @@ func (s *Server) receive(ctx context.Context, index uint64, first *peerv1.Snapsh
 		}
 	}()
 	dbSnapshot := &snapshotFile{
-		file: f, size: first.GetSize(), sum: sha256.New(), bytes: s.cfg.Metrics.receivedBytes.WithLabelValues(label(first.GetHello().GetFrom())),
+		file: f, size: first.GetSize(), sum: sha256.New(), codec: chosenEncoding(ctx),
+		bytes: s.cfg.Metrics.receivedBytes.WithLabelValues(label(first.GetHello().GetFrom())),
 	}
 	err = s.copyChunks(ctx, dbSnapshot, first, chunks)
 	if err == nil {
@@ -192,15 +193,19 @@ type snapshotFile struct {
 	unsynced      int
 	crc           uint32
 	sum           hash.Hash
+	codec         *chunkCodec
 	bytes         prometheus.Counter // received
 }
 
 // add writes one chunk and reports whether it was the last.
 func (f *snapshotFile) add(c *peerv1.SnapshotChunk) (last bool, err error) {
-	f.crc = crc32.Update(f.crc, castagnoli, c.GetData())
-	f.sum.Write(c.GetData())
-	f.written += uint64(len(c.GetData()))
 	f.bytes.Add(float64(len(c.GetData())))
+	f.sum.Write(c.GetData())
+	if c.Data, err = f.codec.decode(c.GetData()); err != nil {
+		return false, err
+	}
+	f.crc = crc32.Update(f.crc, castagnoli, c.GetData())
+	f.written += uint64(len(c.GetData()))
 	switch {
 	case f.crc != c.GetCrc():
 		return false, status.Errorf(codes.DataLoss, "the snapshot is damaged within its first %d bytes", f.written)

@@ -49,13 +49,15 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	if err := p.identify(ctx, client, to); err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
 	}
+	defer t.pacer.begin(time.Now())()
+	ctx, codec := chooseEncoding(ctx, client)
 	stream, err := client.Snapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
 	}
 	stalled := time.AfterFunc(t.cfg.StallTimeout, func() { cancel(errStalled) })
 	defer stalled.Stop()
-	err = t.stream(ctx, stream, m, img, urgent, stalled, p.counts.sentBytes)
+	err = t.stream(ctx, stream, codec, m, img, urgent, stalled, p.counts.sentBytes)
 	if err == nil {
 		stalled.Reset(t.cfg.InstallTimeout)
 		err = t.awaitInstall(ctx, client, stream, cancel)
@@ -118,14 +120,14 @@ func reason(ctx context.Context, err error) error {
 
 // stream sends the whole snapshot.
 func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClient[peerv1.SnapshotChunk, peerv1.SnapshotReply],
-	m *raftpb.Message, img raftnode.DBSnapshot, urgent func() bool, stalled *time.Timer, sent prometheus.Counter,
+	codec *chunkCodec, m *raftpb.Message, img raftnode.DBSnapshot, urgent func() bool, stalled *time.Timer, sent prometheus.Counter,
 ) error {
 	raw, err := proto.Marshal(m)
 	if err != nil {
 		return err
 	}
 	w := &chunkWriter{
-		ctx: ctx, rate: t.dbSnapshots, urgent: urgent, keepRate: t.cfg.KeepRate, sum: sha256.New(),
+		sum: sha256.New(), codec: codec, throttle: func(n int) error { return t.throttle(ctx, n, urgent) },
 		next: &peerv1.SnapshotChunk{Hello: t.cfg.hello(m.GetTo()), Message: raw, Size: uint64(img.Size())},
 		buf:  make([]byte, 0, chunkBytes),
 		send: func(c *peerv1.SnapshotChunk) error {
@@ -136,7 +138,7 @@ func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClien
 	}
 	_, err = img.WriteTo(w)
 	if err == nil {
-		err = w.finish()
+		err = w.flush(true)
 	}
 	if err != nil && !errors.Is(err, io.EOF) { // on EOF the receiver ended the stream; CloseAndRecv returns why
 		return err
@@ -146,16 +148,13 @@ func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClien
 
 // chunkWriter splits a snapshot into chunks.
 type chunkWriter struct {
-	ctx  context.Context
-	send func(*peerv1.SnapshotChunk) error
-	next *peerv1.SnapshotChunk // fields of the next chunk other than its data
-	buf  []byte
-	crc  uint32
-	sum  hash.Hash
-	rate *bucket
-	// urgent reports whether to bypass the rate limit. It is ignored if keepRate is set.
-	urgent   func() bool
-	keepRate bool
+	send     func(*peerv1.SnapshotChunk) error
+	next     *peerv1.SnapshotChunk // fields of the next chunk other than its data
+	buf      []byte
+	crc      uint32
+	sum      hash.Hash
+	codec    *chunkCodec
+	throttle func(bytes int) error
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -168,7 +167,7 @@ func (w *chunkWriter) Write(b []byte) (int, error) {
 		w.buf = append(w.buf, b[:n]...)
 		b, written = b[n:], written+n
 		if len(w.buf) == cap(w.buf) {
-			if err := w.flush(); err != nil {
+			if err := w.flush(false); err != nil {
 				return written, err
 			}
 		}
@@ -176,35 +175,18 @@ func (w *chunkWriter) Write(b []byte) (int, error) {
 	return written, nil
 }
 
-func (w *chunkWriter) wait() error {
-	if !w.keepRate && w.urgent() {
-		return w.ctx.Err()
-	}
-	return w.rate.wait(w.ctx, len(w.buf))
-}
-
-func (w *chunkWriter) flush() error {
-	if err := w.wait(); err != nil {
+// flush sends the buffer as one chunk. The last one carries the SHA-256 of all that was sent.
+func (w *chunkWriter) flush(last bool) error {
+	if err := w.throttle(len(w.buf)); err != nil {
 		return err
 	}
 	w.crc = crc32.Update(w.crc, castagnoli, w.buf)
-	w.sum.Write(w.buf)
 	c := w.next
-	c.Data, c.Crc = w.buf, w.crc
-	w.next = &peerv1.SnapshotChunk{}
-	err := w.send(c) // send encodes the chunk, so buf can be reused
-	w.buf = w.buf[:0]
-	return err
-}
-
-// finish sends the last chunk, with the SHA-256 of the whole snapshot.
-func (w *chunkWriter) finish() error {
-	if err := w.wait(); err != nil {
-		return err
+	c.Data, c.Crc = w.codec.encode(w.buf), w.crc
+	w.sum.Write(c.GetData())
+	if last {
+		c.Sha256 = w.sum.Sum(nil)
 	}
-	w.sum.Write(w.buf)
-	w.crc = crc32.Update(w.crc, castagnoli, w.buf)
-	c := w.next
-	c.Data, c.Crc, c.Sha256 = w.buf, w.crc, w.sum.Sum(nil)
-	return w.send(c)
+	w.next, w.buf = &peerv1.SnapshotChunk{}, w.buf[:0]
+	return w.send(c) // send encodes the chunk, so buf can be reused
 }

@@ -35,7 +35,8 @@ var _ peerv1.PeerServer = (*Server)(nil)
 func NewServer(cfg Config, n Node) *Server { return &Server{cfg: cfg.withDefaults(), node: n} }
 
 // Identify implements peerv1.PeerServer.
-func (s *Server) Identify(context.Context, *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
+func (s *Server) Identify(ctx context.Context, _ *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
+	offerEncodings(ctx)
 	return &peerv1.IdentifyResponse{
 		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name, FeatureLevel: uint32(feature.Supported),
 	}, nil

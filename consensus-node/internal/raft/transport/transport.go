@@ -20,6 +20,7 @@ type Transport struct {
 	ctx         context.Context // canceled by Close
 	cancel      context.CancelFunc
 	dbSnapshots *bucket // rate limit shared by all snapshots
+	pacer       pacer   // sets that limit unless it is configured
 
 	mu    sync.RWMutex
 	peers map[uint64]*peer // nil once closed
