@@ -31,6 +31,7 @@ type row struct {
 	starts      bool                      // the load signals when its setup is done
 	floor       bool                      // also run on the bare gRPC server
 	onRequest   bool                      // takes too long to run with all rows
+	replica     bool                      // the split system has a read replica
 	oursOnly    bool                      // exceeds etcd's capacity
 }
 
@@ -67,7 +68,7 @@ func rows() []row {
 		{name: "keepalive-1000", about: "renewals, 1000 clients with a lease and a stream each", clients: 1000, connections: 20, load: keepAlives},
 	}
 	three = append(three, watchRows()...)
-	three = append(three, hugePutRow())
+	three = append(append(three, hugePutRow()), replicaRows()...)
 	three = append(three, trafficRows()...)
 	for _, r := range []struct {
 		name, about string

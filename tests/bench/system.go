@@ -94,6 +94,9 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 		extra[name] = r.argsOfProxy(filepath.Join(data, name))
 	}
 	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, Via: s.via, TLS: s.tls})
+	if r.replica {
+		addReplica(layout, data, ports)
+	}
 	for i, tier := range layout.Tiers {
 		layout.Tiers[i] = slices.DeleteFunc(tier, func(p runner.Process) bool { return slices.Contains(s.without, p.Name) })
 	}
