@@ -76,6 +76,12 @@ services:
       ETCD_INITIAL_ADVERTISE_PEER_URLS: https://consensus-3:2380
     volumes: ["secure-data-3:/data", *consensus-certs]
 
+  replica-1:
+    environment:
+      <<: *consensus-environment
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: https://replica-1:2380
+    volumes: ["secure-replica-1:/data", *consensus-certs]
+
   watch-hub:
     environment:
       <<: [*peer-tls, *peer-listener, *nats-tls, *endpoints]
@@ -154,4 +160,5 @@ volumes:
   secure-data-1: {}
   secure-data-2: {}
   secure-data-3: {}
+  secure-replica-1: {}
   secure-backup: {}

@@ -8,7 +8,7 @@
 # http://127.0.0.1:2400.
 #
 # Profiles: observe (Prometheus on 127.0.0.1:9090), grafana (Prometheus, plus Grafana on
-# 127.0.0.1:3000) and nats-cluster (three NATS servers).
+# 127.0.0.1:3000), nats-cluster (three NATS servers) and replica (a read replica).
 #
 # Every holdfast/* image is built here and never pulled. Without access to a registry, run
 # `make images images-offline` and leave out --build. This file works with Compose 1.29 and 2.
@@ -127,6 +127,18 @@ services:
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://consensus-3:2380
     volumes: ["data-3:/data"]
     depends_on: [consensus-1]
+
+  replica-1:
+    <<: *consensus
+    profiles: [replica]
+    cpu_shares: 1024
+    environment:
+      <<: *consensus-environment
+      ETCD_NAME: replica-1
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: http://replica-1:2380
+      HOLDFAST_REPLICA: "true"
+    volumes: ["replica-1:/data"]
+    depends_on: *with-consensus
 
   watch-hub:
     <<: *ours
@@ -330,5 +342,6 @@ volumes:
   data-1: {}
   data-2: {}
   data-3: {}
+  replica-1: {}
   backup: {}
   metrics: {}

@@ -55,7 +55,7 @@ func (c *Config) flagURLs() []string {
 func (n *Node) buildAutoMembership() {
 	c := n.cfg
 	n.keeper = &peers.Keeper{
-		Tracker: n.tracker, Token: c.InitialToken, Listed: c.listed(), FlagURLs: c.flagURLs(),
+		Tracker: n.tracker, Token: c.InitialToken, Listed: c.listed(), FlagURLs: c.flagURLs(), Replica: c.auto.Replica,
 		Ticket: automember.Ticket(rand.Uint64()), Founders: c.discovered.Ticket.Founders, Readable: n.machine.Readable,
 	}
 	n.admission = &membership.Auto{
@@ -104,13 +104,13 @@ func (n *Node) markUnusable(err error) error {
 }
 
 // joining returns an error until the member has applied the entry that added it, and so has the cluster's data. With
-// --auto-membership it must vote too: a rolling restart takes a ready member for part of the quorum.
+// --auto-membership it must vote too, unless it is a replica: a rolling restart takes a ready member for part of the quorum.
 func (n *Node) joining() error {
 	list := n.views.Members()
 	switch self, listed := list.Get(n.memberID); {
 	case !listed && !list.IsRemoved(n.memberID):
 		return errors.New("joining the cluster: this member does not have the data yet")
-	case self.Learner && n.cfg.auto.Enabled:
+	case self.Learner && n.cfg.auto.Enabled && !n.cfg.auto.Replica:
 		return errors.New("joining the cluster: this member is not a voter yet")
 	}
 	return nil

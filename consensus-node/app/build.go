@@ -255,7 +255,7 @@ func (n *Node) buildAPI() {
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
-		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport},
+		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,

@@ -24,6 +24,7 @@ import (
 // Config configures a consensus node. Flags that etcd also has use etcd's names and defaults.
 type Config struct {
 	Name                string
+	Zone                string // the value of --zone
 	DataDir             string
 	ListenPeerURLs      *config.URLs
 	AdvertisePeerURLs   *config.URLs
@@ -147,6 +148,7 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.StringVar(&c.InitialToken, "initial-cluster-token", bootstrap.DefaultToken, "Token that keeps the members of different clusters apart.")
 		f.BoolVar(&c.auto.Enabled, "auto-membership", false,
 			"Bootstrap, join, or replace this member after its data is lost or damaged, without member commands. Set it on every member.")
+		f.BoolVar(&c.auto.Replica, "replica", false, "Join as a read replica: a learner that serves reads and is never promoted automatically.")
 		f.Uint32Var(&c.learnersMax, "max-learners", 1, "Maximum number of learners. The leader's value applies when a learner is added.")
 		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "Reject membership changes that would risk the quorum.")
 		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
@@ -173,7 +175,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 
 func (c *Config) processFlags() process.Flags {
 	return process.Flags{
-		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		Name: &c.Name, Zone: &c.Zone, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
 		NATSURL: &c.NATSURL, NATSFiles: &c.NATSFiles,
 	}
 }
@@ -212,7 +214,8 @@ func (c *Config) checkRequestSize() error {
 func (c *Config) flags() *bootstrap.Flags {
 	return &bootstrap.Flags{
 		Name: c.Name, Dir: c.dir(), PeerURLs: c.AdvertisePeerURLs, Cluster: c.InitialCluster, Token: c.InitialToken,
-		Existing: c.InitialState.String() == "existing", Force: c.ForceNewCluster, Election: c.election(), Discovery: c.discovery, Auto: c.auto,
+		Existing: c.InitialState.String() == "existing" || c.auto.Replica,
+		Force:    c.ForceNewCluster, Election: c.election(), Discovery: c.discovery, Auto: c.auto,
 	}
 }
 

@@ -54,7 +54,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "changelog", Run: n.markCurrent},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
-	}, n.autoDefragParts(), n.autoMembershipParts())
+	}, n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
 }
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while
@@ -172,4 +172,14 @@ func (n *Node) checkConsistency(ctx context.Context) error {
 		schedule.Compacted = settings.CompactHashCheckTime
 	}
 	return consistency.New(n.hashes, n.log).Run(ctx, schedule)
+}
+
+func (n *Node) replicaParts() []lifecycle.Part {
+	if !n.cfg.auto.Replica {
+		return nil
+	}
+	return []lifecycle.Part{{Name: "replica", Run: func(ctx context.Context) error {
+		n.registry.TrackReplica(ctx, n.machine.Readable, n.log)
+		return nil
+	}}}
 }

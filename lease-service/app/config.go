@@ -17,6 +17,7 @@ type Config struct {
 	// Name identifies the instance in the lease-service membership. Two instances with the same name displace
 	// each other.
 	Name string
+	Zone string // the value of --zone
 	// ConsensusEndpoints are peer URLs of consensus nodes; further members are learned from them.
 	ConsensusEndpoints []string
 	// AdvertisePeerURLs is where proxies reach the instance. Only the first URL is used.
@@ -74,7 +75,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 
 func (c *Config) processFlags() process.Flags {
 	return process.Flags{
-		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		Name: &c.Name, Zone: &c.Zone, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
 		NATSURL: &c.NATSURL, NATSFiles: &c.NATSFiles, SampleRatio: &c.OTLPSampleRatio,
 	}
 }

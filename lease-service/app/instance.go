@@ -90,7 +90,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Details: func(report *consensusv1.ServiceHealth) { report.Bus = bus.Link(deps.Bus) },
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
-			Name: config.Name, Run: deps.Incarnation, Address: config.address(),
+			Name: config.Name, Run: deps.Incarnation, Address: config.address(), Zone: config.Zone,
 		},
 	})
 	i.service = server.New(server.Config{

@@ -20,6 +20,7 @@ import (
 type Config struct {
 	// Name identifies the proxy in announcements and in the logs of other services.
 	Name string
+	Zone string // the value of --zone
 	// ListenClientURLs are bound unless Dependencies supplies listeners.
 	ListenClientURLs *config.URLs
 	HTTP             HTTPConfig
@@ -164,7 +165,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 
 func (c *Config) processFlags() process.Flags {
 	return process.Flags{
-		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		Name: &c.Name, Zone: &c.Zone, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
 		SampleRatio: &c.OTLPSampleRatio, Metrics: c.Metrics,
 	}
 }

@@ -184,7 +184,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/proxy")
 	}
-	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, EnforcesAuth: true}
+	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, EnforcesAuth: true, Zone: p.config.Zone}
 	if len(listeners) > 0 {
 		self.Address = listeners[0].Addr().String()
 	}
@@ -197,6 +197,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		},
 	})
 	p.pool = p.topology.Pool()
+	deps.Metrics.MustRegister(p.topology.CrossZone)
 	p.prober = topology.NewProber(p.topology)
 	p.monitor = topology.NewMonitor(p.topology, p.config.election())
 	timeout := p.config.requestTimeout()

@@ -11,6 +11,8 @@ import (
 type Flags struct {
 	// Name identifies the instance in traces and on the bus.
 	Name *string
+	// Zone is the value of --zone. If it is nil, there is no such flag.
+	Zone *string
 	// NATSURL and NATSFiles are nil for a program that does not connect to NATS.
 	NATSURL   *string
 	NATSFiles *NATSFiles
@@ -26,6 +28,11 @@ type Flags struct {
 
 // Declare adds the flags to set, except for --name, whose default differs between programs.
 func (c Flags) Declare(set *config.Set) {
+	if c.Zone != nil {
+		set.Group("Placement", func(f *pflag.FlagSet) {
+			f.Var((*zone)(c.Zone), "zone", "Zone in which this process runs. Proxies prefer their own zone for large reads and watches.")
+		})
+	}
 	if c.NATSURL != nil {
 		set.Group("NATS", func(f *pflag.FlagSet) {
 			f.StringVar(c.NATSURL, "nats-url", "",

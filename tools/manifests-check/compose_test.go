@@ -37,7 +37,7 @@ func TestComposeFile(t *testing.T) {
 	slices.Sort(names)
 	want := []string{
 		"backup", "consensus-1", "consensus-2", "consensus-3", "grafana", "haproxy", "jaeger", "lease-service", "nats", "nats-2", "nats-3",
-		"prometheus", "proxy", "watch-hub",
+		"prometheus", "proxy", "replica-1", "watch-hub",
 	}
 	if !slices.Equal(names, want) {
 		t.Errorf("services are %v", names)

@@ -15,6 +15,7 @@ type Config struct {
 	// Name identifies the hub to proxies and nodes, and must be unique. It defaults to the
 	// hostname.
 	Name string
+	Zone string // the value of --zone
 	// ConsensusEndpoints lists consensus nodes by peer URL or host:port. Other members are
 	// discovered through them.
 	ConsensusEndpoints []string
@@ -73,7 +74,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 
 func (c *Config) processFlags() process.Flags {
 	return process.Flags{
-		Name: &c.Name, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
+		Name: &c.Name, Zone: &c.Zone, MetricsURLs: c.ListenMetricsURLs, OTLPEndpoint: &c.OTLPEndpoint, Profiles: &c.Profiles, LogLevel: c.LogLevel,
 		NATSURL: &c.NATSURL, NATSFiles: &c.NATSFiles,
 	}
 }

@@ -78,7 +78,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Network: deps.Network, Health: h.status, Log: deps.Logger,
 		Details: func(report *consensusv1.ServiceHealth) { report.Bus = bus.Link(deps.Bus) },
 		Announcement: &consensusv1.Announcement{
-			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address,
+			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address, Zone: config.Zone,
 		},
 	}
 	nodes.Dial = cluster.Dialer(deps.Dial)

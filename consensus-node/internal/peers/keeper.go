@@ -19,6 +19,7 @@ import (
 type Keeper struct {
 	Tracker *Tracker
 	Token   string
+	Replica bool
 	// Listed is --initial-cluster, and FlagURLs --initial-advertise-peer-urls, or nil if that is not set.
 	Listed   config.Cluster
 	FlagURLs []string
@@ -35,7 +36,7 @@ type Keeper struct {
 	settled atomic.Bool
 }
 
-// Settled reports whether the member has been a voter with current data in this run.
+// Settled reports whether the member has been a voter or a replica with current data in this run.
 func (k *Keeper) Settled() bool { return k.settled.Load() }
 
 // Describe returns the member's answer to Inspect.
@@ -95,8 +96,8 @@ func (k *Keeper) observe(ctx context.Context) automember.Self {
 		cancel()
 	}
 	m, listed := t.Views.Members().Get(t.Self.GetId())
-	self := automember.Self{Current: k.current, Voter: listed && !m.Learner, Damaged: t.Disk.Store.Damage() != nil}
-	if self.Current && self.Voter {
+	self := automember.Self{Current: k.current, Voter: listed && !m.Learner, Damaged: t.Disk.Store.Damage() != nil, Replica: k.Replica}
+	if self.Current && (self.Voter || listed && k.Replica) {
 		k.settled.Store(true)
 	}
 	if listed && !k.placed {

@@ -38,7 +38,7 @@ func (s *settings) processFlags() process.Flags {
 	p := s.proxy
 	return process.Flags{
 		Name: &s.node.Name, MetricsURLs: p.ListenMetricsURLs, OTLPEndpoint: &p.OTLPEndpoint, SampleRatio: &p.OTLPSampleRatio,
-		Profiles: &p.Profiles, LogLevel: p.LogLevel, Metrics: p.Metrics,
+		Zone: &s.node.Zone, Profiles: &p.Profiles, LogLevel: p.LogLevel, Metrics: p.Metrics,
 	}
 }
 
@@ -65,6 +65,7 @@ func (s *settings) finish(outcome config.Outcome) error {
 	p := s.proxy
 	p.Name, p.AdvertiseClientURLs = s.node.Name, s.node.AdvertiseClientURLs
 	p.ElectionMs, p.RequestBytesMax = s.node.ElectionMs, s.node.RequestBytesMax
+	p.Zone, s.lease.Zone = s.node.Zone, s.node.Zone
 	s.lease.Name, s.lease.AdvertisePeerURLs = s.node.Name, s.node.AdvertisePeerURLs
 	return config.Join(p.Finish(), s.lease.Finish())
 }

@@ -128,6 +128,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 	}
 	cfg := hub.NewConfig()
 	cfg.WatchBufferBytes = max(a.settings.node.FeedBufferBytes, hub.WatchBufferBytesMin) // the same changes that the node retains
+	cfg.Zone = a.settings.node.Zone
 	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.DialAddresses()[0], a.settings.proxy.ConsensusEndpoints
 	a.hub, err = hub.New(cfg, hub.Dependencies{
 		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address, Own: cfg.Address,

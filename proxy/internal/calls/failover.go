@@ -10,6 +10,8 @@ const (
 	// hungAfter is how long a read that other members can answer waits for the first node. The cause may be a
 	// large read rather than a hung node, so the second node gets all the time that is left.
 	hungAfter = 2 * time.Second
+	// replicaHungAfter replaces it for a read of single keys at a replica, whose failure clients should not notice.
+	replicaHungAfter = 500 * time.Millisecond
 	// settledAfter is how long a write waits for a former leader to report its outcome.
 	settledAfter = time.Second
 )
@@ -36,6 +38,9 @@ func (a *attempts) newFailover(endpoint string, table *routing.Table) failover {
 	}
 	if f.optional {
 		f.giveUpBy(a.began.Add(hungAfter))
+		if !a.call.Large && table.Replica(endpoint) {
+			f.giveUpBy(a.began.Add(replicaHungAfter))
+		}
 	}
 	return f
 }
@@ -91,7 +96,7 @@ func (f *failover) timedOut(now, began time.Time, lag *lagTracker) bool {
 	if !f.optional {
 		return true
 	}
-	mayBeLong := f.class == routing.Spread || f.call.Large // a serializable read of one key takes no time
+	mayBeLong := f.class == routing.Spread && !f.table.Replica(f.endpoint) || f.call.Large // a serializable read of one key takes no time
 	if mayBeLong && lag.answeredSince(f.endpoint, f.class, began, f.call.MinRevision) {
 		f.until, f.optional = f.deadline, false
 		return false

@@ -106,6 +106,17 @@ func (a *attempts) try(table *routing.Table) (*consensusv1.Answer, routing.Outco
 		}
 		return a.ask(only, table)
 	}
+	if endpoint := a.client.preferred(a.call, table, a.call.Large); endpoint != "" && a.count == 1 {
+		if a.class == routing.Linearizable {
+			a.class = routing.Spread
+		}
+		return a.ask(endpoint, table)
+	}
+	return a.tryByClass(table, hint)
+}
+
+// tryByClass makes the attempt at a voter.
+func (a *attempts) tryByClass(table *routing.Table, hint uint64) (*consensusv1.Answer, routing.Outcome) {
 	endpoint, ok := table.Route(a.class, hint, a.avoid)
 	if a.class == routing.Spread {
 		leader := endpoint
@@ -173,6 +184,7 @@ func (a *attempts) judge(endpoint string, r result) (*consensusv1.Answer, routin
 		return nil, outcomeOf(r.err)
 	}
 	answer, code := r.answer, codes.Code(r.answer.GetCode())
+	a.client.countTraffic(endpoint, len(a.call.Request)+len(answer.GetResponse()))
 	a.client.config.Topology.SawAuth(access.Version(answer.GetAuthVersion()))
 	if answer.GetNotProposed() && code == codes.ResourceExhausted {
 		return nil, routing.Full

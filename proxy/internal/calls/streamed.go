@@ -31,14 +31,14 @@ const nodeTimeout = 2 * time.Second
 // stream, which ends with ctx, so a slow receiver does not delay other calls.
 func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Table) []string, sink Sink) error {
 	a := c.begin(ctx, call)
-	tried := 0
+	tried, preferred := 0, c.preferred(call, c.config.Topology.Table(), true)
 	var faulty []string // endpoints whose storage could not serve the call
 	for {
 		table, changed := c.config.Topology.Changed()
 		if a.leader == 0 {
 			a.leader = table.Leader
 		}
-		endpoints := slices.DeleteFunc(route(table), func(e string) bool { return slices.Contains(faulty, e) })
+		endpoints := slices.DeleteFunc(withFirst(preferred, route(table)), func(e string) bool { return slices.Contains(faulty, e) })
 		a.count++
 		if len(endpoints) > 0 {
 			endpoint := endpoints[tried%len(endpoints)]
@@ -65,6 +65,14 @@ func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Tab
 			return a.overtime(table)
 		}
 	}
+}
+
+// withFirst puts an endpoint, unless it is empty, before the others.
+func withFirst(first string, endpoints []string) []string {
+	if first == "" {
+		return endpoints
+	}
+	return slices.Insert(slices.DeleteFunc(endpoints, func(e string) bool { return e == first }), 0, first)
 }
 
 // storageFault reports whether a member refused a snapshot because its own database is damaged or its
@@ -109,6 +117,7 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 			break
 		}
 		begun = true
+		a.client.countTraffic(endpoint, len(part.GetResponse()))
 		if err := sink(part); err != nil {
 			return true, err
 		}

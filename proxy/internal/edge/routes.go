@@ -107,10 +107,14 @@ func classifyRange(request []byte, table *routing.Table) routing.Class {
 }
 
 // classifyTxn sends both writing and linearizable read-only transactions to the leader.
-// Telling them apart would cost as much as routing the reads separately would save.
-func classifyTxn(request []byte, _ *routing.Table) routing.Class {
+// Telling them apart would cost as much as routing the reads separately would save, unless
+// there is a better node for them.
+func classifyTxn(request []byte, table *routing.Table) routing.Class {
 	if wire.TxnSerializable(request) {
 		return routing.Serializable
+	}
+	if len(table.Preferred(true)) > 0 && wire.TxnReadOnly(request) {
+		return routing.Linearizable
 	}
 	return routing.Write
 }

@@ -125,10 +125,10 @@ func (h *Hubs) candidates(table *routing.Table, now time.Time) []routing.Hub {
 }
 
 // some returns the hubs that have not just failed (h.avoid) and whose stream, which may be nil, satisfies the
-// predicate is. Those of degraded members count only if there is no other. Of the rest, if the local hub
-// qualifies, it returns only that one.
+// predicate is. Those in other zones, and then those of degraded members, count only if there is no other.
+// Of the rest, if the local hub qualifies, it returns only that one.
 func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
-	var hubs, degraded []routing.Hub
+	var hubs, remote, degraded []routing.Hub
 	for _, hub := range table.Hubs {
 		switch _, avoided := h.avoid[hub]; {
 		case avoided || !is(h.links[hub]):
@@ -136,9 +136,14 @@ func (h *Hubs) some(table *routing.Table, is func(*link) bool) []routing.Hub {
 			degraded = append(degraded, hub)
 		case sufficient(table, hub):
 			return []routing.Hub{hub}
+		case table.Remote(hub.Address):
+			remote = append(remote, hub)
 		default:
 			hubs = append(hubs, hub)
 		}
+	}
+	if len(hubs) == 0 {
+		hubs = remote
 	}
 	if len(hubs) == 0 {
 		return degraded
@@ -173,7 +178,7 @@ func (h *Hubs) balance(healthyHubs []routing.Hub, now time.Time) []placement {
 		h.balanced, h.misplaced = true, nil
 		names := namesOf(healthyHubs)
 		for hub, l := range h.links {
-			if !slices.Contains(healthyHubs, hub) {
+			if len(healthyHubs) == 0 || !slices.Contains(healthyHubs, hub) && !h.config.Topology.Table().Remote(hub.Address) {
 				continue
 			}
 			for _, reg := range l.registrations() {

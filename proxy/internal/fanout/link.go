@@ -223,6 +223,9 @@ func (l *link) run(ctx context.Context) error {
 			l.hubs.config.Pool.Check(l.hub.Address, err)
 			return fmt.Errorf("fanout: hub %s: %w", l.hub.Name, err)
 		}
+		if topology := l.hubs.config.Topology; topology.Table().Remote(l.hub.Address) {
+			topology.CrossZone.Add(float64(response.SizeVT()))
+		}
 		if l.heard.Swap(handling) == 0 {
 			l.hubs.signal()
 		}

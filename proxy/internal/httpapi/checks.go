@@ -90,7 +90,7 @@ func (a *API) checkWatches(context.Context) error {
 
 func (a *API) checkVotes(ctx context.Context) error {
 	member, err := a.member(ctx)
-	if err == nil && member.GetIsLearner() {
+	if table := a.config.Topology.Table(); err == nil && member.GetIsLearner() && !table.Replica(table.Own) {
 		err = errors.New("not supported for learner")
 	}
 	return err

@@ -47,6 +47,8 @@ type member struct {
 	description *statusv1.DescribeResponse
 	// stalled is set if the member knows a leader, but its read barrier timed out.
 	stalled bool
+	// current is nil unless the member is a replica, and says whether it keeps up with the leader.
+	current *bool
 }
 
 // Overview asks all members concurrently. It fails only if the proxy has never seen a member list, or
@@ -70,6 +72,9 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	var asking sync.WaitGroup
 	for i, m := range state.Members {
 		members[i].Member = m
+		if report := state.Reports[m.Address]; report != nil {
+			members[i].current = report.ReplicaCurrent
+		}
 		asking.Go(func() {
 			switch err := s.ask(ctx, &members[i]); {
 			case err == nil:
@@ -145,6 +150,9 @@ func memberRows(members []member) []verdict.Instance {
 		} else {
 			row.Lag = new(commit - m.status.GetRaftAppliedIndex())
 			problems := m.status.GetErrors()
+			if m.current != nil && !*m.current {
+				problems = append(problems, "it does not keep up with the leader, so other members serve its reads")
+			}
 			if m.stalled {
 				problems = append(problems, verdict.Stalled)
 			}
@@ -164,6 +172,8 @@ func memberRows(members []member) []verdict.Instance {
 // role returns the member's role. term is the highest in which any member knows a leader.
 func (m member) role(term uint64) statusv1.Role {
 	switch {
+	case m.current != nil:
+		return statusv1.Role_ROLE_REPLICA
 	case m.Learner:
 		return statusv1.Role_ROLE_LEARNER
 	case m.Err != nil:

@@ -18,7 +18,8 @@ func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
 		report, up := state.Reports[member.Address]
 		t.Nodes = append(t.Nodes, Node{
 			ID: member.ID, Endpoint: member.Address, Learner: member.Learner, Up: up, Unhealthy: report.GetUnhealthy(),
-			Degraded: member.Degraded,
+			Degraded: member.Degraded, Zone: report.GetZone(), Replica: up && report.ReplicaCurrent != nil,
+			Current: report.GetReplicaCurrent() && t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
 			Follows: up && !member.Learner && !report.GetUnhealthy() &&
 				t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
 		})
@@ -56,7 +57,7 @@ func hubs(state *cluster.State) []Hub {
 	var hubs []Hub
 	for name, service := range newest {
 		if !service.GetDraining() {
-			hubs = append(hubs, Hub{Name: name, Run: service.GetRun(), Address: service.GetAddress()})
+			hubs = append(hubs, Hub{Name: name, Run: service.GetRun(), Address: service.GetAddress(), Zone: service.GetZone()})
 		}
 	}
 	slices.SortFunc(hubs, func(a, b Hub) int { return cmp.Compare(a.Name, b.Name) })

@@ -28,6 +28,9 @@ type Table struct {
 	View *feedv1.View
 	// AuthVersion is the highest auth version that the proxy has seen.
 	AuthVersion access.Version
+	// Zone is the proxy's zone, or empty. Place sets it and the fields below.
+	Zone               string
+	forKeys, forRanges []string
 }
 
 // Node is one member of the consensus tier.
@@ -44,6 +47,9 @@ type Node struct {
 	Unhealthy bool
 	// Degraded is why it is much slower than the others, or empty. It gets no reads that another can answer sooner.
 	Degraded string
+	// Replica is set for a read replica, and Current while it keeps up with the leader.
+	Replica, Current bool
+	Zone             string
 }
 
 // Hub is one announced watch-hub. Run changes at each start of its process.
@@ -51,6 +57,7 @@ type Hub struct {
 	Name    string
 	Run     uint64
 	Address string
+	Zone    string
 }
 
 // Class determines where a call may be sent and whether it may be retried.
@@ -135,11 +142,14 @@ func (t *Table) Spare() []string {
 
 // Serves reports whether a call sent to the endpoint may still get a response. The node must be
 // reachable. It must also be the leader, unless no leader is known, any member can serve the read,
-// or the local node can serve the call.
+// or the local node can serve the call. A replica must be current.
 func (t *Table) Serves(class Class, endpoint string) bool {
 	for _, node := range t.Nodes {
 		if node.Endpoint == endpoint {
 			own := endpoint == t.Own && (class == Member || class == Linearizable && node.Follows)
+			if node.Replica && class != Member {
+				return node.Current
+			}
 			return node.Up && (class == Serializable || class == Spread || t.Leader == 0 || t.Leader == node.ID || own)
 		}
 	}

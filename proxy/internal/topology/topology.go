@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/services/access"
@@ -21,6 +23,9 @@ type Config = cluster.Config
 // Follower is a cluster.Client with a routing table. It is safe for concurrent use.
 type Follower struct {
 	*cluster.Client
+	// CrossZone counts the bytes that are exchanged with addresses that routing.Table.Remote reports.
+	CrossZone prometheus.Counter
+
 	log  *slog.Logger
 	now  atomic.Pointer[moment]
 	term atomic.Uint64 // the highest seen
@@ -42,7 +47,10 @@ type moment struct {
 // New returns a Follower with an empty table.
 func New(config Config) *Follower {
 	f := &Follower{log: config.Log, leaderless: time.Now(), rolledBack: make(chan error, 1)}
-	f.now.Store(&moment{&routing.Table{Own: config.Own}, make(chan struct{})})
+	f.CrossZone = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "holdfast_proxy_cross_zone_bytes_total", Help: "Bytes of requests, responses and watch events exchanged with nodes and watch-hubs in other zones.",
+	})
+	f.now.Store(&moment{&routing.Table{Own: config.Own, Zone: config.Announcement.GetZone()}, make(chan struct{})})
 	config.Keep = func(address string) bool { return f.Table().Lists(address) }
 	config.OnChange = func(*cluster.State) { f.update(nil, 0) }
 	f.Client = cluster.New(config)
@@ -105,6 +113,7 @@ func (f *Follower) update(view *feedv1.View, auth access.Version) {
 		auth = max(auth, access.Version(report.GetAuthVersion()))
 	}
 	table := routing.NewTable(state, before.table.Own, view)
+	table.Place(before.table.Zone)
 	table.AuthVersion = max(before.table.AuthVersion, auth)
 	f.RaiseTerm(table.Term)
 	f.now.Store(&moment{table, make(chan struct{})})

@@ -40,6 +40,7 @@ type dialer = func(address string) (grpc.ClientConnInterface, error)
 // Nodes fetches missing data from consensus nodes. The node that answered last is tried first. Its
 // methods are safe for concurrent use.
 type Nodes struct {
+	local    bool // the hub's process has a node
 	topology *cluster.Client
 	dial     dialer
 
@@ -50,7 +51,7 @@ type Nodes struct {
 
 // NewNodes returns a Nodes that starts with the node at address prefer, if that is not empty.
 func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
-	return &Nodes{topology: follower, dial: dial, first: prefer, heads: map[string]int64{}}
+	return &Nodes{topology: follower, dial: dial, first: prefer, local: prefer != "", heads: map[string]int64{}}
 }
 
 // order returns the nodes in the order to try them: the one that answered last, the connected ones
@@ -90,12 +91,25 @@ func (n *Nodes) order(revision int64) []string {
 	return append(known, others...)
 }
 
-// each yields every node once. It takes the order again for each node, because the probes may have found the
+// replicas returns the current read replicas that have the revision, unless the hub has a node in its process.
+func (n *Nodes) replicas(revision int64) (nodes []string) {
+	state, _ := n.topology.State()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for node, report := range state.Reports {
+		if report.GetReplicaCurrent() && n.heads[node] >= revision && !n.local {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// each yields every node once, replicas first. It takes the order again for each node, because the probes may have found the
 // right one while the last was timing out.
 func (n *Nodes) each(revision int64) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for tried := []string{}; ; {
-			left := slices.DeleteFunc(n.order(revision), func(node string) bool { return slices.Contains(tried, node) })
+			left := slices.DeleteFunc(append(n.replicas(revision), n.order(revision)...), func(node string) bool { return slices.Contains(tried, node) })
 			if len(left) == 0 || !yield(left[0]) {
 				return
 			}

@@ -71,6 +71,9 @@ type Backend struct {
 	Tracer   trace.Tracer
 	// Joining returns why the member has not finished joining its cluster, or nil.
 	Joining func() error
+	// Replica and Zone are the flags of those names. Replica has an effect only on a learner.
+	Replica bool
+	Zone    string
 }
 
 // Header returns a response header with the given revision and the current term.

@@ -4,6 +4,7 @@ package describe
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -66,10 +67,15 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
 	}
 	// The list of a member that has no leader, or has just joined, may be stale.
-	if _, listed := view.Members.Get(s.Backend.MemberID); listed && s.Backend.Raft.Status().Leader != 0 {
+	if self, listed := view.Members.Get(s.Backend.MemberID); listed && s.Backend.Raft.Status().Leader != 0 {
 		var urls []string
 		for _, m := range view.Members.Members() {
-			urls = append(urls, m.PeerURLs...)
+			if !m.Learner || m.Started() && strings.Contains(","+s.InitialCluster, ","+m.Name+"=") { // voters do not list replicas
+				urls = append(urls, m.PeerURLs...)
+			}
+		}
+		if s.Backend.Replica && !self.Learner {
+			response.Warnings = append(response.Warnings, "--replica has no effect on a voter: drop the flag, or remove the member and let it join again")
 		}
 		if warning := compareInitialCluster(s.InitialCluster, urls); warning != "" {
 			response.Warnings = append(response.Warnings, warning)

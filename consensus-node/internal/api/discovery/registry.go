@@ -28,6 +28,7 @@ type Registry struct {
 	services map[uint64]registration
 	ended    []registration // oldest first
 	busy     bool
+	current  bool // see TrackReplica
 	changed  chan struct{}
 }
 

@@ -111,7 +111,10 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
-		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(),
+		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
+	}
+	if s.backend.Replica && raft.Learner {
+		topology.ReplicaCurrent = new(s.registry.isCurrent() && !topology.GetUnhealthy())
 	}
 	s.backend.Network.SawServices(topology.GetServices())
 	// A node that is missing from its own list has just joined and has a stale list, or was removed.

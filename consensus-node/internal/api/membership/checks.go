@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -45,6 +46,11 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 // the other checks, so that errors come in etcd's order.
 func (m *Manager) limitLearners(list *member.List, change *Change) error {
 	learners, limit := list.Learners(), m.backend.Limits.LearnersMax
+	for _, other := range list.Members() {
+		if automember.Replica(other) {
+			limit = max(limit, limit+1) // the flag may be the highest value
+		}
+	}
 	switch {
 	case limit == 0:
 		return rpctypes.ErrGRPCTooManyLearners

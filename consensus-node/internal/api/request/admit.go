@@ -46,7 +46,7 @@ var errRedirect = errors.New("another member must serve the call")
 // before its request is decoded. Permissions depend on the request, and are checked later (authorize.go).
 // It is on the hot path and must not allocate.
 func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
-	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner
+	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner || as == learner && d.backend.Replica && readsKeys(call)
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
 		return errRedirect
@@ -58,4 +58,10 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	return rpctypes.ErrGRPCNotLeader
+}
+
+// readsKeys reports whether a replica serves the call. It treats a Txn that writes as any follower does.
+func readsKeys(call *consensusv1.Call) bool {
+	m := call.GetMethod()
+	return m == consensusv1.Method_METHOD_RANGE || m == consensusv1.Method_METHOD_RANGE_STREAM || m == consensusv1.Method_METHOD_TXN
 }

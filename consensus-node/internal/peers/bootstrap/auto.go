@@ -20,6 +20,8 @@ import (
 // Auto holds the settings of --auto-membership.
 type Auto struct {
 	Enabled bool
+	// Replica is --replica, which also works without Enabled.
+	Replica bool
 	// ListenURLs and MetricsURLs are served while the process waits. Metrics and Audit may be nil.
 	ListenURLs, MetricsURLs *config.URLs
 	Metrics                 http.Handler
@@ -118,11 +120,11 @@ func (e *entrant) run(ctx context.Context) (leaderURLs []string, err error) {
 	}
 }
 
-// takeTicket continues with the stored ticket, unless it is used or is the removed one.
+// takeTicket continues with the stored ticket, unless it is used, is for another role or is the removed one.
 func (e *entrant) takeTicket(removed uint64) error {
 	ticket, err := e.Dir.ReadTicket()
-	if err == nil && (e.unusable != nil || ticket.Used || ticket.Number == 0 || ticket.Number == removed) {
-		ticket = datadir.Ticket{Number: automember.Ticket(rand.Uint64())}
+	if err == nil && (e.unusable != nil || ticket.Used || ticket.Number != automember.TicketFor(ticket.Number, e.Auto.Replica) || ticket.Number == removed) {
+		ticket = datadir.Ticket{Number: automember.TicketFor(rand.Uint64(), e.Auto.Replica)}
 		if e.unusable == nil { // old data stays as it is, and its ticket never becomes an ID
 			err = e.Dir.WriteTicket(ticket)
 		}
@@ -141,6 +143,8 @@ func (e *entrant) joinOnly() string {
 		return "it has data"
 	case len(aside) > 0:
 		return "it has data in " + aside[0]
+	case e.Auto.Replica:
+		return "it is a replica"
 	case e.Existing:
 		return "--initial-cluster-state is existing"
 	}

@@ -68,8 +68,9 @@ func (f *Flags) Finish(ctx context.Context) error {
 	if err := f.checkDiscovery(); err != nil {
 		return err
 	}
-	if urls := f.PeerURLs.Strings(); f.Cluster == "" && len(urls) > 0 {
-		f.Cluster = f.Name + "=" + strings.Join(urls, ","+f.Name+"=")
+	unlisted := f.Cluster == "" || f.Auto.Replica && !strings.Contains(","+f.Cluster, ","+f.Name+"=") // a replica may have the voters' list
+	if urls := f.PeerURLs.Strings(); unlisted && len(urls) > 0 {
+		f.Cluster = strings.TrimPrefix(f.Cluster+","+f.Name+"="+strings.Join(urls, ","+f.Name+"="), ",")
 	}
 	cluster, err := config.ParseCluster(f.Cluster)
 	if err != nil || f.Dir.HasMember() || f.Discovery.Enabled() { // on a restart the flag only says where others may be found

@@ -55,6 +55,24 @@ func Ticket(random uint64) uint64 {
 	return high | hash(fmt.Sprint("ticket ", high))>>(64-checksumBits) | 1
 }
 
+// replicaBit is inverted in the checksum of a replica's ticket.
+const replicaBit = 2
+
+// TicketFor returns the form of a ticket that a replica, or any other member, joins with. The ID thus records the
+// role in a way that every release stores.
+func TicketFor(ticket uint64, replica bool) uint64 {
+	if ticket = Ticket(ticket >> checksumBits); replica {
+		return ticket ^ replicaBit
+	}
+	return ticket
+}
+
+// ReplicaID reports whether a member joined as a replica.
+func ReplicaID(id uint64) bool { return isTicket(id ^ replicaBit) }
+
+// Replica reports whether m joined as a replica and has not been promoted since.
+func Replica(m member.Member) bool { return m.Learner && ReplicaID(m.ID) }
+
 // Joining reports whether m is the learner of an unfinished automatic change.
 func Joining(m member.Member) bool { return m.Learner && isTicket(m.ID) }
 
@@ -72,6 +90,8 @@ type Self struct {
 	// Voter is set if its applied member list has it as a voter, and Moved if under other peer URLs than its flags.
 	Voter, Moved bool
 	Damaged      bool
+	// Replica is --replica.
+	Replica bool
 }
 
 // Goal returns what the member asks of the leader, or None. Nothing else causes an automatic promotion.
@@ -83,7 +103,7 @@ func (s Self) Goal() peerv1.ReconcileGoal {
 		return Move
 	case !s.Current: // a member that was removed before it received anything has no other way to learn that
 		return Confirm
-	case !s.Voter:
+	case !s.Voter && !s.Replica:
 		return Promote
 	}
 	return None

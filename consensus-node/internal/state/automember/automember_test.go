@@ -85,6 +85,8 @@ func TestReplacement(t *testing.T) {
 		"b lags":              {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},
 		"another join":        {learner(Ticket(8)), "one at a time"},
 		"a permanent learner": {learner(8), "--max-learners"},
+		"beside a replica":    {learner(TicketFor(Ticket(8), true)), ""},
+		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = TicketFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "is a voter"},
 		"misspelled resize":   {func(_ *Cluster, r *request) { r.Goal, r.Names = Resize, []string{"a", "B"} }, "B is not a healthy voter"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -100,4 +102,17 @@ func TestReplacement(t *testing.T) {
 			require.Equal(t, test.wait == "", d.Kind == member.Remove && d.Member.GetMemberId() == 3, d)
 		})
 	}
+}
+
+func TestAReplicaStays(t *testing.T) {
+	replica := member.Member{ID: TicketFor(Ticket(1), true), Name: "r", PeerURLs: []string{"r"}, Learner: true}
+	require.EqualValues(t, 0x136b069, replica.ID)
+	c := &Cluster{
+		Leader: 1, List: member.NewList(append(three()[:1], replica), nil, member.Version{}), LearnersMax: 1, Names: []string{"a", "r"},
+		Reports: Reports{"a": running(1)}, Links: map[uint64]Link{1: {CaughtUp: true}, replica.ID: {DownTimeouts: 1000}},
+	}
+	require.Zero(t, c.CleanUp())
+	require.Contains(t, c.Decide(&peerv1.ReconcileRequest{Goal: Promote, MemberId: replica.ID}).Wait, "joined as a replica")
+	require.Equal(t, Decision{Barrier: true}, c.Decide(&peerv1.ReconcileRequest{Goal: Resize, Names: []string{"a"}}))
+	require.Equal(t, None, Self{Current: true, Replica: true}.Goal())
 }

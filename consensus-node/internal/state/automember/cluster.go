@@ -116,6 +116,8 @@ func (c *Cluster) promote(m member.Member) Decision {
 	switch {
 	case !m.Learner:
 		return Decision{}
+	case Replica(m):
+		return waitf(`member %x joined as a replica: start it with --replica, or run "member promote %[1]x"`, m.ID)
 	case c.retired(m.Name):
 		return remove(m, "its name is retired")
 	case !c.healthy(m):
@@ -174,7 +176,7 @@ func (c *Cluster) healthyVoters() (healthy, voters int) {
 
 // reaches reports whether the caller's URLs lead from the leader to the caller.
 func (c *Cluster) reaches(r *peerv1.ReconcileRequest) bool {
-	return isTicket(r.GetTicket()) && c.Reports.best(r.GetPeerUrls()).GetTicket() == r.GetTicket()
+	return (isTicket(r.GetTicket()) || ReplicaID(r.GetTicket())) && c.Reports.best(r.GetPeerUrls()).GetTicket() == r.GetTicket()
 }
 
 func (c *Cluster) unreached(r *peerv1.ReconcileRequest) Decision {

@@ -52,6 +52,8 @@ func (c *Cluster) predecessors(r *peerv1.ReconcileRequest) (replaced []member.Me
 			others = append(others, m)
 		case m.Name != r.GetName() && m.Started():
 			return nil, waitf(`member %x (%s) has this member's peer URL: fix --name or the URL, or run "member remove %[1]x"`, m.ID, m.Name)
+		case !m.Learner && ReplicaID(r.GetTicket()):
+			return nil, waitf(`member %x (%s) is a voter, which a replica does not replace: drop --replica, or run "member remove %[1]x"`, m.ID, m.Name)
 		case !c.gone(m):
 			return nil, waitf(`member %x (%s) may still be running at %v: stop it or, if it is permanently lost, run "member remove %[1]x"`,
 				m.ID, m.Name, m.PeerURLs)
@@ -69,7 +71,7 @@ func (c *Cluster) checkRoom(members []member.Member) Decision {
 		if Joining(m) {
 			return waitf("member %x (%s) is joining, and members join one at a time", m.ID, m.Name)
 		}
-		if m.Learner {
+		if m.Learner && !Replica(m) {
 			learners++
 		}
 	}

@@ -42,7 +42,10 @@ func (c *Cluster) resize(keep []string) Decision {
 	var leaving []member.Member
 	names := slices.Clone(c.Names) // a listed name may be about to join
 	for _, m := range c.List.Members() {
-		if names = append(names, m.Name); !slices.Contains(keep, m.Name) {
+		if Replica(m) { // a resize concerns the voters, whether or not its list has the replicas
+			isIt := func(name string) bool { return name == m.Name }
+			names, keep = slices.DeleteFunc(names, isIt), slices.DeleteFunc(slices.Clone(keep), isIt)
+		} else if names = append(names, m.Name); !slices.Contains(keep, m.Name) {
 			leaving = append(leaving, m)
 		}
 	}

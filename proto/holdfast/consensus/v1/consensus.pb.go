@@ -1333,6 +1333,8 @@ type Announcement struct {
 	// Set by a service that understands Topology.lineage_pending. Others get no members while it is set,
 	// because they would exit when the generation changes.
 	AwaitsLineage bool `protobuf:"varint,16,opt,name=awaits_lineage,json=awaitsLineage,proto3" json:"awaits_lineage,omitempty"`
+	// The service's --zone.
+	Zone          string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1442,6 +1444,13 @@ func (x *Announcement) GetAwaitsLineage() bool {
 		return x.AwaitsLineage
 	}
 	return false
+}
+
+func (x *Announcement) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 // ServiceHealth is the result of a service's check of itself.
@@ -1615,8 +1624,12 @@ type Topology struct {
 	Degraded map[uint64]string `protobuf:"bytes,12,rep,name=degraded,proto3" json:"degraded,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The cluster was just bootstrapped or restored, and its first leader has yet to set view.lineage.
 	LineagePending bool `protobuf:"varint,16,opt,name=lineage_pending,json=lineagePending,proto3" json:"lineage_pending,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set only by a read replica: whether it keeps up with the leader, and so should get reads.
+	ReplicaCurrent *bool `protobuf:"varint,17,opt,name=replica_current,json=replicaCurrent,proto3,oneof" json:"replica_current,omitempty"`
+	// The node's --zone.
+	Zone          string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topology) Reset() {
@@ -1738,6 +1751,20 @@ func (x *Topology) GetLineagePending() bool {
 		return x.LineagePending
 	}
 	return false
+}
+
+func (x *Topology) GetReplicaCurrent() bool {
+	if x != nil && x.ReplicaCurrent != nil {
+		return *x.ReplicaCurrent
+	}
+	return false
+}
+
+func (x *Topology) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 type Member struct {
@@ -2989,7 +3016,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x92\x03\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xa6\x03\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3001,7 +3028,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\x12#\n" +
 	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12-\n" +
 	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x12%\n" +
-	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\"\xcc\x01\n" +
+	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
+	"\x04zone\x18\x11 \x01(\tR\x04zone\"\xcc\x01\n" +
 	"\rServiceHealth\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x04R\x03lag\x12\x1a\n" +
@@ -3013,7 +3041,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xc7\x04\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\x9d\x05\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3029,10 +3057,13 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	" \x01(\bR\tunhealthy\x12!\n" +
 	"\fauth_version\x18\v \x01(\x04R\vauthVersion\x12I\n" +
 	"\bdegraded\x18\f \x03(\v2-.holdfast.consensus.v1.Topology.DegradedEntryR\bdegraded\x12'\n" +
-	"\x0flineage_pending\x18\x10 \x01(\bR\x0elineagePending\x1a;\n" +
+	"\x0flineage_pending\x18\x10 \x01(\bR\x0elineagePending\x12,\n" +
+	"\x0freplica_current\x18\x11 \x01(\bH\x00R\x0ereplicaCurrent\x88\x01\x01\x12\x12\n" +
+	"\x04zone\x18\x12 \x01(\tR\x04zone\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
+	"\x10_replica_current\"\x84\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -3323,6 +3354,7 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 	}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[14].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[16].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[26].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[27].OneofWrappers = []any{}

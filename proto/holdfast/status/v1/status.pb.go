@@ -97,21 +97,24 @@ const (
 	// These two appear only in Verdict.processes.
 	Role_ROLE_NATS   Role = 8
 	Role_ROLE_BACKUP Role = 9
+	// A learner that serves reads. It is listed as a learner while it is down.
+	Role_ROLE_REPLICA Role = 10
 )
 
 // Enum value maps for Role.
 var (
 	Role_name = map[int32]string{
-		0: "ROLE_UNSPECIFIED",
-		1: "ROLE_LEADER",
-		2: "ROLE_FOLLOWER",
-		3: "ROLE_LEARNER",
-		4: "ROLE_VOTER",
-		5: "ROLE_PROXY",
-		6: "ROLE_WATCH_HUB",
-		7: "ROLE_LEASE_SERVICE",
-		8: "ROLE_NATS",
-		9: "ROLE_BACKUP",
+		0:  "ROLE_UNSPECIFIED",
+		1:  "ROLE_LEADER",
+		2:  "ROLE_FOLLOWER",
+		3:  "ROLE_LEARNER",
+		4:  "ROLE_VOTER",
+		5:  "ROLE_PROXY",
+		6:  "ROLE_WATCH_HUB",
+		7:  "ROLE_LEASE_SERVICE",
+		8:  "ROLE_NATS",
+		9:  "ROLE_BACKUP",
+		10: "ROLE_REPLICA",
 	}
 	Role_value = map[string]int32{
 		"ROLE_UNSPECIFIED":   0,
@@ -124,6 +127,7 @@ var (
 		"ROLE_LEASE_SERVICE": 7,
 		"ROLE_NATS":          8,
 		"ROLE_BACKUP":        9,
+		"ROLE_REPLICA":       10,
 	}
 )
 
@@ -1139,7 +1143,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\vSEVERITY_OK\x10\x01\x12\x14\n" +
 	"\x10SEVERITY_WARNING\x10\x02\x12\x15\n" +
 	"\x11SEVERITY_DEGRADED\x10\x03\x12\x13\n" +
-	"\x0fSEVERITY_FAILED\x10\x04*\xbe\x01\n" +
+	"\x0fSEVERITY_FAILED\x10\x04*\xd0\x01\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_LEADER\x10\x01\x12\x11\n" +
@@ -1152,7 +1156,9 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x0eROLE_WATCH_HUB\x10\x06\x12\x16\n" +
 	"\x12ROLE_LEASE_SERVICE\x10\a\x12\r\n" +
 	"\tROLE_NATS\x10\b\x12\x0f\n" +
-	"\vROLE_BACKUP\x10\t*[\n" +
+	"\vROLE_BACKUP\x10\t\x12\x10\n" +
+	"\fROLE_REPLICA\x10\n" +
+	"*[\n" +
 	"\x06Health\x12\x16\n" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eHEALTH_HEALTHY\x10\x01\x12\x14\n" +

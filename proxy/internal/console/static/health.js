@@ -10,7 +10,7 @@ import {card, dim, h, number} from './dom.js';
 
 /** @type {[string, string[]][]} */
 const tiers = [
-  ['Members', ['leader', 'follower', 'learner', 'voter']], ['Proxies', ['proxy']], ['Watch-hubs', ['watch-hub']],
+  ['Members', ['leader', 'follower', 'learner', 'replica', 'voter']], ['Proxies', ['proxy']], ['Watch-hubs', ['watch-hub']],
   ['Lease-services', ['lease-service']], ['NATS', ['nats']], ['Backup', ['backup']],
 ];
 
@@ -28,7 +28,7 @@ export const processes = (cluster, all) => card('cluster', 'Processes', `cluster
 /** @param {Process} p */
 function processCard(p) {
   return h('div', {class: `instance ${p.health} ${p.role}`, 'data-name': p.name, title: p.version},
-    h('b', {}, p.name), ['leader', 'follower', 'learner'].includes(p.role) && h('span', {class: 'tag'}, p.role),
+    h('b', {}, p.name), ['leader', 'follower', 'learner', 'replica'].includes(p.role) && h('span', {class: 'tag'}, p.role),
     h('div', {}, h('span', {class: 'state'}, p.health), p.lag !== null && dim(` · lag ${number(p.lag)}`)),
     h('div', {class: 'dim'}, p.address), p.reason && h('div', {}, p.reason));
 }

@@ -1,0 +1,42 @@
+package discovery
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// A replica is current while its last barriersNeeded read barriers each took less than barrierTimeout.
+const (
+	barrierInterval = 250 * time.Millisecond
+	barrierTimeout  = 750 * time.Millisecond
+	barriersNeeded  = 4
+)
+
+// TrackReplica keeps the topology's report of whether this replica is current, until ctx ends. A learner
+// never campaigns, so it would go on naming a leader that it no longer hears. A read barrier tests both
+// directions of that link, the disk and apply.
+func (r *Registry) TrackReplica(ctx context.Context, barrier func(context.Context) error, log *slog.Logger) {
+	for passed := 0; clock.Pause(ctx, barrierInterval) == nil; {
+		bounded, cancel := context.WithTimeout(ctx, barrierTimeout)
+		if passed++; barrier(bounded) != nil {
+			passed = 0
+		}
+		cancel()
+		if current := passed >= barriersNeeded; current != r.isCurrent() && ctx.Err() == nil {
+			log.Info("the replica's state changed", "keeps_up_with_leader", current)
+			r.mu.Lock()
+			r.current = current
+			r.wake()
+			r.mu.Unlock()
+		}
+	}
+}
+
+func (r *Registry) isCurrent() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.current
+}
