@@ -66,6 +66,10 @@ func TestRestoreBesideTheOldHistory(t *testing.T) {
 	}
 	all[2:].wipe().start(all)
 	all.whole()
+
+	a := all.wipe()[0] // restoring one member is enough
+	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
+	all.start(all).whole()
 }
 
 // The releases neither offer nor send compressed snapshots.

@@ -21,10 +21,14 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-func TestSplitNodeIsReplacedUnderLoadWithTLS(t *testing.T) {
+func TestSplitSystemWithTLS(t *testing.T) {
 	t.Parallel()
 	nodes, flags := []string{"n1", "n2", "n3"}, []string{auto, "--audit-log=stdout"}
-	c := framework.Split(t, framework.Options{TLS: true, Extra: map[string][]string{"n1": flags, "n2": flags, "n3": flags}})
+	settings := map[string][]string{}
+	c := framework.Split(t, framework.Options{
+		TLS: true, Extra: map[string][]string{"n1": flags, "n2": flags, "n3": flags},
+		Before: func(_ testing.TB, name string, flags []string) { settings[name] = flags },
+	})
 	client := c.Client(t)
 	victim := nodes[slices.IndexFunc(nodes, func(name string) bool {
 		status, err := client.Status(bounded(t), c.AdminURL(name))
@@ -54,6 +58,15 @@ func TestSplitNodeIsReplacedUnderLoadWithTLS(t *testing.T) {
 	for _, m := range list.Members {
 		require.False(t, m.GetIsLearner())
 	}
+
+	resize := slices.Concat([]string{"resize"}, settings[victim], []string{"--initial-cluster=" + victim + "=" + c.PeerURL(victim)})
+	output, err := exec.CommandContext(ctx, framework.Program(t, "consensus-node"), resize...).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+	for _, name := range slices.DeleteFunc(nodes, func(name string) bool { return name == victim }) {
+		require.Equal(t, 3, c.ExitCode(t, name))
+	}
+	_, err = client.Put(ctx, "key", "one member is left")
+	require.NoError(t, err)
 	c.Stop(t)
 	for _, method := range []string{"MemberRemove", "MemberAdd", "MemberPromote"} {
 		require.Regexp(t, `"certificate":"[^"]+".*"method":"`+method+`".*"automatic":true.*"outcome":"ok"`, c.Output(t))
