@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -60,8 +61,12 @@ func (w *world) noteOf(id uint64, k kind, a, b, c uint64) {
 	w.trace.add(event{at: w.now, node: id, kind: k, a: a, b: b, c: c})
 }
 
+// member returns the machine of a member, or one that is down if the member has none yet.
 func (w *world) member(id uint64) *machine {
-	i, _ := slices.BinarySearchFunc(w.members, id, func(m *machine, id uint64) int { return int(m.id) - int(id) })
+	i, found := slices.BinarySearchFunc(w.members, id, func(m *machine, id uint64) int { return cmp.Compare(m.id, id) })
+	if !found {
+		return &machine{w: w, id: id}
+	}
 	return w.members[i]
 }
 
