@@ -72,8 +72,15 @@ func (s *suspicion) slow(now time.Duration, measured Verdict) {
 	s.last = measured
 }
 
-// fast records a round without evidence against the member.
-func (s *suspicion) fast() { s.score = s.score * 2 / 3 }
+// fast records a round without evidence against the member. Evidence of packet loss lasts longer, because TCP
+// stalls in bursts, and on each link at other times.
+func (s *suspicion) fast() {
+	if s.last.Cause == Network && s.score > 0 {
+		s.score--
+		return
+	}
+	s.score = s.score * 2 / 3
+}
 
 func (s *suspicion) confirm(now time.Duration) {
 	if s.hold == 0 || now-s.until > holdMax {
