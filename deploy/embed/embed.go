@@ -16,9 +16,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
 )
@@ -70,6 +73,7 @@ func start(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	grace := cfg.cancelGrace()
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Server{stop: stop, done: make(chan struct{})}
 	log, ready := &logWriter{w: cfg.Log}, make(chan []string, 1)
@@ -84,8 +88,23 @@ func start(ctx context.Context, cfg Config) (*Server, error) {
 	case <-s.done:
 		return nil, cmp.Or(s.Close(), errors.New("the member exited without serving; remove --help and --version from Config.Flags"))
 	case <-ctx.Done():
-		return nil, errors.Join(context.Cause(ctx), s.Close())
 	}
+	select {
+	case <-ready:
+	case <-s.done:
+	case <-time.After(grace):
+	}
+	return nil, errors.Join(context.Cause(ctx), s.Close())
+}
+
+// cancelGrace returns how long a canceled start may continue. An unfinished bootstrap can only be resumed with
+// the same peer URL, so one on a free port must finish.
+func (cfg Config) cancelGrace() time.Duration {
+	const bootstrapTimeout = 10 * time.Second
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, "member")); err == nil || cfg.PeerURL != "" {
+		return 0
+	}
+	return bootstrapTimeout
 }
 
 // Endpoints returns the member's advertised client URLs, for clientv3.Config.Endpoints.
