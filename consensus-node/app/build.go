@@ -201,7 +201,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
 		Generation:             n.generation,
-		SnapshotBytesPerSecond: int64(min(n.cfg.SnapshotBytesPerSecond, math.MaxInt64)), ClaimCopy: n.volume.ClaimSnapshot,
+		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.volume.ClaimSnapshot,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})

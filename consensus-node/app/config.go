@@ -36,7 +36,8 @@ type Config struct {
 	ElectionMs          uint
 	SnapshotCount       uint64
 	CatchUpEntries      uint64
-	// SnapshotBytesPerSecond fixes the rate at which snapshots are sent; with 0 it follows the latency of writes.
+	// SnapshotBytesPerSecond limits the rate at which snapshots are sent; 0 means no limit. While it has the
+	// flag's default, the rate follows the latency of writes.
 	SnapshotBytesPerSecond uint64
 	TxnOpsMax              uint
 	RequestBytesMax        uint
@@ -135,8 +136,9 @@ func (c *Config) DeclareMember(set *config.Set) {
 			"Move leadership, reads, watches and leases off a member whose disk, CPU or network is much slower than the others'.")
 		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "Maximum number of applied entries between truncations of the Raft log.")
 		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "Entries kept for lagging members; entries that all members have are dropped sooner.")
-		f.Uint64Var(&c.SnapshotBytesPerSecond, "snapshot-send-bytes-per-second", 0,
-			"Fixed rate for sending database snapshots to lagging members, before compression, at least 1 MiB (0: as fast as the latency of writes allows).")
+		c.SnapshotBytesPerSecond = autoRate
+		f.Var((*snapshotRate)(&c.SnapshotBytesPerSecond), "snapshot-send-bytes-per-second",
+			"Rate limit for database snapshots to lagging members, before compression, at least 1 MiB (0: no limit; auto: what the latency of writes allows).")
 		f.DurationVar(&c.SlowApply, "warning-apply-duration", slowApplyDefault, "Log writes that take longer than this to apply, and reads to serve.")
 		f.UintVar(&c.TxnOpsMax, "max-txn-ops", 128, "Maximum number of operations in a transaction.")
 		f.UintVar(&c.RequestBytesMax, "max-request-bytes", 1_572_864, "Maximum size of a write request in bytes.")
@@ -198,7 +200,7 @@ func (c *Config) finish(ctx context.Context) error {
 func (c *Config) checkRate() error {
 	if rate := c.SnapshotBytesPerSecond; rate > 0 && rate < snapshotRateLeast {
 		return failure.New(failure.Config, fmt.Sprintf(
-			"--snapshot-send-bytes-per-second=%d is too little: use at least %d, or 0 for no fixed limit", rate, snapshotRateLeast))
+			"--snapshot-send-bytes-per-second=%d is too little: use at least %d, or 0 for no limit", rate, snapshotRateLeast))
 	}
 	return nil
 }

@@ -368,7 +368,7 @@ func TestSnapshotRate(t *testing.T) {
 	cfg.Name, cfg.HeartbeatMs, cfg.ElectionMs, cfg.SnapshotBytesPerSecond = "n", 100, 1000, snapshotRateLeast-1
 	require.ErrorContains(t, cfg.Finish(), "--snapshot-send-bytes-per-second=1048575 is too little")
 	cfg = testConfig(t, t.TempDir())
-	require.Equal(t, []uint64{10_000, 5_000, 0}, []uint64{cfg.SnapshotCount, cfg.CatchUpEntries, cfg.SnapshotBytesPerSecond})
+	require.Equal(t, []uint64{10_000, 5_000, autoRate}, []uint64{cfg.SnapshotCount, cfg.CatchUpEntries, cfg.SnapshotBytesPerSecond})
 }
 
 // What could be let in and not be sent on to the other members is refused, with one line.
