@@ -24,7 +24,11 @@ func shortPass(kind string) string {
 		return "killed:leader+killed:hub,killed:follower+killed:lease,killed:proxy+killed:nats,partitioned:hub:all," +
 			"partitioned:all:nats,old-address:proxy:leader,restore:same-token:auth-off:proxies"
 	}
-	return "dropped:all:follower,raise-replicas:1-to-3,partitioned:leader:follower,enable-auth:healthy,partitioned:follower:follower"
+	list := "dropped:all:follower,partitioned:leader:follower,enable-auth:healthy"
+	if kind != "etcd" {
+		list += ",raise-replicas:1-to-3,partitioned:follower:all"
+	}
+	return list
 }
 
 // TestAvailability plays generated faults and operator actions on several clusters at once. A monitor

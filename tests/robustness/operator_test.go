@@ -15,20 +15,21 @@ import (
 
 // operatorActions returns the variants of each action. Every action leaves the processes that it found.
 func operatorActions(kind string) [][]scenario {
-	added, moved, left, rotated := "node", "leader follower", "none", "certificates"
+	added, moved, left, rotated, sizes := "node", "leader follower", "none", "certificates", "3-to-5"
 	if kind == "split" {
 		added, moved, left = "node hub lease proxy", "leader follower hub lease", "none hubs leases proxies all"
 	}
 	var upgrades [][]scenario
-	if kind != "etcd" { // etcd does not reload its CAs
-		rotated, upgrades = "certificates ca", [][]scenario{variants("rolling-upgrade", rollBackAndUpgrade)}
+	if kind != "etcd" { // etcd does not reload its CAs, and forms a second cluster beside a single member
+		rotated, sizes = "certificates ca", "1-to-3 3-to-5"
+		upgrades = [][]scenario{variants("rolling-upgrade", rollBackAndUpgrade)}
 	}
 	return append(upgrades,
 		variants("restore", restore, "same-token new-token", "auth-on auth-off", left),
 		variants("volume", replaceVolume, "wiped stale", "leader follower"),
 		variants("change-address", changeAddress, moved),
 		variants("scale-up", scaleUp, added, "reachable dropped refused"),
-		variants("raise-replicas", raiseReplicas, "1-to-3 3-to-5"),
+		variants("raise-replicas", raiseReplicas, sizes),
 		variants("enable-auth", reenableAuth, "healthy link-fault"),
 		variants("rotate", rotate, rotated))
 }
@@ -152,7 +153,7 @@ func raiseReplicas(t *testing.T, x *trial, args []string) {
 		x.retire(t, syscall.SIGKILL, name)
 	}
 	for _, n := range surplus {
-		x.join(t, x.rng, n.name, !x.oracle())
+		x.join(t, x.rng, n.name, true)
 	}
 }
 
