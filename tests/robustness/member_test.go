@@ -157,7 +157,7 @@ func (r *run) agreed(t *testing.T) {
 // disagrees returns a node whose member list differs or cannot be read, with its list or error.
 func (r *run) disagrees(ctx context.Context, nodes []*node, want string) (name, has string) {
 	for _, n := range nodes {
-		bounded, cancel := context.WithTimeout(ctx, time.Second)
+		bounded, cancel := r.withTimeout(ctx, time.Second)
 		own, err := n.list(bounded)
 		cancel()
 		if err != nil {

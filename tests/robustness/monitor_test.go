@@ -19,11 +19,10 @@ import (
 const (
 	// tick is one step of the monitor's time.
 	tick = 200 * time.Millisecond
-	// stalledTick is the real duration of a tick from which the machine may be to blame for a lost lease.
-	stalledTick = 3 * tick
-	// stalledShare is the same limit for the share of time in which a server waits for a CPU. starvedMax caps
-	// that share, so that the bounds stay finite.
-	stalledShare, starvedMax = 0.7, 0.9
+	// The machine has stalled if a tick takes stalledTick, or a server waits for a CPU for stalledShare of the
+	// time. The servers' own timeouts then expire, so the bounds start again and a lost lease is excused.
+	stalledTick  = 3 * tick
+	stalledShare = 0.7
 )
 
 // monitor is the availability oracle. At each tick it compares what the probes experience with what the
@@ -93,7 +92,7 @@ func (m *monitor) watchCPU(t *testing.T) {
 			pids = append(pids, m.run.PID(t, name))
 		}
 		share := float64(s.measure(pids)) / float64(time.Since(last))
-		m.locked(func() { m.starved = min(share, starvedMax) })
+		m.locked(func() { m.starved = min(share, 1) })
 	}
 }
 
@@ -123,14 +122,15 @@ func (m *monitor) step(stalled bool) {
 	defer m.mu.Unlock()
 	defer m.ticked.Broadcast()
 	previous := m.counted
+	stalled = stalled || m.starved > stalledShare
 	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-m.starved)*float64(tick))
 	s, running, before := m.situation(), m.run.Running(), m.since
 	m.since = map[suspicion]time.Duration{}
 	for name, p := range m.probes {
-		if stalled || m.starved > stalledShare || s.reach(name) != intact {
+		if stalled || s.reach(name) != intact {
 			p.excused = m.now
 		}
-		if !slices.Contains(running, name) {
+		if stalled || !slices.Contains(running, name) {
 			continue
 		}
 		e := p.experience()

@@ -176,7 +176,7 @@ func (r *run) hash(ctx context.Context) {
 // hashAt records what the nodes say, and how many did.
 func (r *run) hashAt(ctx context.Context, revision int64) (said int) {
 	for _, n := range r.present() {
-		bounded, cancel := context.WithTimeout(ctx, time.Second)
+		bounded, cancel := r.withTimeout(ctx, time.Second)
 		h, err := n.hash(bounded, revision)
 		cancel()
 		if err == nil {

@@ -193,7 +193,7 @@ func (s *system) leader(t *testing.T) *node {
 	defer cancel()
 	for {
 		for _, n := range s.present() {
-			bounded, cancel := context.WithTimeout(ctx, time.Second)
+			bounded, cancel := s.withTimeout(ctx, time.Second)
 			status, err := n.status(bounded)
 			cancel()
 			if err == nil && status.Leader == n.id {
