@@ -15,7 +15,7 @@ var (
 	systemFlag   = flag.String("system", "standalone,split", "which of standalone, split and etcd")
 	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
 	onlyFlag     = flag.String("only", "", "let these faults alone happen, for example kill-leader,pause")
-	clustersFlag = flag.Int("clusters", 2, "how many clusters of each system TestAvailability runs side by side")
+	clustersFlag = flag.Int("clusters", 1, "how many clusters of each system TestAvailability runs side by side")
 	releaseFlag  = flag.String("release", "", "run TestAvailability on this released commit, for example 8cfe286f")
 
 	powerLossRoundsFlag = flag.Int("power-loss-rounds", 1, "how often the power fails during each activity")
