@@ -1,6 +1,6 @@
-# Publishes the packages of `make dist` for a version tag. The tags of single modules, such as
-# deploy/v1.2.3, do not match the pattern. Push the version tag alone: GitHub starts no workflow for
-# a push of more than three tags.
+# Publishes the packages of `make dist`, the images and the chart for a version tag, once CI has passed.
+# The tags of single modules, such as deploy/v1.2.3, do not match the pattern. Push the version tag
+# alone: GitHub starts no workflow for a push of more than three tags.
 name: Release
 
 on:
@@ -11,11 +11,41 @@ permissions:
   contents: read
 
 jobs:
+  # `make release` tags a commit that only sets versions and is never the tip of main. CI runs on the
+  # commit after it, which has the same code.
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    permissions:
+      actions: read
+      contents: read
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Wait for CI
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          commit=$(git rev-list --ancestry-path --topo-order HEAD..origin/main | tail -n 1)
+          [[ $commit && $(git log -1 --format=%s "$commit") == "Resume development after $GITHUB_REF_NAME" ]] ||
+            { echo 'main lacks the commits of make release: push it and run this workflow again' >&2; exit 1; }
+          for _ in {1..30}; do
+            run=$(gh run list --workflow ci.yml --event push --commit "$commit" --json databaseId --jq '.[0].databaseId // empty')
+            [[ -z $run ]] || exec gh run watch "$run" --exit-status --interval 120
+            sleep 10
+          done
+          echo "CI has not run on $commit" >&2
+          exit 1
+
   release:
+    needs: ci
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
       contents: write
+      packages: write
     steps:
       - uses: actions/checkout@v6
         with:
@@ -29,6 +59,21 @@ jobs:
           [[ $GITHUB_REF_NAME =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$ ]] ||
             { echo 'the tag is not a version such as v1.2.3' >&2; exit 1; }
       - run: make dist VERSION="$GITHUB_REF_NAME"
+      - name: Publish the images and the chart
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          make images VERSION="$GITHUB_REF_NAME"
+          for program in holdfast proxy consensus-node watch-hub lease-service enable-auth; do
+            docker tag "holdfast/$program:$GITHUB_REF_NAME" "$registry/$program:$GITHUB_REF_NAME"
+            docker push "$registry/$program:$GITHUB_REF_NAME"
+          done
+          sed -i "s#^  repository: holdfast\$#  repository: $registry#" deploy/helm/holdfast/values.yaml
+          helm package deploy/helm/holdfast --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME"
+          helm push "holdfast-${GITHUB_REF_NAME#v}.tgz" "oci://$registry/charts"
       - name: Create the release
         env:
           GH_TOKEN: ${{ github.token }}
