@@ -394,7 +394,7 @@ bin/promtool:
 
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
-manifests-check: build bin/certs
+manifests-check: build bin/certs bin/enable-auth
 	cd tools/manifests-check && GOWORK=off go test -count=1 ./...
 
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.

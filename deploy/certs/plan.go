@@ -29,7 +29,7 @@ type certificate struct {
 // Helm chart, from which deploy/kubernetes is generated.
 func plan(extraHosts, users []string, k release) []certificate {
 	local := slices.Concat([]string{"localhost", "127.0.0.1", "::1"}, extraHosts)
-	nodes := slices.Concat(local, []string{"consensus-1", "consensus-2", "consensus-3"}, k.pods("consensus"), k.pods("member"))
+	nodes := slices.Concat(local, []string{"consensus-1", "consensus-2", "consensus-3"}, k.pods("consensus"), k.pods("member"), k.pods("replica"))
 	proxies := slices.Concat(local, []string{"haproxy", "proxy"}, k.clientService())
 	natsServers := slices.Concat(local, []string{"nats", "nats-2", "nats-3"}, k.qualified(k.prefixed("nats")), k.pods("nats-servers"))
 

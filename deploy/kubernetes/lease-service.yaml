@@ -79,7 +79,9 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           volumeMounts:
-            - {name: tls, mountPath: /tls, readOnly: true}
+            - mountPath: /tls
+              name: tls
+              readOnly: true
       volumes:
         - name: tls
           secret: {secretName: "lease-service-tls", defaultMode: 0440}

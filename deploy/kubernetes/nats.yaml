@@ -85,19 +85,30 @@ spec:
             - {name: client, containerPort: 4222}
             - {name: cluster, containerPort: 6222}
             - {name: monitor, containerPort: 8222}
-          readinessProbe:
+          startupProbe:
             httpGet: {path: /healthz, port: monitor}
             periodSeconds: 3
+            failureThreshold: 20
+          # NATS reads renewed certificates only on a signal, and a probe sends one without a shell or
+          # a sidecar. Connections stay open.
+          readinessProbe:
+            exec: {command: [/nats-server, --signal, reload=1]}
+            periodSeconds: 60
+            timeoutSeconds: 10
           livenessProbe:
             httpGet: {path: /healthz, port: monitor}
             periodSeconds: 10
             failureThreshold: 6
           volumeMounts:
-            - {name: config, mountPath: /etc/nats, readOnly: true}
-            - {name: tls, mountPath: /tls, readOnly: true}
+            - mountPath: /etc/nats
+              name: config
+            - mountPath: /tls
+              name: tls
+              readOnly: true
       volumes:
-        - name: config
-          configMap: {name: nats}
+        - configMap:
+            name: nats
+          name: config
         - name: tls
           secret: {secretName: "nats-tls", defaultMode: 0440}
 ---

@@ -33,6 +33,10 @@ spec:
         - podSelector:
             matchLabels:
               holdfast.dev/admin: "true"
+    - ports: [{port: 2379}]
+      from:
+        - podSelector: {matchLabels: {app: enable-auth}}
+        - podSelector: {matchLabels: {app: helm-test}}
     - ports: [{port: 9100}]
       from:
         - namespaceSelector:
@@ -52,6 +56,7 @@ spec:
     - ports: [{port: 2380}]
       from:
         - podSelector: {matchLabels: {app: consensus}}
+        - podSelector: {matchLabels: {app: resize}}
         - podSelector: {matchLabels: {app: proxy}}
         - podSelector: {matchLabels: {app: watch-hub}}
         - podSelector: {matchLabels: {app: lease-service}}

@@ -2,7 +2,7 @@
 # replace all stored data with saved.db:
 #
 #   IMAGE=$(kubectl -n holdfast get statefulset consensus -o jsonpath='{.spec.template.spec.containers[0].image}')
-#   kubectl -n holdfast delete deployments,statefulsets --all    # all, because a service left running rejects the restored cluster; volumes are kept
+#   kubectl -n holdfast delete statefulset consensus --cascade=foreground    # its volumes are kept
 #   for i in 0 1 2; do
 #     sed -e "s/MEMBER/consensus-$i/" -e "s#holdfast/consensus-node:dev#$IMAGE#" deploy/kubernetes/restore.yaml | kubectl apply -f -
 #     until kubectl -n holdfast exec -i restore-consensus-$i -c file -- sh -c 'cat >/file/part && mv /file/part /file/saved.db' <saved.db; do sleep 1; done
@@ -11,8 +11,8 @@
 #   done
 #
 # Then set ETCD_DATA_DIR to /data/restored and ETCD_INITIAL_CLUSTER_TOKEN to restored in
-# consensus.yaml, and apply all manifests again. Each later restore needs a new directory and a new
-# token.
+# consensus.yaml, and apply all manifests again. The other services restart when they meet the restored
+# cluster. Each later restore needs a new directory and a new token.
 apiVersion: v1
 kind: Pod
 metadata: {name: restore-MEMBER, namespace: holdfast}
@@ -43,6 +43,8 @@ spec:
         - /file/saved.db
         - --data-dir=/data/restored
         - --initial-cluster-token=restored
+        - --bump-revision=1000000000
+        - --mark-compacted
         - --name=MEMBER
         - --initial-advertise-peer-urls=https://MEMBER.consensus:2380
         - --initial-cluster=consensus-0=https://consensus-0.consensus:2380,consensus-1=https://consensus-1.consensus:2380,consensus-2=https://consensus-2.consensus:2380

@@ -39,6 +39,14 @@ members:
   nodeSelector: {disk: ssd}
   tolerations: [{key: storage, operator: Exists}]
   priorityClassName: high
+  serviceAccountName: store
+  extraVolumes: [{name: jwt, secret: {secretName: jwt}}]
+  extraVolumeMounts: [{name: jwt, mountPath: /jwt}]
+podSecurityContext: {runAsNonRoot: true}
+securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, runAsUser: 7}
+zones: {spread: preferred}
+audit: {enabled: true}
+readReplicas: {replicas: 2, disruptionBudget: {enabled: false}}
 proxy: {replicas: 7, autoscaling: {enabled: false}, disruptionBudget: {enabled: false}}
 watchHub: {autoscaling: {minReplicas: 3, maxReplicas: 4}}
 nats: {replicas: 1, env: {GOMAXPROCS: "2"}}
@@ -46,6 +54,9 @@ backup: {enabled: true, to: "s3://b/p?region=r&endpoint=e", encryptionKeySecret:
 tls: {secretNames: {proxy: mine}}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 `
+
+const optional = `readReplicas: {replicas: 2}, auth: {rootSecret: root}, console: {enabled: true}, audit: {enabled: true},
+  zones: {spread: required, routing: true}`
 
 // variants returns values for each shape with each source of certificates, and some special cases.
 func variants() map[string]string {
@@ -55,7 +66,7 @@ func variants() map[string]string {
 	}
 	for _, shape := range []string{"split", "standalone"} {
 		for _, mode := range []string{"secrets", "cert-manager", "none"} {
-			all[shape+" "+mode] = fmt.Sprintf("{shape: %s, tls: {mode: %s}, serviceMonitor: {enabled: true}, backup: {enabled: true}}", shape, mode)
+			all[shape+" "+mode] = fmt.Sprintf("{shape: %s, tls: {mode: %s}, serviceMonitor: {enabled: true}, backup: {enabled: true}, %s}", shape, mode, optional)
 		}
 	}
 	return all
@@ -79,6 +90,7 @@ func TestChartVariants(t *testing.T) {
 			}
 			list := install(t, values)
 			checkReferences(t, list)
+			checkHooks(t, list)
 			for _, w := range workloads(list) {
 				checkPod(t, w)
 				checkVariables(t, w)
@@ -248,6 +260,14 @@ func TestChartValuesTakeEffect(t *testing.T) {
 		{"node selector", members.template.Spec.NodeSelector["disk"], "ssd"},
 		{"the bucket", slices.Contains(all["db-backup"].template.Spec.Containers[0].Args, "--to=s3://b/p?region=r&endpoint=e"), true},
 		{"volumes for a backup to a bucket", len(byName[*corev1.PersistentVolumeClaim](list)), 0},
+		{"service account", members.template.Spec.ServiceAccountName, "store"},
+		{"extra mount", members.template.Spec.Containers[0].VolumeMounts[1].MountPath, "/jwt"},
+		{"the pod's user", members.template.Spec.SecurityContext.RunAsUser, nil},
+		{"the container's user", *members.template.Spec.Containers[0].SecurityContext.RunAsUser, 7},
+		{"zone spread", members.template.Spec.TopologySpreadConstraints[0].WhenUnsatisfiable, "ScheduleAnyway"},
+		{"audit log", environment(proxy)["HOLDFAST_AUDIT_LOG"], "stdout"},
+		{"read replicas", all["db-replica"].replicas, 2},
+		{"a value that read replicas inherit", all["db-replica"].template.Spec.PriorityClassName, "high"},
 		{"proxies", proxy.replicas, 7},
 		{"the proxies' Secret", proxy.template.Spec.Volumes[0].Secret.SecretName, "mine"},
 		{"autoscalers", slices.Sorted(maps.Keys(scalers)), "[db-watch-hub]"},
@@ -308,6 +328,9 @@ func TestChartNetworkPolicies(t *testing.T) {
 		{"backup: {enabled: true}", pod("db", "backup"), "db-proxy/clients"},
 		{"{backup: {enabled: true}, shape: standalone}", pod("db", "backup"), "db-member/clients"},
 		{"{backup: {enabled: true}, shape: standalone}", prometheus, "db-backup/metrics db-member/metrics"},
+		{"", pod("db", "resize"), "db-consensus/peer"},
+		{"console: {enabled: true}", client, "db-proxy/clients"},
+		{"readReplicas: {replicas: 1}", pod("db", "replica"), "db-consensus/peer db-nats/client db-replica/peer"},
 		{closed, client, ""},
 		{closed, prometheus, ""},
 		{"shape: standalone", pod("db", "member"), "db-member/peer"},

@@ -48,7 +48,7 @@ func checkCertificates(t *testing.T, list []runtime.Object, files func(workload)
 func TestChartWithSecrets(t *testing.T) {
 	created := secrets(t, makeCerts(t, "--namespace", "prod", "--release", "db"), "prod", "db")
 	for _, shape := range []string{"split", "standalone"} {
-		checkCertificates(t, install(t, "shape: "+shape), func(w workload) mounted {
+		checkCertificates(t, install(t, "readReplicas: {replicas: 1}\nshape: "+shape), func(w workload) mounted {
 			volumes := w.template.Spec.Volumes
 			secret := created[volumes[len(volumes)-1].Secret.SecretName]
 			if secret == nil || secret.Namespace != "prod" {
@@ -65,7 +65,7 @@ func TestChartWithSecrets(t *testing.T) {
 }
 
 func TestChartWithCertManager(t *testing.T) {
-	for _, values := range []string{"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}"} {
+	for _, values := range []string{"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}", "readReplicas: {replicas: 1}"} {
 		list := install(t, values+"\ntls: {mode: cert-manager}")
 		certificates, issuers := byName[*certmanagerv1.Certificate](list), byName[*certmanagerv1.Issuer](list)
 		for name, c := range certificates {

@@ -153,7 +153,7 @@ func checkPod(t *testing.T, w workload) {
 			ports[p.Name] = true
 		}
 		for _, probe := range []*corev1.Probe{c.ReadinessProbe, c.LivenessProbe} {
-			if probe != nil && !ports[probe.HTTPGet.Port.StrVal] {
+			if probe != nil && probe.Exec == nil && !ports[probe.HTTPGet.Port.StrVal] {
 				t.Errorf("%s is probed at %s, a port that it does not have", w.name, probe.HTTPGet.Port.StrVal)
 			}
 		}

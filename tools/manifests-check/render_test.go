@@ -21,6 +21,7 @@ import (
 	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -47,15 +48,40 @@ func parseValues(t *testing.T, text string) map[string]any {
 // each template by file name.
 func render(t *testing.T, release, namespace, values string) (map[string]string, error) {
 	t.Helper()
+	return site{}.render(t, release, namespace, values)
+}
+
+// site is what Helm knows of a cluster.
+type site struct {
+	objects  []runtime.Object // what lookup finds
+	upgrade  bool
+	defaults map[string]any // if set, replaces values.yaml, as --reuse-values does
+}
+
+func (s site) lookup(_, kind, _, name string) (map[string]any, error) {
+	for _, object := range s.objects {
+		if identify(object) == kind+"/"+name {
+			return runtime.DefaultUnstructuredConverter.ToUnstructured(object)
+		}
+	}
+	return map[string]any{}, nil
+}
+
+func (s site) render(t *testing.T, release, namespace, values string) (map[string]string, error) {
+	t.Helper()
 	chart, err := loader.Load(chartDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := util.ToRenderValues(chart, parseValues(t, values), common.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true}, nil)
+	if s.defaults != nil {
+		chart.Values = s.defaults
+	}
+	options := common.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: !s.upgrade, IsUpgrade: s.upgrade}
+	all, err := util.ToRenderValues(chart, parseValues(t, values), options, nil)
 	if err != nil {
 		return nil, err
 	}
-	rendered, err := engine.Render(chart, all)
+	rendered, err := engine.Engine{CustomTemplateFuncs: map[string]any{"lookup": s.lookup}}.RenderWithContext(t.Context(), chart, all)
 	files := map[string]string{}
 	for name, text := range rendered {
 		files[path.Base(name)] = text
@@ -66,7 +92,12 @@ func render(t *testing.T, release, namespace, values string) (map[string]string,
 // install returns the objects of the release db in the namespace prod.
 func install(t *testing.T, values string) []runtime.Object {
 	t.Helper()
-	files, err := render(t, "db", "prod", values)
+	return site{}.apply(t, values)
+}
+
+func (s site) apply(t *testing.T, values string) []runtime.Object {
+	t.Helper()
+	files, err := s.render(t, "db", "prod", values)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +114,7 @@ func decode(t *testing.T, text string) []runtime.Object {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	builder := runtime.NewSchemeBuilder(corev1.AddToScheme, appsv1.AddToScheme, autoscalingv2.AddToScheme, policyv1.AddToScheme,
-		networkingv1.AddToScheme, certmanagerv1.AddToScheme, monitoringv1.AddToScheme)
+		batchv1.AddToScheme, networkingv1.AddToScheme, certmanagerv1.AddToScheme, monitoringv1.AddToScheme)
 	if err := builder.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +155,7 @@ func byName[T metav1.Object](list []runtime.Object) map[string]T {
 }
 
 // TestGeneratedFiles checks the copies of the NATS configuration that tests/bus verifies, and the plain
-// manifests, which are the chart with its default values and without the release's name.
+// manifests, which are the chart with its default values and without the release's name, hooks or rolling updates.
 func TestGeneratedFiles(t *testing.T) {
 	for target, source := range map[string]string{
 		chartDir + "/files/nats.conf": "nats.conf", chartDir + "/files/secure.conf": "secure.conf", folder + "/nats.conf": "secure.conf",
@@ -136,11 +167,12 @@ func TestGeneratedFiles(t *testing.T) {
 		checkGenerated(t, target, string(text))
 	}
 
-	files, err := render(t, "holdfast", "holdfast", "prefixNames: false")
+	files, err := render(t, "holdfast", "holdfast", "{prefixNames: false, members: {updateStrategy: OnDelete}}")
 	if err != nil {
 		t.Fatal(err)
 	}
 	delete(files, "NOTES.txt")
+	delete(files, "hooks.yaml")
 	delete(files, "nats-config.yaml") // kustomization.yaml generates this ConfigMap
 	kustomization, err := os.ReadFile(folder + "/kustomization.yaml")
 	if err != nil {

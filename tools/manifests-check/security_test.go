@@ -126,7 +126,7 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 			t.Errorf("%s does not serve its metrics port over HTTP", name)
 		}
 		for _, probe := range []*corev1.Probe{c.StartupProbe, c.ReadinessProbe, c.LivenessProbe} {
-			if probe != nil && (probe.HTTPGet.Port.StrVal != port || probe.HTTPGet.Scheme == corev1.URISchemeHTTPS) {
+			if probe != nil && probe.Exec == nil && (probe.HTTPGet.Port.StrVal != port || probe.HTTPGet.Scheme == corev1.URISchemeHTTPS) {
 				t.Errorf("%s is not probed over HTTP on its %s port", name, port)
 			}
 		}

@@ -22,7 +22,7 @@ tls:
   # The members store their peer URLs, so a running cluster cannot simply change to or from none.
   mode: secrets
   # With mode secrets: other names for the Secrets of consensus-node, proxy, watch-hub, lease-service,
-  # nats and backup, for example {proxy: my-proxy-tls}.
+  # nats, backup and hooks, for example {proxy: my-proxy-tls}.
   secretNames: {}
   certManager:
     # An issuerRef for each of client, peer and nats. The chart creates a self-signed CA for each one
@@ -44,10 +44,40 @@ service:
 # also has its own `env`, which takes precedence.
 env: {}
 
+auth:
+  # A Secret whose entry "password" becomes the password of root when a Job enables authentication.
+  # With tls.mode secrets, that Job and `helm test` need the Secret RELEASE-hooks-tls, with client.crt,
+  # client.key and client-ca.crt of root.
+  rootSecret: ""
+
+# The web console, on port 2400 of the Service RELEASE-console, for networkPolicy.admins.
+console:
+  enabled: false
+
+# The audit log, on the standard output of members and proxies.
+audit:
+  enabled: false
+
+zones:
+  # required or preferred: spread each workload evenly over the zones.
+  spread: ""
+  # Prefer the own zone for reads and watches. Pods need the label topology.kubernetes.io/zone.
+  routing: false
+
+# If not empty, these replace the restricted defaults of all pods and of all containers.
+podSecurityContext: {}
+securityContext: {}
+
 # The Raft members: consensus nodes, or standalone processes.
 members:
-  # Change it only together with `holdfast ctl member add` or `member remove`; see templates/consensus.yaml.
+  # `helm upgrade` and `helm rollback` add and remove members to match.
   replicas: 3
+  # Run the resize Job before every upgrade. Set it after the installation if your tool renders the
+  # chart without access to the cluster, where a change of replicas cannot be detected.
+  alwaysResize: false
+  # RollingUpdate or OnDelete. Default: RollingUpdate, unless a member is not ready at the upgrade.
+  updateStrategy: ""
+  # existing: never start an empty cluster, even if all volumes are lost.
   initialClusterState: new
   clusterToken: holdfast-kubernetes
   dataDir: /data/holdfast
@@ -70,6 +100,14 @@ members:
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
+  serviceAccountName: "" # an existing account, for example for S3 by web identity
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Members that serve reads and do not vote. They inherit the section members, and can override storage,
+# antiAffinity, resources, disruptionBudget and the keys that every workload accepts.
+readReplicas:
+  replicas: 0
 
 proxy:
   replicas: 2 # without autoscaling
@@ -122,6 +160,21 @@ backup:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 1Gi}
+
+# The data with which `helm install` starts the cluster.
+restore:
+  # A new name for each restore. It is part of the data directory and the token, so keep it set.
+  id: ""
+  # The PersistentVolumeClaim that has the snapshot or the backup.
+  claimName: ""
+  # Either the path of a snapshot in that volume,
+  snapshot: ""
+  # or a backup's directory in it or s3:// URL. The credentials and the key are those of the section backup.
+  backup: ""
+  # Further flags of `holdfast backup restore`, such as --revision=81234.
+  args: []
+  # Added to the revision, so that clients which saw later revisions list again. 0 keeps the history.
+  bumpRevision: 1000000000
 
 # Each list holds NetworkPolicy peers. An empty list admits no one.
 networkPolicy:

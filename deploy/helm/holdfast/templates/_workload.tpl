@@ -5,6 +5,8 @@ The parts that workloads share. Each template takes a dict that describes one wo
   values    its section of the values
   identity  the name of its certificates, as in the directories of `make certs`
   certs     the certificates that it uses: server, peer, nats and client
+  mounts    optional: its volume mounts, apart from /tls
+  volumes   optional: their volumes
 */}}
 
 {{/* The metadata of a pod template and the start of its spec. */}}
@@ -18,12 +20,17 @@ spec:
   # Service links would set variables such as HOLDFAST_PORT, which look like Holdfast's own settings.
   enableServiceLinks: false
   automountServiceAccountToken: false
+  {{- with .values.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   securityContext:
+    {{- with .root.Values.podSecurityContext }}{{ toYaml . | nindent 4 }}{{ else }}
     runAsNonRoot: true
     runAsUser: 65532
     runAsGroup: 65532
     fsGroup: 65532
     seccompProfile: {type: RuntimeDefault}
+    {{- end }}
   {{- with .root.Values.image.pullSecrets }}
   imagePullSecrets:
     {{- range . }}
@@ -47,6 +54,45 @@ topologySpreadConstraints:
     topologyKey: kubernetes.io/hostname
     whenUnsatisfiable: ScheduleAnyway
     labelSelector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
+  {{- with include "holdfast.zoneSpread" . }}{{ nindent 2 . }}{{ end }}
+{{- end }}
+
+{{- define "holdfast.zoneSpread" -}}
+{{- if (.root.Values.zones).spread -}}
+- maxSkew: 1
+  topologyKey: topology.kubernetes.io/zone
+  whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq .root.Values.zones.spread "required") }}
+  labelSelector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
+{{- end }}
+{{- end }}
+
+{{- define "holdfast.mounts" }}
+      {{- $mounts := concat (.mounts | default list) (.values.extraVolumeMounts | default list) }}
+      {{- if and .certs (ne .root.Values.tls.mode "none") }}
+      {{- $mounts = append $mounts (dict "name" "tls" "mountPath" "/tls" "readOnly" true) }}
+      {{- end }}
+      {{- with $mounts }}
+          volumeMounts: {{- toYaml . | nindent 12 }}
+      {{- end }}
+{{- end }}
+
+{{/* The end of a pod template: the mounts of its last container, and its volumes. */}}
+{{- define "holdfast.volumes" }}
+      {{- include "holdfast.mounts" . }}
+      {{- $tls := and .certs (ne .root.Values.tls.mode "none") }}
+      {{- $volumes := concat (.volumes | default list) (.values.extraVolumes | default list) }}
+      {{- if or $tls $volumes }}
+      volumes:
+        {{- with $volumes }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- if $tls }}{{ include "holdfast.tls.volume" . | nindent 8 }}{{ end }}
+      {{- end }}
+{{- end }}
+
+{{/* (list WORKLOAD NAME PATH SOURCE): adds a volume and its mount to a workload. */}}
+{{- define "holdfast.mount" }}
+{{- $w := first . }}
+{{- $_ := set $w "mounts" (append ($w.mounts | default list) (dict "name" (index . 1) "mountPath" (index . 2))) }}
+{{- $_ := set $w "volumes" (append ($w.volumes | default list) (set (last .) "name" (index . 1))) }}
 {{- end }}
 
 {{/* The fields that all containers have. */}}
@@ -57,9 +103,11 @@ envFrom: {{- toYaml . | nindent 2 }}
 {{- end }}
 resources: {{- toYaml .values.resources | nindent 2 }}
 securityContext:
+  {{- with .root.Values.securityContext }}{{ toYaml . | nindent 2 }}{{ else }}
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+  {{- end }}
 {{- end }}
 
 {{/* The entries of `env` for a dict of variables. */}}
@@ -92,17 +140,69 @@ VARIABLES. PERCENT is for holdfast.goMemoryLimit.
 {{- $scheme := ternary "nats" "tls" (eq $.Values.tls.mode "none") }}
 {{- $_ := set $env "HOLDFAST_NATS_URL" (printf "%s://%s:4222" $scheme (include "holdfast.name" (list $ "nats"))) }}
 {{- end }}
+{{- if and ($.Values.audit).enabled (has "server" $w.certs) }}
+{{- $_ := set $env "HOLDFAST_AUDIT_LOG" "stdout" }}
+{{- end }}
+{{- if include "holdfast.hasConsole" $w }}
+{{- $_ := set $env "HOLDFAST_LISTEN_CONSOLE_URLS" (print (include "holdfast.scheme" $) "://0.0.0.0:2400") }}
+{{- end }}
 {{- range $more := list (include "holdfast.tls.env" $w | fromYaml) $.Values.env $w.values.env }}
 {{- range $name, $value := $more }}{{ $_ := set $env $name $value }}{{ end }}
 {{- end -}}
 env:
   - name: ETCD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  {{- if and ($.Values.zones).routing (not $env.HOLDFAST_ZONE) }}
+  - name: HOLDFAST_ZONE
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+  {{- end }}
   {{- if contains "$(POD_IP)" (toJson $env) }}
   - name: POD_IP
     valueFrom: {fieldRef: {fieldPath: status.podIP}}
   {{- end }}
   {{- include "holdfast.variables" $env | trim | nindent 2 }}
+{{- end }}
+
+{{/* Not empty if the workload serves the console. */}}
+{{- define "holdfast.hasConsole" -}}
+{{ if and (.root.Values.console).enabled (has .app (list "proxy" "member")) }}true{{ end }}
+{{- end }}
+
+{{/* The `env` entries with which a client logs in as root if it has no certificate. Takes the root context. */}}
+{{- define "holdfast.login" }}
+            {{- if and (.Values.auth).rootSecret (eq .Values.tls.mode "none") }}
+            - {name: ETCDCTL_USER, value: root}
+            - {name: ETCDCTL_PASSWORD, valueFrom: {secretKeyRef: {name: {{ quote .Values.auth.rootSecret }}, key: password}}}
+            {{- end }}
+{{- end }}
+
+{{/* The `args` entries for a client's certificate. Takes the root context. */}}
+{{- define "holdfast.clientArgs" }}
+            {{- if ne .Values.tls.mode "none" }}
+            - --cacert=/tls/client-ca.crt
+            - --cert=/tls/client.crt
+            - --key=/tls/client.key
+            {{- end }}
+{{- end }}
+
+{{/* (list WORKLOAD EVENTS RETRIES): the start of a hook's Job, up to its containers. A failed one stays, with its log. */}}
+{{- define "holdfast.hook" }}
+{{- $w := first . }}
+---
+apiVersion: batch/v1
+kind: Job
+{{ include "holdfast.metadata" (list $w.root $w.app) }}
+  annotations:
+    helm.sh/hook: {{ index . 1 }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: {{ last . }}
+  {{- with $w.deadlineSeconds }}
+  activeDeadlineSeconds: {{ . }}
+  {{- end }}
+  template:
+    {{- include "holdfast.pod" $w | nindent 4 }}
+      restartPolicy: Never
 {{- end }}
 
 {{/* The start of a Deployment, up to its pod template. */}}
@@ -187,11 +287,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-      {{- if ne $.Values.tls.mode "none" }}
-          volumeMounts:
-            - {name: tls, mountPath: /tls, readOnly: true}
-      volumes:
-        {{- include "holdfast.tls.volume" . | nindent 8 }}
-      {{- end }}
+      {{- include "holdfast.volumes" . }}
 {{- include "holdfast.policies" . }}
 {{- end }}

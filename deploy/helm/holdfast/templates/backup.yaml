@@ -1,6 +1,5 @@
 {{- if .Values.backup.enabled }}
 {{- $values := .Values.backup }}
-{{- $tls := ne .Values.tls.mode "none" }}
 {{- $w := dict "root" $ "app" "backup" "values" $values "identity" "backup" "certs" (list "client") -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -24,11 +23,7 @@ spec:
             - {{ print "--to=" ($values.to | default "/data/backup") | toJson }}
             - --temp-dir=/tmp
             - --listen-metrics-urls=http://0.0.0.0:9100
-            {{- if $tls }}
-            - --cacert=/tls/client-ca.crt
-            - --cert=/tls/client.crt
-            - --key=/tls/client.key
-            {{- end }}
+            {{- include "holdfast.clientArgs" . }}
             {{- if $values.encryptionKeySecret }}
             - --encryption-key-file=/encryption/key
             {{- end }}
@@ -38,6 +33,7 @@ spec:
           env:
             {{- $env := dict "GOMEMLIMIT" (include "holdfast.goMemoryLimit" (list $w 88)) }}
             {{- include "holdfast.variables" (mergeOverwrite $env ($values.env | default dict)) | trim | nindent 12 }}
+            {{- include "holdfast.login" . }}
           ports:
             - {name: metrics, containerPort: 9100}
           readinessProbe:
@@ -49,39 +45,20 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          volumeMounts:
-            - {name: tmp, mountPath: /tmp}
-            {{- if not $values.to }}
-            - {name: backup, mountPath: /data}
-            {{- end }}
-            {{- if $values.encryptionKeySecret }}
-            - {name: encryption, mountPath: /encryption, readOnly: true}
-            {{- end }}
-            {{- if $tls }}
-            - {name: tls, mountPath: /tls, readOnly: true}
-            {{- end }}
-      volumes:
-        - {name: tmp, emptyDir: {}} # holds one snapshot at a time
-        {{- if not $values.to }}
-        - {name: backup, persistentVolumeClaim: {claimName: {{ include "holdfast.name" (list $ "backup") }}}}
-        {{- end }}
-        {{- with $values.encryptionKeySecret }}
-        - {name: encryption, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
-        {{- end }}
-        {{- if $tls }}
-        {{- include "holdfast.tls.volume" $w | nindent 8 }}
-        {{- end }}
+      {{- include "holdfast.mount" (list $w "tmp" "/tmp" (dict "emptyDir" dict)) }}
+      {{- if not $values.to }}
+      {{- include "holdfast.mount" (list $w "backup" "/data" (dict "persistentVolumeClaim" (dict "claimName" (include "holdfast.name" (list $ "backup"))))) }}
+      {{- end }}
+      {{- with $values.encryptionKeySecret }}
+      {{- include "holdfast.mount" (list $w "encryption" "/encryption" (dict "secret" (dict "secretName" . "defaultMode" 0440))) }}
+      {{- end }}
+      {{- include "holdfast.volumes" $w }}
 {{- if not $values.to }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 {{ include "holdfast.metadata" (list $ "backup") }}
   annotations: {helm.sh/resource-policy: keep}
-spec:
-  accessModes: [ReadWriteOnce]
-  {{- with $values.storage.className }}
-  storageClassName: {{ quote . }}
-  {{- end }}
-  resources: {requests: {storage: {{ $values.storage.size }}}}
+{{ include "holdfast.claim" $values.storage }}
 {{- end }}
 {{- end }}

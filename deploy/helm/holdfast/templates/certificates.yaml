@@ -37,6 +37,8 @@ spec: {ca: {secretName: {{ $name }}}}
 {{- /* localhost is for kubectl port-forward. */}}
 {{- $peer := "peer.holdfast.internal" }}
 {{- $members := include "holdfast.tls.hosts" (list $ (print "*." (include "holdfast.members" $))) }}
+{{- /* Also without read replicas, so that the first one need not wait for a new certificate. */}}
+{{- $members = print $members (include "holdfast.tls.hosts" (list $ (print "*." (include "holdfast.name" (list $ "replica"))))) }}
 {{- $service := print (include "holdfast.tls.hosts" (list $ (include "holdfast.service" $))) " " (join " " $config.dnsNames) }}
 {{- include "holdfast.tls.certificate" (list $ "consensus-node-peer" "peer" "consensus-node" "server client" (print $peer $members)) }}
 {{- if eq .Values.shape "standalone" }}
@@ -58,6 +60,7 @@ spec: {ca: {secretName: {{ $name }}}}
 {{- if .Values.backup.enabled }}
 {{- include "holdfast.tls.certificate" (list $ "backup-client" "client" "root" "client" "") }}
 {{- end }}
+{{- include "holdfast.tls.certificate" (list $ "hooks-client" "client" (ternary "helm-test" "root" (empty (.Values.auth).rootSecret)) "client" "") }}
 {{- range $config.users }}
 {{- include "holdfast.tls.certificate" (list $ (print "user-" .) "client" . "client" "") }}
 {{- end }}

@@ -54,23 +54,27 @@ spec:
             - {name: client, containerPort: 4222}
             - {name: cluster, containerPort: 6222}
             - {name: monitor, containerPort: 8222}
+          {{- if $tls }}
+          startupProbe:
+            httpGet: {path: /healthz, port: monitor}
+            periodSeconds: 3
+            failureThreshold: 20
+          # NATS reads renewed certificates only on a signal, and a probe sends one without a shell or
+          # a sidecar. Connections stay open.
+          readinessProbe:
+            exec: {command: [/nats-server, --signal, reload=1]}
+            periodSeconds: 60
+            timeoutSeconds: 10
+          {{- else }}
           readinessProbe:
             httpGet: {path: /healthz, port: monitor}
             periodSeconds: 3
+          {{- end }}
           livenessProbe:
             httpGet: {path: /healthz, port: monitor}
             periodSeconds: 10
             failureThreshold: 6
-          volumeMounts:
-            - {name: config, mountPath: /etc/nats, readOnly: true}
-            {{- if $tls }}
-            - {name: tls, mountPath: /tls, readOnly: true}
-            {{- end }}
-      volumes:
-        - name: config
-          configMap: {name: {{ $name }}}
-        {{- if $tls }}
-        {{- include "holdfast.tls.volume" $w | nindent 8 }}
-        {{- end }}
+      {{- include "holdfast.mount" (list $w "config" "/etc/nats" (dict "configMap" (dict "name" $name))) }}
+      {{- include "holdfast.volumes" $w }}
 {{- include "holdfast.policies" $w }}
 {{- end }}

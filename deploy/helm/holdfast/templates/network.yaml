@@ -4,6 +4,14 @@
 {{- if .Values.backup.enabled }}
 {{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "backup")) }}
 {{- end }}
+{{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "enable-auth" "helm-test")) }}
+{{- if (.Values.console).enabled }}
+{{- $clients = print $clients (include "holdfast.network.peers" (list 2400 $admins)) }}
+{{- end }}
+{{- $members := list (include "holdfast.members.app" .) }}
+{{- if (.Values.readReplicas).replicas }}{{ $members = append $members "replica" }}{{ end }}
+{{- /* The resize Job is always admitted, because it runs under the previous revision's policies. */}}
+{{- $peers := concat (list $ 2380) $members (list "resize") }}
 {{- $metrics := include "holdfast.network.peers" (list 9100 .Values.networkPolicy.monitoring) -}}
 # Ingress is denied by default, and each port is open only to its intended callers. Probes come from
 # the pod's node, which every network plugin allows.
@@ -26,20 +34,24 @@ spec:
 {{- end }}
 
 {{- if eq .Values.shape "standalone" }}
-{{- include "holdfast.network.policy" (list $ "member") }}
-{{- include "holdfast.network.own" (list $ 2380 "member") }}
+{{- range $members }}
+{{- include "holdfast.network.policy" (list $ .) }}
+{{- include "holdfast.network.own" $peers }}
 {{- $clients }}
 {{- $metrics }}
+{{- end }}
 {{- else }}
 
 {{- include "holdfast.network.policy" (list $ "proxy") }}
 {{- $clients }}
 {{- $metrics }}
 
-{{- include "holdfast.network.policy" (list $ "consensus") }}
-{{- include "holdfast.network.own" (list $ 2380 "consensus" "proxy" "watch-hub" "lease-service") }}
+{{- range $members }}
+{{- include "holdfast.network.policy" (list $ .) }}
+{{- include "holdfast.network.own" (concat $peers (list "proxy" "watch-hub" "lease-service")) }}
 {{- include "holdfast.network.peers" (list 2381 $admins) }}
 {{- $metrics }}
+{{- end }}
 
 {{- include "holdfast.network.policy" (list $ "watch-hub") }}
 {{- include "holdfast.network.own" (list $ 2380 "proxy") }}
@@ -52,7 +64,7 @@ spec:
 
 {{- if .Values.nats.enabled }}
 {{- include "holdfast.network.policy" (list $ "nats") }}
-{{- include "holdfast.network.own" (list $ 4222 "consensus" "watch-hub" "lease-service") }}
+{{- include "holdfast.network.own" (concat (list $ 4222) $members (list "watch-hub" "lease-service")) }}
 {{- include "holdfast.network.own" (list $ 6222 "nats") }}
 {{- end }}
 {{- end }}

@@ -15,6 +15,17 @@ spec:
   selector: {{ include "holdfast.selector" (list $ $app) }}
   ports:
     - {name: clients, port: 2379}
+{{- if (.Values.console).enabled }}
+---
+# A separate Service, so that a load balancer for clients does not expose the console.
+apiVersion: v1
+kind: Service
+{{ include "holdfast.metadata" (list $ $app "console") }}
+spec:
+  selector: {{ include "holdfast.selector" (list $ $app) }}
+  ports:
+    - {name: console, port: 2400}
+{{- end }}
 {{- if $split }}
 {{- $w := dict "root" $ "app" "proxy" "values" .Values.proxy "identity" "proxy" "certs" (list "server" "peer") }}
 {{- $env := dict
@@ -42,6 +53,9 @@ spec:
           ports:
             - {name: clients, containerPort: 2379}
             - {name: metrics, containerPort: 9100}
+            {{- if include "holdfast.hasConsole" $w }}
+            - {name: console, containerPort: 2400}
+            {{- end }}
           lifecycle:
             # A pod is removed from the Service concurrently with its termination, not before it.
             preStop: {sleep: {seconds: 5}}
@@ -56,11 +70,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-      {{- if ne .Values.tls.mode "none" }}
-          volumeMounts:
-            - {name: tls, mountPath: /tls, readOnly: true}
-      volumes:
-        {{- include "holdfast.tls.volume" $w | nindent 8 }}
-      {{- end }}
+      {{- include "holdfast.volumes" $w }}
 {{- include "holdfast.policies" $w }}
 {{- end }}
