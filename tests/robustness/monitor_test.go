@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -74,7 +73,9 @@ func startMonitor(ctx context.Context, t *testing.T, r *run, o *outage, report f
 			begun := time.Now()
 			awaitTick()
 			_, err := file.WriteAt([]byte{0}, 0)
-			assert.NoError(t, errors.Join(err, file.Sync()))
+			if err := errors.Join(err, file.Sync()); err != nil {
+				t.Error(err)
+			}
 			stopped = m.ctx.Err() != nil
 			m.step(time.Since(begun) > stalledTick)
 		}
