@@ -59,8 +59,10 @@ func redactValue(value string) string {
 	return Redact(value[:start] + redacted + value[at:])
 }
 
-// isSecret reports whether the named flag can hold a password.
-func isSecret(name string) bool { return name == "discovery-password" || name == "discovery-user" }
+// isSecret reports whether the named flag can hold a password, or a token that admits a member.
+func isSecret(name string) bool {
+	return hasWord("discovery-password discovery-user discovery-token initial-cluster-token", name)
+}
 
 // redactFlag is redactValue for the value of the named flag.
 func redactFlag(name, value string) string {

@@ -32,3 +32,8 @@ func TestRedactPasswords(t *testing.T) {
 	require.Equal(t, []string{"--discovery-password=xxxxx", "-discovery-user", "xxxxx", "--name=a"},
 		RedactArgs([]string{"--discovery-password=SECRET", "-discovery-user", "u:SECRET", "--name=a"}))
 }
+
+func TestRedactTokens(t *testing.T) {
+	require.Equal(t, []string{"--initial-cluster-token", "xxxxx", "--discovery-token=xxxxx"},
+		RedactArgs([]string{"--initial-cluster-token", "SECRET", "--discovery-token=SECRET"}))
+}
