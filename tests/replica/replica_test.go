@@ -158,9 +158,18 @@ func TestStandaloneReplicas(t *testing.T) {
 		code, body := c.Get(t, c.ClientURL(name)+"/readyz")
 		require.Equal(t, http.StatusOK, code, body)
 	}
+	c.Kill(t, "s1", syscall.SIGKILL)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		assert.Regexp(collect, `s3 +\| .*"keeps_up_with_leader":false`, c.Output(t))
+	}, timeout, poll)
+	stale, err := c.ClientAt(t, c.ClientURL("s3")).Txn(bounded(t)).Then(clientv3.OpGet("k", clientv3.WithSerializable())).Commit()
+	require.NoError(t, err, "a serializable read needs no voter")
+	require.Len(t, stale.Responses[0].GetResponseRange().Kvs, 1)
+
 	c.Kill(t, "s2", syscall.SIGKILL)
 	c.Kill(t, "s3", syscall.SIGKILL)
-	_, err := c.ClientAt(t, c.ClientURL("s1")).Put(bounded(t), "k", "the only voter is a quorum")
+	c.Start(t, "s1")
+	_, err = c.ClientAt(t, c.ClientURL("s1")).Put(bounded(t), "k", "the only voter is a quorum")
 	require.NoError(t, err)
 }
 

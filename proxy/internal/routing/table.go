@@ -73,7 +73,7 @@ const (
 	// Spread is a linearizable read that is load-balanced over the voting members, each of which
 	// gets a read index from the leader.
 	Spread
-	// Serializable is a read that any member except a learner may serve.
+	// Serializable is a read that any member may serve, except a learner that is no replica.
 	Serializable
 	// Member is a request about the local node, and goes only to that node.
 	Member
@@ -116,7 +116,11 @@ func (t *Table) Endpoints(class Class) []string {
 		}
 		return endpoints
 	}
-	return append(t.voters(false), t.voters(true)...)
+	endpoints = append(t.voters(false), t.voters(true)...)
+	if replica, ok := t.anyReplica(); ok && len(endpoints) == 0 {
+		return []string{replica}
+	}
+	return endpoints
 }
 
 // voters returns the endpoints of the reachable voting members that are, or are not, unhealthy or slow.
@@ -142,13 +146,13 @@ func (t *Table) Spare() []string {
 
 // Serves reports whether a call sent to the endpoint may still get a response. The node must be
 // reachable. It must also be the leader, unless no leader is known, any member can serve the read,
-// or the local node can serve the call. A replica must be current.
+// or the local node can serve the call. A replica must be current, or the last resort.
 func (t *Table) Serves(class Class, endpoint string) bool {
 	for _, node := range t.Nodes {
 		if node.Endpoint == endpoint {
 			own := endpoint == t.Own && (class == Member || class == Linearizable && node.Follows)
 			if node.Replica && class != Member {
-				return node.Current
+				return node.Current || class == Serializable && slices.Contains(t.Endpoints(class), endpoint)
 			}
 			return node.Up && (class == Serializable || class == Spread || t.Leader == 0 || t.Leader == node.ID || own)
 		}
@@ -224,7 +228,7 @@ func (t *Table) member(id uint64) (string, bool) {
 }
 
 // any returns a reachable voter. It prefers a healthy one that knows the current leader, and returns the
-// endpoint avoid only as a last resort.
+// endpoint avoid only as a last resort. Without a voter it returns a replica, even one that lags.
 func (t *Table) any(avoid string) (endpoint string, ok bool) {
 	best := 0
 	for _, node := range t.Nodes {
@@ -246,5 +250,15 @@ func (t *Table) any(avoid string) (endpoint string, ok bool) {
 			best, endpoint = worth, node.Endpoint
 		}
 	}
-	return endpoint, best > 0
+	if best == 0 {
+		return t.anyReplica()
+	}
+	return endpoint, true
+}
+
+func (t *Table) anyReplica() (string, bool) {
+	if i := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.Replica }); i >= 0 {
+		return t.Nodes[i].Endpoint, true
+	}
+	return "", false
 }
