@@ -86,7 +86,7 @@ func TestReplacement(t *testing.T) {
 		"another join":        {learner(Ticket(8)), "one at a time"},
 		"a permanent learner": {learner(8), "--max-learners"},
 		"beside a replica":    {learner(TicketFor(Ticket(8), true)), ""},
-		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = TicketFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "is a voter"},
+		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = TicketFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "another --name"},
 		"misspelled resize":   {func(_ *Cluster, r *request) { r.Goal, r.Names = Resize, []string{"a", "B"} }, "B is not a healthy voter"},
 	} {
 		t.Run(name, func(t *testing.T) {

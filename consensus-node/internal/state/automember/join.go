@@ -53,7 +53,7 @@ func (c *Cluster) predecessors(r *peerv1.ReconcileRequest) (replaced []member.Me
 		case m.Name != r.GetName() && m.Started():
 			return nil, waitf(`member %x (%s) has this member's peer URL: fix --name or the URL, or run "member remove %[1]x"`, m.ID, m.Name)
 		case !m.Learner && ReplicaID(r.GetTicket()):
-			return nil, waitf(`member %x (%s) is a voter, which a replica does not replace: drop --replica, or run "member remove %[1]x"`, m.ID, m.Name)
+			return nil, waitf(`member %x (%s) is a voter, which a replica does not replace: give the replica another --name, or drop --replica`, m.ID, m.Name)
 		case !c.gone(m):
 			return nil, waitf(`member %x (%s) may still be running at %v: stop it or, if it is permanently lost, run "member remove %[1]x"`,
 				m.ID, m.Name, m.PeerURLs)
