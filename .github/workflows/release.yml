@@ -62,10 +62,11 @@ jobs:
       - name: Publish the images and the chart
         env:
           GH_TOKEN: ${{ github.token }}
+          REGISTRY: ${{ vars.REGISTRY }}
         run: |
-          registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          registry=${REGISTRY:?set the repository variable REGISTRY}/${GITHUB_REPOSITORY_OWNER,,}
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           make images VERSION="$GITHUB_REF_NAME"
           for program in holdfast proxy consensus-node watch-hub lease-service enable-auth; do
             docker tag "holdfast/$program:$GITHUB_REF_NAME" "$registry/$program:$GITHUB_REF_NAME"
