@@ -272,6 +272,9 @@ func TestJoiningIsRefused(t *testing.T) {
 	early := newcomer(t, members, "n4")
 	url := "http://" + early.address
 	require.Contains(t, refused(early, time.Minute), "add it first, with \"etcdctl member add n4 --peer-urls="+url+"\"")
+	replica := newcomer(t, members, "r1")
+	replica.cfg.auto.Replica = true
+	require.Contains(t, refused(replica, time.Minute), "member add r1 --learner --peer-urls=")
 	_, err := Open(early.cfg, discarding())
 	require.Equal(t, failure.ExitInput, failure.ExitCode(err), "without asking")
 

@@ -51,7 +51,7 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 				listed.ID, d.Name, topology.GetClusterId())
 		case i < 0 && topology.GetClusterId() == clusterID && changed:
 			return refuse("member %x (%s) was removed: add it again, with %s, and start it with --initial-cluster-state existing",
-				self.ID, d.Name, addCommand(d.Name, self.PeerURLs))
+				self.ID, d.Name, d.addCommand(self.PeerURLs))
 		}
 	}
 	return d.checkNoOtherCluster(ctx, flagged.Initial, self.PeerURLs, replies)
@@ -69,7 +69,7 @@ func (d discovery) checkNoOtherCluster(ctx context.Context, initial []member.Mem
 			case topology.GetLeader() != 0:
 				return refuse("the member at %s belongs to the running cluster %x, so this member would start a second one: to join it, run %s "+
 					"and start with an empty --data-dir and --initial-cluster-state existing; to replace it, stop it first",
-					url, topology.GetClusterId(), addCommand(d.Name, own))
+					url, topology.GetClusterId(), d.addCommand(own))
 			default:
 				leaderless = append(leaderless, url)
 			}
@@ -176,7 +176,7 @@ func (d discovery) findSelf(ctx context.Context, members []member.Member, cluste
 	}
 	switch {
 	case self == nil:
-		return 0, refuse("the cluster has no member with the peer URLs %s: add it first, with %s", strings.Join(own, ","), addCommand(d.Name, own))
+		return 0, refuse("the cluster has no member with the peer URLs %s: add it first, with %s", strings.Join(own, ","), d.addCommand(own))
 	case self.Started():
 		return 0, errRanBefore(self.ID, self.Name)
 	case len(matched) != len(members) || len(cluster) != len(members):
@@ -199,7 +199,11 @@ func clusterFlag(members []member.Member, self uint64, selfName string) string {
 	return strings.Join(entries, ",")
 }
 
-func addCommand(name string, peerURLs []string) string {
+func (d discovery) addCommand(peerURLs []string) string {
+	name := d.Name
+	if d.Auto.Replica {
+		name += " --learner"
+	}
 	return fmt.Sprintf(`"etcdctl member add %s --peer-urls=%s"`, name, strings.Join(peerURLs, ","))
 }
 
