@@ -63,8 +63,8 @@ func TestRandomCallers(t *testing.T) {
 						assert.False(t, r.released.Load())
 					})
 					if err != nil && !errors.Is(err, errFetch) {
-						assert.ErrorIs(t, err, context.DeadlineExceeded, "seed %d", seed)
 						assert.Equal(t, timeout, time.Since(arrived), "seed %d", seed)
+						assert.ErrorIs(t, err, context.DeadlineExceeded, "seed %d", seed)
 					}
 				})
 			}
