@@ -89,6 +89,11 @@ $(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
 $(eval $(call tool,protoc-gen-go,protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
 $(eval $(call tool,protoc-gen-go-grpc,protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
 $(eval $(call tool,protoc-gen-go-vtproto,protoc-gen,github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto))
+# Without its version, an API server does not meet a chart's kubeVersion.
+KUBERNETES_VERSION := -ldflags=-X=k8s.io/component-base/version.gitVersion=$(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools/kubernetes/go.mod 2>/dev/null)
+$(eval $(call tool,kube-apiserver,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-apiserver))
+$(eval $(call tool,kube-controller-manager,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-controller-manager))
+$(eval $(call tool,helm,kubernetes,helm.sh/helm/v4/cmd/helm))
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 
 $(RELEASES):
