@@ -15,9 +15,11 @@ COPY . .
 ARG GOPROXY
 ENV CGO_ENABLED=0
 RUN ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "/out/", \
-     "./deploy/holdfast", "./deploy/health", "./deploy/enableauth", \
+     "./deploy/holdfast", "./deploy/health", \
      "./consensus-node/cmd/consensus-node", "./proxy/cmd/proxy", \
      "./watch-hub/cmd/watch-hub", "./lease-service/cmd/lease-service"]
+# This program is not named after its directory.
+RUN ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "/out/enable-auth", "./deploy/enableauth"]
 
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
 FROM scratch AS service
