@@ -49,6 +49,8 @@ type Options struct {
 	Released bool
 	// TLS turns on mutual TLS on every port but those for metrics; see Cluster.TLSConfig.
 	TLS bool
+	// Credentials, if set, turns on TLS with the certificates of another cluster instead of new ones.
+	Credentials *runner.Credentials
 }
 
 // prepare applies Build, and calls Before for each process.

@@ -130,3 +130,12 @@ func members(tb testing.TB, runtime, program string, count int, args []string, o
 	options.prepare(tb, c.layout)
 	return start(tb, c)
 }
+
+// StartProcess starts a program that uses a cluster, and waits until it is ready. The result has that
+// one process and no endpoints. The process is killed when the test ends.
+func StartProcess(tb testing.TB, process runner.Process) *Cluster {
+	tb.Helper()
+	c := start(tb, &Cluster{Name: process.Name, layout: runner.Layout{Tiers: [][]runner.Process{{process}}}})
+	tb.Cleanup(func() { _ = c.run.Stop(tb.Context()) }) // the context has ended, so there is no grace period
+	return c
+}

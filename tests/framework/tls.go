@@ -26,11 +26,11 @@ func NewCredentials(tb testing.TB) *runner.Credentials {
 	return credentials
 }
 
-// credentials returns new credentials, or nil if TLS is off.
+// credentials returns the given or new credentials, or nil if TLS is off.
 func (o Options) credentials(tb testing.TB) *runner.Credentials {
 	tb.Helper()
-	if !o.TLS {
-		return nil
+	if o.Credentials != nil || !o.TLS {
+		return o.Credentials
 	}
 	return NewCredentials(tb)
 }
