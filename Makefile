@@ -213,7 +213,7 @@ SUITES := $(addprefix tests/,e2e robustness reachability backup auth snapshot mi
 	observe catchup overload replica differential trace status gateway docs badinput locks flags console deps) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
-SEPARATE_SUITES := tests/compose tests/packages tests/patroni
+SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
 
 ## test-race: Run the tests that have Holdfast's code in their own process, with the race detector
 .PHONY: test-race
@@ -366,6 +366,12 @@ test-patroni: build bin/cluster bin/etcdctl bin/nats-server
 	@command -v patroni >/dev/null && ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || \
 	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql; }
 	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
+
+## test-kubernetes: Test client-go's informers on a real kube-apiserver through kills, an upgrade, a migration and a restore
+.PHONY: test-kubernetes
+test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(lastword $(RELEASES))
+	GOWORK=off go build -C tools/kubernetes -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
+	cd tests && go test -count=1 -v -timeout 20m ./kubernetes -kubernetes
 
 ## test-console: Test the web console in Chromium, which it installs from Debian if it is missing; SCREENSHOTS=DIR saves pictures
 .PHONY: test-console
