@@ -24,6 +24,8 @@ RUN ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "/ou
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
 FROM scratch AS service
 COPY --from=build /out/health /health
+# The public CAs, for a backup to an https bucket.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # A new named volume mounted here inherits this directory's owner.
 COPY --from=build --chown=65532:65532 /out/data /data
 WORKDIR /data

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds replacements for the images that the Dockerfile starts from, to test it without a registry.
-# holdfast-offline/golang holds this host's Go toolchain and, as a file proxy, the modules that the
-# programs need. holdfast-offline/debian is a minimal Debian 12; making it needs root and debootstrap.
+# holdfast-offline/golang holds this host's Go toolchain, its CAs and, as a file proxy, the modules that
+# the programs need. holdfast-offline/debian is a minimal Debian 12; making it needs root and debootstrap.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 if [ "$(go env GOHOSTOS)/$(go env GOHOSTARCH)" != "linux/$arch" ]; then
@@ -18,6 +18,7 @@ GOPROXY=file://$cache/cache/download GOSUMDB=off GOMODCACHE=$work/modules GOFLAG
 
 mkdir -p "$work/root/usr/local/go" "$work/root/tmp"
 cp -RL "$goroot"/{VERSION,go.env,bin,lib,pkg,src} "$work/root/usr/local/go/"
+copy_ca_bundle "$work/root"
 mv "$work/modules/cache/download" "$work/root/modules"
 tar -C "$work/root" -c . | quietly docker import \
 	--change 'ENV PATH=/usr/local/go/bin HOME=/root GOTOOLCHAIN=local GOPROXY=file:///modules GOSUMDB=off' - holdfast-offline/golang

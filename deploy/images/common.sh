@@ -23,6 +23,22 @@ quietly() {
 	output=$("$@" 2>&1) || { echo "$output" >&2; return 1; }
 }
 
+# copy_ca_bundle ROOT: copies this host's trusted CAs to the path below ROOT at which Debian has them.
+copy_ca_bundle() {
+	local bundle
+	# Debian and Alpine, Fedora, SUSE, macOS.
+	for bundle in "${HOLDFAST_CA_BUNDLE:-/etc/ssl/certs/ca-certificates.crt}" /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/ca-bundle.pem /etc/ssl/cert.pem; do
+		if [ -s "$bundle" ]; then
+			mkdir -p "$1/etc/ssl/certs"
+			install -m 644 "$bundle" "$1/etc/ssl/certs/ca-certificates.crt"
+			return
+		fi
+		[ -z "${HOLDFAST_CA_BUNDLE:-}" ] || break
+	done
+	echo "found no CA bundle: install ca-certificates, or set HOLDFAST_CA_BUNDLE to an existing PEM file" >&2
+	return 1
+}
+
 # assemble STAGE ARGUMENT...: builds a stage of the Dockerfile from the files in $work/context/out
 # instead of the output of its build stage. The arguments go to `docker build`.
 assemble() {

@@ -13,6 +13,7 @@ for program; do
 	compile "$program"
 	mkdir -p "$work/context/out"
 	cp "$programs/$program" "$work/context/out/"
+	copy_ca_bundle "$work/context"
 	# `+` is not allowed in a tag.
 	assemble service --build-arg SERVICE="$program" --build-arg VERSION="${version:?}" --build-arg REVISION="$revision" \
 		--tag "holdfast/$program:$tag" --tag "holdfast/$program:${version//+/-}"
