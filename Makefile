@@ -190,7 +190,7 @@ images-offline:
 BASE_IMAGES ?= $(if $(shell LC_ALL=C apt-cache policy haproxy 2>/dev/null | grep 'Candidate: 2\.6\.'),offline,official)
 THIRD_PARTY_IMAGES = deploy/images/$(BASE_IMAGES).sh $(if $(filter offline,$(BASE_IMAGES)),--missing)
 # The tests have their own tag, so that they do not replace the images of a running system.
-test-compose compose-ci: export HOLDFAST_TAG := test
+test-compose compose-ci test-chart: export HOLDFAST_TAG := test
 
 ## manifests: Regenerate deploy/kubernetes from the Helm chart
 .PHONY: manifests
@@ -359,6 +359,13 @@ test-dockerfile:
 	@deploy/images/builder.sh
 	@HOLDFAST_TAG=test deploy/images/offline.sh --missing nats
 	cd tests && go test -count=1 -v -timeout 40m -tags dockerfile -run TestBuildFromSource ./compose -compose
+
+## test-chart: Install and operate the Helm chart on a stand-in Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
+.PHONY: test-chart
+test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-manager bin/golangci-lint bin/released-8cfe286f
+	@$(THIRD_PARTY_IMAGES) nats
+	cd tools/kubernetes && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
+	go test -count=1 -v -vet=off -parallel 3 -timeout 30m ./chart -run 'TestChart/$(STEPS)'
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; installs both from Debian if they are missing
 .PHONY: test-patroni

@@ -1,0 +1,127 @@
+package chart
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	chartDir     = repository + "/deploy/helm/holdfast"
+	rootPassword = "test-only"
+)
+
+// release is the release db in the namespace of its shape, with the workload that uses it.
+type release struct {
+	*cluster
+	shape
+	voters int
+	load   *workload
+}
+
+// install installs the chart with its default of three members, and starts the workload.
+func install(t *testing.T, c *cluster, s shape) *release {
+	t.Helper()
+	began := time.Now()
+	r := &release{cluster: c, shape: s, voters: 3, load: &workload{acknowledged: map[string]int64{}}}
+	r.createNamespace(t)
+	r.helm(t, "install", "db", chartDir, "--set", "image.tag="+imageTag, "--set", commonValues, "--set", s.values)
+	r.awaitRollout(t)
+	t.Cleanup(r.load.stop)
+	r.load.start(r.ctx, r.connect(t))
+	r.load.verify(t, r.cluster)
+	t.Log("installed in", time.Since(began).Round(time.Second))
+	return r
+}
+
+// createNamespace creates a namespace that admits only restricted pods, with what the values refer to.
+func (r *release) createNamespace(t *testing.T) {
+	t.Helper()
+	meta := metav1.ObjectMeta{Name: r.name, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"}}
+	_, err := r.Client.CoreV1().Namespaces().Create(r.ctx, &corev1.Namespace{ObjectMeta: meta}, metav1.CreateOptions{})
+	must(t, err)
+	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "store"}}
+	_, err = r.Client.CoreV1().ServiceAccounts(r.name).Create(r.ctx, account, metav1.CreateOptions{})
+	must(t, err)
+	r.putSecret(t, "root", map[string][]byte{"password": []byte(rootPassword)})
+	if !r.plaintext {
+		r.issueCertificates(t)
+	}
+}
+
+func (r *release) certsDir() string { return filepath.Join(r.dir, "certs-"+r.name) }
+
+// issueCertificates creates or renews the development certificates and their Secrets.
+func (r *release) issueCertificates(t *testing.T) {
+	t.Helper()
+	if out, err := r.command("certs", "--dir", r.certsDir(), "--namespace", r.name, "--release", "db").CombinedOutput(); err != nil {
+		t.Fatalf("certs: %v: %s", err, out)
+	}
+	for identity, dir := range map[string]string{
+		"consensus-node": "consensus-node", "proxy": "proxy", "watch-hub": "watch-hub", "lease-service": "lease-service",
+		"nats": "nats", "hooks": "root",
+	} {
+		paths, err := filepath.Glob(filepath.Join(r.certsDir(), dir, "*"))
+		must(t, err)
+		files := map[string][]byte{}
+		for _, path := range paths {
+			files[filepath.Base(path)], err = os.ReadFile(path)
+			must(t, err)
+		}
+		r.putSecret(t, "db-"+identity+"-tls", files)
+	}
+}
+
+func (r *release) putSecret(t *testing.T, name string, data map[string][]byte) {
+	t.Helper()
+	secrets, secret := r.Client.CoreV1().Secrets(r.name), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: data}
+	_, err := secrets.Create(r.ctx, secret, metav1.CreateOptions{})
+	if apierrors.IsAlreadyExists(err) {
+		_, err = secrets.Update(r.ctx, secret, metav1.UpdateOptions{})
+	}
+	must(t, err)
+}
+
+// tryHelm runs Helm in the release's namespace.
+func (r *release) tryHelm(args ...string) (string, error) {
+	out, err := r.command("helm", append(args, "--namespace", r.name)...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("helm %v: %w: %s", args, err, out)
+	}
+	return string(out), nil
+}
+
+func (r *release) helm(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := r.tryHelm(args...)
+	must(t, err)
+	return out
+}
+
+// upgrade returns Helm's arguments for an upgrade that changes some values.
+func upgrade(values string, flags ...string) []string {
+	return append([]string{"upgrade", "db", chartDir, "--reuse-values", "--set", values}, flags...)
+}
+
+// check runs a step and checks that the release has kept its data and its quorum.
+func (r *release) check(t *testing.T, s step) {
+	t.Helper()
+	before, fewestReady := r.voters, r.watchReadyMembers(t)
+	r.load.takeLongestPause()
+	s.run(t, r)
+	r.awaitRollout(t)
+	r.awaitMembers(t)
+	writes := r.load.verify(t, r.cluster)
+	pause, ready := r.load.takeLongestPause(), fewestReady()
+	t.Logf("%d writes kept; the longest pause was %v, and the fewest ready members %d", writes, pause.Round(time.Millisecond), ready)
+	// A cluster of one is interrupted when its member restarts.
+	if smaller := min(before, r.voters); smaller > 1 && !s.interrupts && (pause > pauseMax || ready < smaller-1) {
+		t.Errorf("the quorum was not kept: want no pause above %v, and at least %d ready members", pauseMax, smaller-1)
+	}
+}

@@ -1,0 +1,107 @@
+package chart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const defaultBump = 1_000_000_000
+
+var backupRevision = regexp.MustCompile(`(?m)^holdfast_backup_revision (\S+)$`)
+
+// restoreBackup restores the release's own backup volume.
+func restoreBackup(t *testing.T, r *release) {
+	r.load.stop()
+	r.await(t, func(context.Context) error {
+		metrics := fetch(t, &http.Transport{DisableKeepAlives: true}, "http://"+r.pods(t, "backup")[0].Status.PodIP+":9100/metrics")
+		if match := backupRevision.FindStringSubmatch(metrics); match != nil {
+			if revision, _ := strconv.ParseFloat(match[1], 64); int64(revision) >= r.lastRevision() {
+				return nil
+			}
+		}
+		return fmt.Errorf("the backup lacks revision %d: %s", r.lastRevision(), backupRevision.FindString(metrics))
+	})
+	r.restore(t, "restore.id=backup,restore.claimName=db-backup,restore.backup=backup")
+}
+
+// restoreSnapshot restores a file in another claim. The members' volumes have a later write, which must disappear.
+func restoreSnapshot(t *testing.T, r *release) {
+	r.load.stop()
+	client := r.connect(t)
+	defer client.Close()
+	snapshot, err := client.Snapshot(r.ctx)
+	must(t, err)
+	defer snapshot.Close()
+	content, err := io.ReadAll(snapshot)
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(r.createClaim(t, "snapshots"), "saved.db"), content, 0o644))
+	_, err = client.Put(r.ctx, "later", "")
+	must(t, err)
+
+	r.restore(t, "restore.id=snapshot,restore.claimName=snapshots,restore.snapshot=saved.db")
+	later, err := r.load.client.Get(r.ctx, "later")
+	must(t, err)
+	if later.Count > 0 {
+		t.Error("a write after the snapshot exists")
+	}
+}
+
+// lastRevision returns the revision of the last acknowledged write of a stopped workload.
+func (r *release) lastRevision() int64 {
+	return slices.Max(slices.Collect(maps.Values(r.load.acknowledged)))
+}
+
+// createClaim returns the directory of a new claim.
+func (r *release) createClaim(t *testing.T, name string) (dir string) {
+	t.Helper()
+	_, err := r.Client.CoreV1().PersistentVolumeClaims(r.name).Create(r.ctx, &corev1.PersistentVolumeClaim{
+		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Spec: corev1.PersistentVolumeClaimSpec{
+			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			Resources:   corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{"storage": resource.MustParse("1Gi")}},
+		},
+	}, metav1.CreateOptions{})
+	must(t, err)
+	r.await(t, func(context.Context) error {
+		dir, err = r.node.ClaimDir(r.name, name)
+		return err
+	})
+	must(t, os.MkdirAll(dir, 0o755))
+	return dir
+}
+
+// restore runs the manual's commands, checks the revision bump and starts the workload again.
+func (r *release) restore(t *testing.T, source string) {
+	t.Helper()
+	old, values := r.lastRevision(), filepath.Join(r.dir, r.name+"-values.yaml")
+	must(t, os.WriteFile(values, []byte(r.helm(t, "get", "values", "db", "--output", "yaml")), 0o600))
+	r.helm(t, "uninstall", "db", "--cascade", "foreground", "--wait")
+	r.helm(t, "install", "db", chartDir, "--values", values, "--set", source)
+	r.awaitRollout(t)
+
+	r.load.start(r.ctx, r.connect(t))
+	current, err := r.load.client.Get(r.ctx, "any")
+	must(t, err)
+	if current.Header.Revision < old+defaultBump {
+		t.Errorf("the revision is %d, and was %d", current.Header.Revision, old)
+	}
+	if _, err := r.load.client.Get(r.ctx, "any", clientv3.WithRev(old)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("a read at the old revision has the error %v, so clients would not list again", err)
+	}
+}

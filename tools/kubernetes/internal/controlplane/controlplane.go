@@ -1,0 +1,130 @@
+// Package controlplane runs kube-apiserver and kube-controller-manager as local processes, with a
+// standalone Holdfast as their storage. All three listen only on loopback.
+package controlplane
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/clientcmd"
+)
+
+// controllers are those that act on the chart's objects. The node lifecycle controller is absent,
+// because the stand-in node sends no heartbeats.
+var controllers = []string{
+	"deployment", "replicaset", "statefulset", "job", "horizontalpodautoscaling", "disruption", "endpointslice",
+	"persistentvolume-binder", "pvc-protection", "pv-protection", "serviceaccount", "garbagecollector",
+}
+
+// ControlPlane is a running control plane.
+type ControlPlane struct {
+	// Kubeconfig is the path of an administrator's configuration file.
+	Kubeconfig string
+	Client     kubernetes.Interface
+
+	programs, dir string
+	kill          context.CancelCauseFunc
+	processes     sync.WaitGroup
+}
+
+// Start runs the programs in the directory programs and returns once the API server is ready. Their
+// data and logs go to dir. The processes end with ctx, with Close, or when one of them exits.
+func Start(ctx context.Context, programs, dir string) (*ControlPlane, error) {
+	c := &ControlPlane{Kubeconfig: filepath.Join(dir, "kubeconfig"), programs: programs, dir: dir}
+	ctx, c.kill = context.WithCancelCause(ctx)
+	if err := c.start(ctx); err != nil {
+		err = errors.Join(err, context.Cause(ctx))
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close kills the processes and waits for them.
+func (c *ControlPlane) Close() {
+	c.kill(nil)
+	c.processes.Wait()
+}
+
+func (c *ControlPlane) start(ctx context.Context) error {
+	ports, err := freePorts(ctx, 3)
+	if err != nil {
+		return err
+	}
+	storage, peer, api := "http://127.0.0.1:"+ports[0], "http://127.0.0.1:"+ports[1], ports[2]
+	if err := c.writeCredentials("https://127.0.0.1:" + api); err != nil {
+		return err
+	}
+	c.run(ctx, "holdfast", "--data-dir=storage", "--listen-client-urls="+storage, "--advertise-client-urls="+storage,
+		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer)
+	c.run(ctx, "kube-apiserver", "--etcd-servers="+storage,
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+api, "--endpoint-reconciler-type=none",
+		"--tls-cert-file="+certFile, "--tls-private-key-file="+keyFile, "--token-auth-file="+tokenFile,
+		"--service-account-key-file="+keyFile, "--service-account-signing-key-file="+keyFile,
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/24")
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	c.run(ctx, "kube-controller-manager", "--kubeconfig="+c.Kubeconfig, "--secure-port=0", "--leader-elect=false",
+		"--controllers="+strings.Join(controllers, ","), "--pvclaimbinder-sync-period=1s",
+		"--flex-volume-plugin-dir=plugins")
+	return nil
+}
+
+// connect sets c.Client and waits until the API server is ready.
+func (c *ControlPlane) connect(ctx context.Context) error {
+	config, err := clientcmd.BuildConfigFromFlags("", c.Kubeconfig)
+	if err != nil {
+		return err
+	}
+	config.QPS = -1 // no client-side rate limit
+	if c.Client, err = kubernetes.NewForConfig(config); err != nil {
+		return err
+	}
+	var last error
+	if wait.PollUntilContextTimeout(ctx, 500*time.Millisecond, 3*time.Minute, true, func(ctx context.Context) (bool, error) {
+		last = c.Client.Discovery().RESTClient().Get().AbsPath("/readyz").Do(ctx).Error()
+		return last == nil, nil
+	}) != nil {
+		return fmt.Errorf("kube-apiserver is not ready: %w", last)
+	}
+	return nil
+}
+
+// run runs a program in the background, without the caller's environment.
+func (c *ControlPlane) run(ctx context.Context, program string, args ...string) {
+	c.processes.Go(func() {
+		log, err := os.Create(filepath.Join(c.dir, program+".log"))
+		if err != nil {
+			c.kill(err)
+			return
+		}
+		defer log.Close()
+		cmd := exec.CommandContext(ctx, filepath.Join(c.programs, program), args...)
+		cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.dir, []string{}, log, log
+		c.kill(errors.Join(fmt.Errorf("%s has exited: see %s", program, log.Name()), cmd.Run()))
+	})
+}
+
+func freePorts(ctx context.Context, count int) ([]string, error) {
+	var ports []string
+	for range count {
+		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = listener.Close() }() // after the loop, so that the ports differ
+		ports = append(ports, fmt.Sprint(listener.Addr().(*net.TCPAddr).Port))
+	}
+	return ports, nil
+}
