@@ -115,7 +115,7 @@ func (s *system) requireUninterrupted(t *testing.T, disturb func()) {
 
 	for i, after := range s.settle(t) {
 		assert.Equal(t, before[i].Lists, after.Lists, "%s listed again", i.name)
-		assert.NoError(t, checkChanges(after.Changes[len(before[i].Changes):], acknowledged[i.resource]), i.name)
+		require.NoError(t, checkChanges(after.Changes[len(before[i].Changes):], acknowledged[i.resource]), i.name)
 		assert.Equal(t, after.cached(), s.api.list(t, i.resource), "a consistent list differs from the store")
 	}
 	assert.Equal(t, initializations, s.cacheInitializations(t), "watch caches listed again")
