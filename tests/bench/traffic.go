@@ -26,8 +26,8 @@ func trafficRows() []row {
 			controlPlaneLoad(1000), nil),
 		controlPlane("control-plane-highest", "the same at rising rates; highest_per_s is the highest with a write p99 under 100 ms",
 			controlPlaneLoad(1000), rising),
-		controlPlane("control-plane-flood", "the same at 300 calls a second, while 4 processes each repeat a list of 50 MB",
-			besideFlood(controlPlaneLoad(300), 4), nil),
+		controlPlane("control-plane-flood", "the same at 300 calls a second, while 6 processes each repeat a list of 50 MB",
+			besideFlood(controlPlaneLoad(300), 6), nil),
 		{
 			name: "list-alone", about: "lists of 50 MB, one client", clients: 1, connections: 1,
 			prepare: pods.create, load: closedLoop(listing(pods)), steps: whole, freshPeak: true,
