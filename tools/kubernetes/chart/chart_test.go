@@ -14,9 +14,10 @@ type step struct {
 
 // shape is one way to install the chart.
 type shape struct {
-	name      string // also the namespace
-	values    string
-	members   string // the label "app" of the members
+	name      string   // also the namespace
+	chart     string   // the one that is installed; upgrades use the current one
+	flags     []string // of `helm install`
+	members   string   // the label "app" of the members
 	plaintext bool
 	steps     []step
 }
@@ -24,8 +25,8 @@ type shape struct {
 var commonSteps = []step{
 	{name: "helm-test", run: helmTest},
 	{name: "options", run: checkOptions},
-	{name: "scale-to-1", run: scaleTo(1)},
-	{name: "scale-to-3", run: scaleTo(3)}, // onto retained volumes
+	{name: "scale-to-1", run: scaleTo(1), interrupts: true}, // the only member restarts
+	{name: "scale-to-3", run: scaleTo(3)},                   // onto retained volumes
 	{name: "scale-to-5", run: scaleTo(5)},
 	{name: "shrink-to-3", run: scaleTo(3)},
 	{name: "delete-volume", run: deleteVolume},
@@ -33,20 +34,29 @@ var commonSteps = []step{
 	{name: "rejected-changes", run: rejectedChanges},
 }
 
-const commonValues = "auth.rootSecret=root,console.enabled=true,audit.enabled=true,zones.spread=preferred,members.serviceAccountName=store"
+const withOptions = "--values=testdata/options.yaml"
 
 var shapes = []shape{
 	{
-		name: "standalone", values: "shape=standalone,tls.mode=none,backup.enabled=true", members: "member", plaintext: true,
+		name: "standalone", chart: chartDir, members: "member", plaintext: true,
+		flags: []string{withOptions, "--set=shape=standalone,tls.mode=none,backup.enabled=true"},
 		steps: slices.Concat(commonSteps, []step{{name: "restore-backup", run: restoreBackup, interrupts: true}}),
 	},
 	{
-		name: "split", values: "nats.image=holdfast/nats:" + imageTag, members: "consensus",
+		name: "split", chart: chartDir, members: "consensus",
+		flags: []string{withOptions, "--set=nats.image=holdfast/nats:" + imageTag},
 		steps: slices.Concat(commonSteps, []step{
-			{name: "upgrade-with-member-down", run: upgradeWithMemberDown},
 			{name: "renew-certificates", run: renewCertificates},
 			{name: "restore-snapshot", run: restoreSnapshot, interrupts: true},
 		}),
+	},
+	{
+		name: "released", chart: releasedChartDir, members: "member", flags: []string{"--set=shape=standalone"},
+		steps: []step{
+			{name: "upgrade-with-member-down", run: afterChartUpgrade(upgradeWithMemberDown)},
+			{name: "rollback", run: afterChartUpgrade(rollBackShrink), interrupts: true},
+			{name: "shrink-without-hooks", run: afterChartUpgrade(shrinkWithoutHooks), interrupts: true},
+		},
 	},
 }
 
@@ -57,7 +67,13 @@ func TestChart(t *testing.T) {
 			t.Parallel()
 			r := install(t, c, s)
 			for _, step := range s.steps {
-				if !t.Run(step.name, func(t *testing.T) { r.check(t, step) }) {
+				aborted := false
+				t.Run(step.name, func(t *testing.T) {
+					aborted = true
+					r.check(t, step)
+					aborted = false
+				})
+				if aborted { // the release is in an unknown state
 					return
 				}
 			}

@@ -8,7 +8,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -18,7 +21,7 @@ func helmTest(t *testing.T, r *release) {
 	}
 }
 
-// checkOptions checks the effects of commonValues.
+// checkOptions checks the effects of testdata/options.yaml.
 func checkOptions(t *testing.T, r *release) {
 	status, err := r.load.client.AuthStatus(r.ctx)
 	must(t, err)
@@ -37,6 +40,13 @@ func checkOptions(t *testing.T, r *release) {
 	must(t, err)
 	if !strings.Contains(output, `"method":"AuthEnable"`) {
 		t.Error("no pod has written the audit log")
+	}
+	extraVolume, err := r.node.ClaimDir(r.name, "logs")
+	must(t, err)
+	log, err := os.Stat(filepath.Join(extraVolume, r.memberPod(0)+".log"))
+	must(t, err)
+	if user := log.Sys().(*syscall.Stat_t).Uid; user != 1234 {
+		t.Errorf("the members run as the user %d", user)
 	}
 }
 

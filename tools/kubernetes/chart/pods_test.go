@@ -95,8 +95,8 @@ func (r *release) podsReady(ctx context.Context) error {
 	return nil
 }
 
-// watchReadyMembers returns a function that returns the lowest number of ready members between the two calls.
-func (r *release) watchReadyMembers(t *testing.T) func() int {
+// watchReadyMembers returns a function that returns each number of ready members between the two calls.
+func (r *release) watchReadyMembers(t *testing.T) func() []int {
 	t.Helper()
 	pods, options := r.Client.CoreV1().Pods(r.name), metav1.ListOptions{LabelSelector: "app=" + r.members}
 	list, err := pods.List(r.ctx, options)
@@ -105,18 +105,18 @@ func (r *release) watchReadyMembers(t *testing.T) func() int {
 	watcher, err := pods.Watch(r.ctx, options)
 	must(t, err)
 	t.Cleanup(watcher.Stop)
-	fewest := make(chan int, 1)
-	go func() { fewest <- countFewestReady(list.Items, watcher.ResultChan()) }()
-	return func() int {
-		if len(fewest) > 0 {
+	counts := make(chan []int, 1)
+	go func() { counts <- countReady(list.Items, watcher.ResultChan()) }()
+	return func() []int {
+		if len(counts) > 0 {
 			t.Error("the watch of the members has ended early")
 		}
 		watcher.Stop()
-		return <-fewest
+		return <-counts
 	}
 }
 
-func countFewestReady(initial []corev1.Pod, events <-chan watch.Event) int {
+func countReady(initial []corev1.Pod, events <-chan watch.Event) []int {
 	ready := map[types.UID]bool{}
 	update := func(pod *corev1.Pod) {
 		if delete(ready, pod.UID); isReady(pod) {
@@ -126,12 +126,23 @@ func countFewestReady(initial []corev1.Pod, events <-chan watch.Event) int {
 	for _, pod := range initial {
 		update(&pod)
 	}
-	fewest := len(ready)
+	counts := []int{len(ready)}
 	for event := range events {
 		if pod, ok := event.Object.(*corev1.Pod); ok {
 			update(pod)
-			fewest = min(fewest, len(ready))
+			counts = append(counts, len(ready))
 		}
 	}
-	return fewest
+	return counts
+}
+
+// mostDown returns how many members were down at once on the way to a number of voters. It counts
+// neither those that have yet to join nor those that leave.
+func mostDown(readyCounts []int, voters int) int {
+	var peak, most int
+	for _, ready := range readyCounts {
+		peak = max(peak, ready)
+		most = max(most, min(peak, voters)-ready)
+	}
+	return most
 }

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	chartDir     = repository + "/deploy/helm/holdfast"
-	rootPassword = "test-only"
+	chartDir         = repository + "/deploy/helm/holdfast"
+	releasedChartDir = repository + "/bin/released-8cfe286f/src/deploy/helm/holdfast"
+	rootPassword     = "test-only"
 )
 
 // release is the release db in the namespace of its shape, with the workload that uses it.
@@ -31,7 +32,7 @@ func install(t *testing.T, c *cluster, s shape) *release {
 	began := time.Now()
 	r := &release{cluster: c, shape: s, voters: 3, load: &workload{acknowledged: map[string]int64{}}}
 	r.createNamespace(t)
-	r.helm(t, "install", "db", chartDir, "--set", "image.tag="+imageTag, "--set", commonValues, "--set", s.values)
+	r.helm(t, append([]string{"install", "db", s.chart, "--set=image.tag=" + imageTag}, s.flags...)...)
 	r.awaitRollout(t)
 	t.Cleanup(r.load.stop)
 	r.load.start(r.ctx, r.connect(t))
@@ -50,6 +51,7 @@ func (r *release) createNamespace(t *testing.T) {
 	_, err = r.Client.CoreV1().ServiceAccounts(r.name).Create(r.ctx, account, metav1.CreateOptions{})
 	must(t, err)
 	r.putSecret(t, "root", map[string][]byte{"password": []byte(rootPassword)})
+	r.createClaim(t, "logs")
 	if !r.plaintext {
 		r.issueCertificates(t)
 	}
@@ -112,16 +114,15 @@ func upgrade(values string, flags ...string) []string {
 // check runs a step and checks that the release has kept its data and its quorum.
 func (r *release) check(t *testing.T, s step) {
 	t.Helper()
-	before, fewestReady := r.voters, r.watchReadyMembers(t)
+	readyCounts := r.watchReadyMembers(t)
 	r.load.takeLongestPause()
 	s.run(t, r)
 	r.awaitRollout(t)
 	r.awaitMembers(t)
 	writes := r.load.verify(t, r.cluster)
-	pause, ready := r.load.takeLongestPause(), fewestReady()
-	t.Logf("%d writes kept; the longest pause was %v, and the fewest ready members %d", writes, pause.Round(time.Millisecond), ready)
-	// A cluster of one is interrupted when its member restarts.
-	if smaller := min(before, r.voters); smaller > 1 && !s.interrupts && (pause > pauseMax || ready < smaller-1) {
-		t.Errorf("the quorum was not kept: want no pause above %v, and at least %d ready members", pauseMax, smaller-1)
+	pause, down := r.load.takeLongestPause(), mostDown(readyCounts(), r.voters)
+	t.Logf("writes kept: %d, longest pause: %v, most members down: %d", writes, pause.Round(time.Millisecond), down)
+	if !s.interrupts && (pause > pauseMax || down > 1) {
+		t.Errorf("the cluster did not stay available: want no pause above %v, and at most one member down", pauseMax)
 	}
 }
