@@ -23,6 +23,24 @@ jobs:
           cache: false
       - run: sudo --preserve-env env "PATH=$PATH" make test-long
 
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the upgrade tests build the released commits
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/holdfast
+          key: kubernetes-${{ hashFiles('tools/*/go.sum', 'Makefile') }}
+      - run: make test-kubernetes
+
   vulnerabilities:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
