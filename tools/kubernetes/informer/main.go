@@ -7,6 +7,7 @@ import (
 	"flag"
 	"log"
 	"net/http"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -41,5 +42,6 @@ func main() {
 		log.Fatal(err)
 	}
 	go r.informer.RunWithContext(context.Background())
-	log.Fatal(http.ListenAndServe(*listen, r))
+	server := &http.Server{Addr: *listen, Handler: r, ReadHeaderTimeout: time.Minute}
+	log.Fatal(server.ListenAndServe())
 }

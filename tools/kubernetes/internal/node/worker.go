@@ -15,8 +15,8 @@ import (
 
 // A kubelet restarts a container at once the first time, and then after a delay that doubles.
 const (
-	restartDelayMin = 10 * time.Second
-	restartDelayMax = 5 * time.Minute
+	firstRestartDelay = 10 * time.Second
+	restartDelayMax   = 5 * time.Minute
 )
 
 // worker runs one pod. The context of its methods ends when the pod is deleted or the node shuts down.
@@ -97,7 +97,7 @@ func (w *worker) runContainers(ctx context.Context) bool {
 // supervise runs a container as often as the restart policy says, and reports whether it succeeded.
 func (w *worker) supervise(ctx context.Context, c corev1.Container, main bool) bool {
 	policy := w.pod.Spec.RestartPolicy
-	for delay := time.Duration(0); pause(ctx, delay); delay = min(max(2*delay, restartDelayMin), restartDelayMax) {
+	for delay := time.Duration(0); pause(ctx, delay); delay = min(max(2*delay, firstRestartDelay), restartDelayMax) {
 		succeeded := w.runContainer(ctx, c, main)
 		if ctx.Err() != nil || policy == corev1.RestartPolicyNever || succeeded && (!main || policy != corev1.RestartPolicyAlways) {
 			return succeeded
