@@ -40,6 +40,8 @@ jobs:
           path: ~/.cache/holdfast
           key: kubernetes-${{ hashFiles('tools/*/go.sum', 'Makefile') }}
       - run: make test-kubernetes
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-chart
+      - run: sudo chown -R "$USER" ~/.cache/holdfast # for the cache action
 
   vulnerabilities:
     runs-on: ubuntu-24.04
