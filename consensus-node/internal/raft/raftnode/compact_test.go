@@ -56,6 +56,35 @@ func TestCutTarget(t *testing.T) {
 	}
 }
 
+// A member that lacks only the latest write must not need a snapshot, however large that write is.
+func TestLogKeepsAnEntryAboveItsLimit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const kept = 64 << 10
+		c := newCluster(t, 1, 3, func(cfg *Config) { cfg.LogBytesKept = kept })
+		c.mustPut("a")
+		c.agree()
+		leader := c.leader()
+		away := c.members[leader.id%3]
+		write := func() {
+			c.mustPut(strings.Repeat("x", 2*kept))
+			c.mustPut("z")
+			time.Sleep(5 * testTick)
+		}
+		require.NoError(t, away.crash())
+		write()
+		away.start(nil)
+		c.agree()
+		require.Zero(t, away.state.installs)
+
+		require.NoError(t, away.crash())
+		for range 4 {
+			write()
+		}
+		_, _, bytes := leader.node.storage.extent()
+		require.Less(t, int(bytes), 3*kept, "the log keeps one such entry")
+	})
+}
+
 // While all members keep up each keeps little. What one lacks the others keep, followers too: any of them may come to lead.
 func TestLogKeepsWhatAMemberLacks(t *testing.T) {
 	bubble(t, func(t *testing.T) {

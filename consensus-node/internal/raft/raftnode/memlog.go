@@ -190,13 +190,14 @@ func (l *memlog) extent() (base, last, bytes uint64) {
 	return l.base.Index, l.last(), l.bytes
 }
 
-// above returns the smallest index whose following entries take at most limit bytes.
+// above returns the smallest index whose following entries take at most limit bytes. No entry counts for more
+// than half of that, so that a member that is still receiving one large entry does not need a snapshot.
 func (l *memlog) above(limit uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	size := uint64(0)
 	for i, e := range slices.Backward(l.entries) {
-		if size += entryBytes(e); size > limit {
+		if size += min(entryBytes(e), limit/2); size > limit {
 			return l.base.Index + uint64(i) + 1
 		}
 	}

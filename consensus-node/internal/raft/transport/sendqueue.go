@@ -30,12 +30,15 @@ func messageBytes(m *raftpb.Message) int {
 	return n
 }
 
-// push queues a message and reports whether it was accepted. An empty queue accepts a message
-// larger than the limit.
+// charge returns how much a message of the given size counts toward the limit. One that is larger than
+// the queue must leave room for the messages around it, or Raft would send it again.
+func (l *sendQueue) charge(size int) int { return min(size, l.bytesMax/2) }
+
+// push queues a message and reports whether it was accepted.
 func (l *sendQueue) push(m *raftpb.Message) bool {
-	size := messageBytes(m)
+	size := l.charge(messageBytes(m))
 	l.mu.Lock()
-	full := len(l.msgs) >= l.countMax || (l.bytes > 0 && l.bytes+size > l.bytesMax)
+	full := len(l.msgs) >= l.countMax || l.bytes+size > l.bytesMax
 	if !l.open || full {
 		l.mu.Unlock()
 		return false
@@ -58,12 +61,13 @@ func (l *sendQueue) take(batch []*raftpb.Message) []*raftpb.Message {
 			break
 		}
 		size += s
+		l.bytes -= l.charge(s)
 		taken++
 	}
 	batch = append(batch, l.msgs[:taken]...)
 	rest := copy(l.msgs, l.msgs[taken:])
 	clear(l.msgs[rest:])
-	l.msgs, l.bytes = l.msgs[:rest], l.bytes-size
+	l.msgs = l.msgs[:rest]
 	return batch
 }
 
