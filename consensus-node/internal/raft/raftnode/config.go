@@ -48,7 +48,8 @@ type Config struct {
 	// hold hundreds of writes. Above it, the log is truncated to half the limit regardless of
 	// CatchUpEntries, but never beyond the database's durable index. LogBytesMax (default 256 MiB)
 	// replaces it while a snapshot is being sent. Entries that every member has are truncated once
-	// they reach a sixteenth of LogBytesKept, regardless of their number.
+	// they reach a sixteenth of LogBytesKept, regardless of their number. Up to two entries that are
+	// larger than these limits are kept for a member that lacks them.
 	LogBytesKept, LogBytesMax uint64
 	// LogDiskBytes, if not 0, is the disk space that the log may use. It caps LogBytesMax, and half of it
 	// caps LogBytesKept.
