@@ -32,7 +32,8 @@ func (v loopVolume) mount() ([]byte, error) {
 	return exec.Command("mount", "-o", "loop", v.image, v.dir).CombinedOutput()
 }
 
-// cutPower stops the file system without writing its cached data or its journal.
+// cutPower stops the file system without writing its cached data or its journal. Unlike a real loss of power, it
+// leaves the processes running, and ext4 can report success for a sync that overlaps the call and is lost.
 func (v loopVolume) cutPower(t *testing.T) {
 	t.Helper()
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH

@@ -124,6 +124,12 @@ func (p *powered) losePower(t *testing.T, start func(*testing.T)) (acknowledged 
 		_ = process.Kill() // it may have exited
 		p.Wait(t, name)
 	}
+	// A write that was acknowledged during the cut may be lost, so the writers repeat it after the restart.
+	cancel()
+	p.clients.Wait()
+	for writer, count := range acknowledged {
+		p.acknowledged[writer].Store(count)
+	}
 	p.volume.remount(t)
 	return acknowledged
 }
