@@ -63,8 +63,11 @@ func New(payloads *buffers.Pool) Codec {
 	return Codec{CodecV2: encoding.GetCodecV2(grpcproto.Name), buffers: cmp.Or(payloads, &buffers.Pool{}), payloads: payloads}
 }
 
-// Marshal implements encoding.CodecV2.
+// Marshal implements encoding.CodecV2. A message of type mem.BufferSlice is already encoded.
 func (c Codec) Marshal(message any) (mem.BufferSlice, error) {
+	if encoded, ok := message.(mem.BufferSlice); ok {
+		return encoded, nil
+	}
 	m, ok := message.(Encoder)
 	if !ok {
 		return c.CodecV2.Marshal(message)

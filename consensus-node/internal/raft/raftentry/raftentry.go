@@ -1,4 +1,4 @@
-// Package raftentry decodes Raft log entries received from other members or read from disk.
+// Package raftentry encodes and decodes Raft log entries without copying their data.
 package raftentry
 
 import (
@@ -16,6 +16,17 @@ const (
 	entryIndex protowire.Number = 3
 	entryData  protowire.Number = 4
 )
+
+// Large reports whether copying the entry's data costs more than writing it separately, after its head.
+func Large(e *raftpb.Entry) bool { return len(e.GetData()) >= 1<<20 }
+
+// AppendHead appends the encoding of e up to the first byte of its data. The data completes it.
+func AppendHead(b []byte, e *raftpb.Entry) ([]byte, error) {
+	head := &raftpb.Entry{Type: e.Type, Term: e.Term, Index: e.Index} //nolint:protogetter // keeps unset fields unset
+	head.ProtoReflect().SetUnknown(e.ProtoReflect().GetUnknown())
+	b, err := proto.MarshalOptions{}.MarshalAppend(b, head)
+	return protowire.AppendVarint(protowire.AppendTag(b, entryData, protowire.BytesType), uint64(len(e.GetData()))), err
+}
 
 // Decode decodes a raftpb.Entry without copying its data, which aliases raw.
 func Decode(raw []byte) (*raftpb.Entry, error) {

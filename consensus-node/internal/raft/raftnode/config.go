@@ -52,7 +52,7 @@ type Config struct {
 	// larger than these limits are kept for a member that lacks them.
 	LogBytesKept, LogBytesMax uint64
 	// LogDiskBytes, if not 0, is the disk space that the log may use. It caps LogBytesMax, and half of it
-	// caps LogBytesKept.
+	// caps LogBytesKept. Two large entries can exceed it too.
 	LogDiskBytes uint64
 	// UncommittedBytesMax limits a leader's uncommitted entries (default 64 MiB). Further proposals
 	// are dropped.

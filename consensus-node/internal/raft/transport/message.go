@@ -2,6 +2,7 @@ package transport
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -45,6 +46,30 @@ func (o *outgoing) MarshalToSizedBufferVT(buffer []byte) (int, error) {
 		}
 	}
 	return len(b), nil
+}
+
+// sendable returns the batch in the form for package codec. A large entry, which is alone in its batch, is
+// not copied for each follower: the buffers alias its data.
+func (o *outgoing) sendable() (any, error) {
+	m := o.messages[0]
+	if len(o.messages) > 1 || len(m.GetEntries()) != 1 || !raftentry.Large(m.GetEntries()[0]) {
+		return o, nil
+	}
+	entry, rest := m.GetEntries()[0], m.ProtoReflect().New()
+	for field, value := range m.ProtoReflect().Range {
+		if field.Number() != messageEntries {
+			rest.Set(field, value)
+		}
+	}
+	rest.SetUnknown(m.ProtoReflect().GetUnknown())
+	head := protowire.AppendVarint(protowire.AppendTag(nil, batchMessages, protowire.BytesType), uint64(proto.Size(m)))
+	head, err := proto.MarshalOptions{}.MarshalAppend(head, rest.Interface())
+	if err != nil {
+		return nil, err
+	}
+	head = protowire.AppendVarint(protowire.AppendTag(head, messageEntries, protowire.BytesType), uint64(proto.Size(entry)))
+	head, err = raftentry.AppendHead(head, entry)
+	return mem.BufferSlice{mem.SliceBuffer(head), mem.SliceBuffer(entry.GetData())}, err
 }
 
 // decodeMessage decodes a Raft message. Entry data, which is most of the message, aliases raw.

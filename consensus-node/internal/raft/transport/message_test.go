@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -8,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/codec"
 )
 
 func messages() []*raftpb.Message {
@@ -39,6 +41,25 @@ func TestOutgoingIsAMessageBatch(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, proto.Equal(out.messages[i], got), "want %v, got %v", out.messages[i], got)
 	}
+}
+
+func TestLargeEntryIsSentWithoutACopy(t *testing.T) {
+	data := bytes.Repeat([]byte("large"), batchBytesMax)
+	want := &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), To: new(uint64(1)), Commit: new(uint64(7)), Context: []byte("c"),
+		Entries: []*raftpb.Entry{{Term: new(uint64(3)), Index: new(uint64(8)), Data: data}},
+	}
+	message, err := (&outgoing{messages: []*raftpb.Message{want}}).sendable()
+	require.NoError(t, err)
+	encoded, err := codec.New(nil).Marshal(message)
+	require.NoError(t, err)
+	require.Same(t, &data[0], &encoded[len(encoded)-1].ReadOnlyData()[0])
+
+	batch, got := &peerv1.MessageBatch{}, &raftpb.Message{}
+	require.NoError(t, proto.Unmarshal(encoded.Materialize(), batch))
+	require.Len(t, batch.GetMessages(), 1)
+	require.NoError(t, proto.Unmarshal(batch.GetMessages()[0], got))
+	require.True(t, proto.Equal(want, got))
 }
 
 // FuzzDecodeMessage: it decodes as protobuf does, and refuses what protobuf refuses.

@@ -145,11 +145,15 @@ func (s *sender) sendWaiting() error {
 		batch := &outgoing{messages: s.batch}
 		batch.SizeVT()
 		bytes := batch.bytes
+		message, err := batch.sendable()
+		if err != nil {
+			return err
+		}
 		s.mu.Lock()
 		s.window.sent(bytes)
 		s.mu.Unlock()
 		s.sending.Store(true)
-		err := s.stream.SendMsg(batch)
+		err = s.stream.SendMsg(message)
 		s.sending.Store(false)
 		clear(s.batch)
 		if err != nil {

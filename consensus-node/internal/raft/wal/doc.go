@@ -15,7 +15,7 @@
 //
 // # Caller's duties
 //
-//   - Batch pending work into one Append. Each call is one group, one write and at most one sync.
+//   - Batch pending work into one Append. Each call is one group and at most one sync.
 //   - Pass sync == false only if Raft does not need durability, that is, for a hard state in which
 //     only the commit index changed.
 //   - Exit the process on the first error, calling nothing but Close.

@@ -3,9 +3,12 @@ package wal
 import (
 	"fmt"
 	"hash/crc32"
+	"io"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftentry"
 )
 
 // recordType is the first byte of a record's content.
@@ -19,7 +22,7 @@ const (
 	recordReset     recordType = 5 // like recordSnapshot, but also discards all earlier entries
 )
 
-// keepBufferBytes is the largest buffer that is reused for the next group, so that one huge entry
+// keepBufferBytes is the largest buffer that is reused for the next group, so that one huge group
 // does not pin memory forever.
 const keepBufferBytes = 8 << 20
 
@@ -28,17 +31,26 @@ const keepBufferBytes = 8 << 20
 type group struct {
 	buf   []byte
 	count uint32
+	// splices hold the data of large entries, which is not copied into buf. spliced is their total length.
+	splices []splice
+	spliced int
+}
+
+// splice is data that belongs before buf[at], in the record that begins at buf[record]. Its length is aligned.
+type splice struct {
+	record, at int
+	data       []byte
 }
 
 func (g *group) reset() {
 	if cap(g.buf) < groupHeaderSize || cap(g.buf) > keepBufferBytes {
 		g.buf = make([]byte, groupHeaderSize, 64<<10)
 	}
-	g.buf, g.count = g.buf[:groupHeaderSize], 0
+	*g = group{buf: g.buf[:groupHeaderSize]}
 }
 
 // size returns the length of the group including its header, a multiple of 8.
-func (g *group) size() int64 { return int64(len(g.buf)) }
+func (g *group) size() int64 { return int64(len(g.buf) + g.spliced) }
 
 // addMessage marshals a protobuf record directly into the buffer.
 func (g *group) addMessage(t recordType, m proto.Message) error {
@@ -49,13 +61,30 @@ func (g *group) addMessage(t recordType, m proto.Message) error {
 		return fmt.Errorf("encode a record of type %d: %w", t, err)
 	}
 	g.buf = buf
-	return g.end(start, t)
+	return g.end(start, t, 0)
+}
+
+// addEntry retains the data of a large entry until the group is written or reset.
+func (g *group) addEntry(e *raftpb.Entry) error {
+	if !raftentry.Large(e) {
+		return g.addMessage(recordEntry, e)
+	}
+	start := g.begin()
+	head, err := raftentry.AppendHead(g.buf, e)
+	if err != nil {
+		return fmt.Errorf("encode entry %d: %w", e.GetIndex(), err)
+	}
+	data := e.GetData()
+	n := len(data) - len(data)%alignment
+	g.splices, g.spliced = append(g.splices, splice{record: start, at: len(head), data: data[:n]}), g.spliced+n
+	g.buf = append(head, data[n:]...) //nolint:gocritic // head extends g.buf
+	return g.end(start, recordEntry, n)
 }
 
 func (g *group) addBase(last uint64) error {
 	start := g.begin()
 	g.buf = order.AppendUint64(g.buf, last)
-	return g.end(start, recordBase)
+	return g.end(start, recordBase, 0)
 }
 
 func (g *group) begin() int {
@@ -64,12 +93,13 @@ func (g *group) begin() int {
 	return start
 }
 
-func (g *group) end(start int, t recordType) error {
-	length := len(g.buf) - start - recordHeaderSize
+// end completes the record that begins at start, and has the given number of bytes in a splice.
+func (g *group) end(start int, t recordType, spliced int) error {
+	length := len(g.buf) - start - recordHeaderSize + spliced
 	for len(g.buf)%alignment != 0 {
 		g.buf = append(g.buf, 0)
 	}
-	if len(g.buf) > maxGroupBytes {
+	if g.size() > maxGroupBytes {
 		return fmt.Errorf("record group exceeds %d bytes", maxGroupBytes)
 	}
 	order.PutUint32(g.buf[start+4:], uint32(length))
@@ -87,13 +117,35 @@ func (g *group) finish(kind groupKind, at place, durable int64) uint32 {
 	}
 	h.encode(g.buf, at.salt)
 	chain := crc32.Update(at.chain, castagnoli, g.buf[:groupHeaderSize])
-	for pos := groupHeaderSize; pos < len(g.buf); {
-		next := pos + recordSize(order.Uint32(g.buf[pos+4:]))
-		chain = crc32.Update(chain, castagnoli, g.buf[pos+4:next])
+	for pos, splices := groupHeaderSize, g.splices; pos < len(g.buf); {
+		from, next := pos+4, pos+recordSize(order.Uint32(g.buf[pos+4:]))
+		if len(splices) > 0 && splices[0].record == pos {
+			s := splices[0]
+			chain = crc32.Update(crc32.Update(chain, castagnoli, g.buf[from:s.at]), castagnoli, s.data)
+			from, next, splices = s.at, next-len(s.data), splices[1:]
+		}
+		chain = crc32.Update(chain, castagnoli, g.buf[from:next])
 		order.PutUint32(g.buf[pos:], chain)
 		pos = next
 	}
 	return chain
+}
+
+// writeTo writes the finished group at the offset, in one write unless it has splices, and releases those.
+func (g *group) writeTo(file io.WriterAt, offset int64) error {
+	defer clear(g.splices)
+	from := 0
+	for _, s := range g.splices {
+		for _, part := range [][]byte{g.buf[from:s.at], s.data} {
+			if _, err := file.WriteAt(part, offset); err != nil {
+				return err
+			}
+			offset += int64(len(part))
+		}
+		from = s.at
+	}
+	_, err := file.WriteAt(g.buf[from:], offset)
+	return err
 }
 
 // place is the position and running checksum for the next group.

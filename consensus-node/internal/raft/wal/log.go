@@ -84,7 +84,7 @@ func (l *Log) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync bool) e
 	}
 	l.group.reset()
 	for _, e := range entries {
-		if err := l.group.addMessage(recordEntry, e); err != nil {
+		if err := l.group.addEntry(e); err != nil {
 			return err
 		}
 	}
@@ -178,7 +178,7 @@ func (l *Log) confirm() error {
 	return l.write(true, true)
 }
 
-// write appends the group in a single write, rotating first if necessary, and syncs if asked. An empty group
+// write appends the group, rotating first if necessary, and syncs if asked. An empty group
 // is written only if confirm is set, to record in its header that the earlier data is durable.
 func (l *Log) write(sync, confirm bool) error {
 	if l.group.count > 0 || confirm {
@@ -204,11 +204,11 @@ func (l *Log) write(sync, confirm bool) error {
 func (l *Log) put(kind groupKind) error {
 	chain := l.group.finish(kind, l.place, l.durable)
 	start := time.Now()
-	if _, err := l.file.WriteAt(l.group.buf, l.end); err != nil {
+	if err := l.group.writeTo(l.file, l.end); err != nil {
 		return l.fail("write the raft log", err)
 	}
 	if l.opts.ObserveWrite != nil {
-		l.opts.ObserveWrite(len(l.group.buf), time.Since(start))
+		l.opts.ObserveWrite(int(l.group.size()), time.Since(start))
 	}
 	l.end, l.chain = l.end+l.group.size(), chain
 	if l.group.count > 0 {
