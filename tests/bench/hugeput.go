@@ -14,7 +14,7 @@ func hugePutRow() row {
 	const limit = 100 << 20
 	raised := fmt.Sprint("--max-request-bytes=", limit)
 	return row{
-		name: "put-huge", about: "puts of 100 MiB, one client", clients: 1, connections: 1, steps: whole,
+		name: "put-huge", about: "puts of 100 MiB, one client", clients: 1, connections: 1, place: atLeader, steps: whole,
 		args: []string{raised, "--quota-backend-bytes=8589934592"}, proxyArgs: func(string) []string { return []string{raised} },
 		threeOnly: true, onRequest: true,
 		load: closedLoop(func(conn *grpc.ClientConn, random *rand.Rand) call {
