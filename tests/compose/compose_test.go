@@ -76,6 +76,7 @@ func TestWholeSystem(t *testing.T) {
 	}
 	l.finish(t)
 	e.backsUp(t, l.client)
+	e.addsReplica(t, l.client)
 	for id := range strings.FieldsSeq(e.must(t, "docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+e.project)) {
 		e.healthy(t, id)
 	}

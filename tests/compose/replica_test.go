@@ -1,0 +1,28 @@
+package compose
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// addsReplica starts the service replica-1, and waits until it answers reads as a learner.
+func (e *engine) addsReplica(t *testing.T, client *clientv3.Client) {
+	t.Helper()
+	e.must(t, slices.Concat(e.compose, []string{"up", "--detach", "--no-deps", "--no-build", "replica-1"})...)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+		defer cancel()
+		got, err := client.Get(ctx, "k")
+		require.NoError(collect, err)
+		list, err := client.MemberList(ctx)
+		require.NoError(collect, err)
+		answered := func(m *pb.Member) bool { return m.ID == got.Header.MemberId && m.Name == "replica-1" && m.IsLearner }
+		require.True(collect, slices.ContainsFunc(list.Members, answered), "%x answered; members: %v", got.Header.MemberId, list.Members)
+	}, healthTimeout, pollPause)
+}
