@@ -59,10 +59,11 @@ func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	return cc, nil
 }
 
-// RingState returns the head revision, compact revision and lease sequence of view, for the change feed.
+// RingState returns the state of view that the change feed announces.
 func RingState(view *apply.View) outbox.State {
 	return outbox.State{
 		Head: view.KV.Revision(), Compact: max(0, view.KV.CompactRevision()), LeaseSequence: view.Leases.Sequence(),
+		AuthVersion: uint64(view.Auth.Version()),
 	}
 }
 

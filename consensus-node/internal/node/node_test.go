@@ -197,7 +197,7 @@ func TestFollowersHearOfACompaction(t *testing.T) {
 	compact := &journalv1.Command{Id: 3, Command: &journalv1.Command_Compact{Compact: encoded(t, &pb.CompactionRequest{Revision: 2})}}
 	require.NoError(t, b.node.Apply([]*raftpb.Entry{entry(t, 1, 1, put(t, 1, "a")), entry(t, 2, 1, put(t, 2, "a"))}))
 	require.NoError(t, b.node.Apply([]*raftpb.Entry{entry(t, 3, 1, compact)}))
-	require.Equal(t, outbox.State{Head: 3, Compact: 2}, b.ring.State())
+	require.Equal(t, outbox.State{Head: 3, Compact: 2, AuthVersion: 2}, b.ring.State()) // auth revision 1, disabled
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	require.NoError(t, b.node.AwaitCompacted(ctx, 2))

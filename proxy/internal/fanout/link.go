@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/credit"
 )
@@ -292,6 +293,9 @@ func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 // revision interval does not advance a watch that the hub has dropped. Registrations that have just caught up
 // (joined) are last.
 func (l *link) take(r *watchv1.HubResponse) {
+	if version := access.Version(r.GetAuthVersion()); version.Enabled() { // only a node can turn the checks off
+		l.hubs.config.Topology.SawAuth(version)
+	}
 	for _, d := range r.GetDeliveries() {
 		l.deliver(d)
 	}

@@ -78,6 +78,8 @@ type Engine struct {
 	following atomic.Bool
 	unhealthy atomic.Bool
 	behind    atomic.Uint64
+	// authVersion is the highest auth version of any message that the core has been given.
+	authVersion atomic.Uint64
 }
 
 // New returns an Engine.
@@ -201,11 +203,18 @@ func (e *Engine) post(ctx context.Context, call func()) bool {
 func (e *Engine) receive(ctx context.Context, m *feedv1.Message, header bus.Header) {
 	e.post(ctx, func() {
 		started := time.Now()
-		e.core.Receive(m)
+		e.core.Receive(e.sawAuth(m))
 		e.trace(ctx, started, header)
 		e.following.Store(true)
 		e.hasLeader.Store(e.core.HasLeader())
 	})
+}
+
+// sawAuth records the auth version of m and returns m. The Run goroutine calls it before the core sees m, so
+// that no response has the events of m with an earlier version.
+func (e *Engine) sawAuth(m *feedv1.Message) *feedv1.Message {
+	e.authVersion.Store(max(e.authVersion.Load(), m.GetAuthVersion()))
+	return m
 }
 
 // carryOut executes the core's effects, wakes the stream senders and starts any gap repair.

@@ -34,7 +34,7 @@ func (e *Engine) startScan(ctx context.Context, start hub.StartHistory) {
 		err := e.config.Nodes.History(ctx, start.After, start.UpTo, start.Ranges, func(m *feedv1.Message) error {
 			e.post(ctx, func() {
 				if e.scans[start.Scan] == p {
-					e.core.History(start.Scan, m)
+					e.core.History(start.Scan, e.sawAuth(m))
 				}
 			})
 			select {
@@ -180,7 +180,7 @@ func (e *Engine) fill(ctx context.Context) {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
 			closed := make(chan bool, 1)
 			e.post(ctx, func() {
-				e.core.Receive(m)
+				e.core.Receive(e.sawAuth(m))
 				e.trace(ctx, time.Now(), nil)
 				closed <- e.core.Stats().Position >= need.UpTo
 			})

@@ -149,6 +149,7 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 			s.arm()
 		}
 		response.Taken, response.HasLeader, response.Unfit = batch.Taken, e.hasLeader.Load(), s.unfit.Load()
+		response.AuthVersion = e.authVersion.Load()
 		if err := server.Send(response); err != nil {
 			return fmt.Errorf("engine: send: %w", err)
 		}

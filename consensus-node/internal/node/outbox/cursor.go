@@ -183,7 +183,7 @@ func (c *Cursor) fillLeases(m *feedv1.Message) {
 // head writes the ring's state into m. The caller must hold the ring's lock.
 func (c *Cursor) head(m *feedv1.Message) {
 	m.HeadRevision, m.CompactRevision = c.ring.state.Head, c.ring.state.Compact
-	m.LeaseSequence = c.ring.state.LeaseSequence
+	m.LeaseSequence, m.AuthVersion = c.ring.state.LeaseSequence, c.ring.state.AuthVersion
 }
 
 // sign writes the format version and the publisher's identity and Raft state into m.

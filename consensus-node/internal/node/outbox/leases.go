@@ -50,6 +50,6 @@ func (k *Keys) Of(m *feedv1.Message, now time.Time) *feedv1.Message {
 		Term: m.GetTerm(), HeadRevision: m.GetHeadRevision(), CompactRevision: m.GetCompactRevision(),
 		LeaseSequence: m.GetLeaseSequence(), HasLeader: m.GetHasLeader(), Leader: m.GetLeader(), Reset_: m.GetReset_(),
 		PreviousRevision: m.GetPreviousRevision(), LastRevision: m.GetLastRevision(), BodyLess: m.GetBodyLess(), Revisions: m.GetRevisions(),
-		PreviousLeaseSequence: m.GetLeaseSequence(),
+		PreviousLeaseSequence: m.GetLeaseSequence(), AuthVersion: m.GetAuthVersion(),
 	}
 }

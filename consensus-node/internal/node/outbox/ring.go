@@ -14,6 +14,8 @@ type State struct {
 	Head, Compact int64
 	// LeaseSequence is the last applied lease sequence number.
 	LeaseSequence uint64
+	// AuthVersion is the last applied access.Version.
+	AuthVersion uint64
 }
 
 // leaseStepsMax limits the buffered lease changes. A subscriber that is further behind reloads the

@@ -226,7 +226,10 @@ type HubResponse struct {
 	MarkAlone bool `protobuf:"varint,9,opt,name=mark_alone,json=markAlone,proto3" json:"mark_alone,omitempty"`
 	// The hub is unhealthy: it lags, or reaches no node that serves history. The proxy prefers
 	// any other hub while this is set.
-	Unfit         bool `protobuf:"varint,10,opt,name=unfit,proto3" json:"unfit,omitempty"`
+	Unfit bool `protobuf:"varint,10,opt,name=unfit,proto3" json:"unfit,omitempty"`
+	// The highest auth version that came with the hub's changes. It tells a proxy that reaches no node that
+	// auth was enabled before these events. Older hubs omit it.
+	AuthVersion   uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +332,13 @@ func (x *HubResponse) GetUnfit() bool {
 		return x.Unfit
 	}
 	return false
+}
+
+func (x *HubResponse) GetAuthVersion() uint64 {
+	if x != nil {
+		return x.AuthVersion
+	}
+	return 0
 }
 
 // Delivery is one interval's matching events for all registrations that want the same (range, filter, previous values).
@@ -484,7 +494,7 @@ const file_holdfast_watch_v1_watch_proto_rawDesc = "" +
 	"\x06no_put\x18\x05 \x01(\bR\x05noPut\x12\x1b\n" +
 	"\tno_delete\x18\x06 \x01(\bR\bnoDelete\x12\x1f\n" +
 	"\vprevious_kv\x18\a \x01(\bR\n" +
-	"previousKv\"\xcc\x02\n" +
+	"previousKv\"\xef\x02\n" +
 	"\vHubResponse\x12\x14\n" +
 	"\x05taken\x18\x01 \x01(\x04R\x05taken\x12;\n" +
 	"\n" +
@@ -500,7 +510,8 @@ const file_holdfast_watch_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"mark_alone\x18\t \x01(\bR\tmarkAlone\x12\x14\n" +
 	"\x05unfit\x18\n" +
-	" \x01(\bR\x05unfit\"\x8e\x01\n" +
+	" \x01(\bR\x05unfit\x12!\n" +
+	"\fauth_version\x18\v \x01(\x04R\vauthVersion\"\x8e\x01\n" +
 	"\bDelivery\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x03R\x02to\x12$\n" +

@@ -220,6 +220,11 @@ func (m *HubResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AuthVersion != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AuthVersion))
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Unfit {
 		i--
 		if m.Unfit {
@@ -570,6 +575,9 @@ func (m *HubResponse) SizeVT() (n int) {
 	}
 	if m.Unfit {
 		n += 2
+	}
+	if m.AuthVersion != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AuthVersion))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1388,6 +1396,25 @@ func (m *HubResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Unfit = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AuthVersion", wireType)
+			}
+			m.AuthVersion = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AuthVersion |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2494,6 +2521,25 @@ func (m *HubResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Unfit = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AuthVersion", wireType)
+			}
+			m.AuthVersion = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AuthVersion |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
