@@ -36,7 +36,7 @@ func TestTheLargeRowRunsOnlyOnRequest(t *testing.T) {
 
 func TestOneClientAsksTheLeader(t *testing.T) {
 	for _, r := range rows() {
-		if strings.HasPrefix(r.name, "put-1-") || r.name == "put-1" {
+		if strings.HasPrefix(r.name, "put-1-") || r.name == "put-1" || r.name == "put-huge" {
 			require.Equal(t, atLeader, r.place, r.name)
 			continue
 		}
