@@ -22,7 +22,7 @@ func Large(e *raftpb.Entry) bool { return len(e.GetData()) >= 1<<20 }
 
 // AppendHead appends the encoding of e up to the first byte of its data. The data completes it.
 func AppendHead(b []byte, e *raftpb.Entry) ([]byte, error) {
-	head := &raftpb.Entry{Type: e.Type, Term: e.Term, Index: e.Index} //nolint:protogetter // keeps unset fields unset
+	head := &raftpb.Entry{Type: e.Type, Term: e.Term, Index: e.Index}
 	head.ProtoReflect().SetUnknown(e.ProtoReflect().GetUnknown())
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, head)
 	return protowire.AppendVarint(protowire.AppendTag(b, entryData, protowire.BytesType), uint64(len(e.GetData()))), err

@@ -76,8 +76,10 @@ func (g *group) addEntry(e *raftpb.Entry) error {
 	}
 	data := e.GetData()
 	n := len(data) - len(data)%alignment
-	g.splices, g.spliced = append(g.splices, splice{record: start, at: len(head), data: data[:n]}), g.spliced+n
-	g.buf = append(head, data[n:]...) //nolint:gocritic // head extends g.buf
+	g.buf = head
+	g.splices = append(g.splices, splice{record: start, at: len(g.buf), data: data[:n]})
+	g.spliced += n
+	g.buf = append(g.buf, data[n:]...)
 	return g.end(start, recordEntry, n)
 }
 

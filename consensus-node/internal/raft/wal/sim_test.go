@@ -54,6 +54,29 @@ func TestCrash(t *testing.T) {
 	}
 }
 
+// A group with large entries takes several writes, and the power can fail between any two.
+func TestCrashWhileWritingLargeEntries(t *testing.T) {
+	first, interrupted := seed(t), 0
+	for calls := range 30 {
+		s := newSim(t, first+uint64(calls))
+		s.padding, s.opts.SegmentBytes = 1<<20, 8<<20
+		require.NoError(t, s.open())
+		s.fs.CutAfter(calls / 2)
+		var err error
+		for err == nil {
+			err = s.append(&s.versions[len(s.versions)-1])
+		}
+		require.ErrorIs(t, err, faultfs.ErrPowerCut)
+		cut := s.versions[len(s.versions)-1]
+		s.fs.Restart()
+		require.NoError(t, s.open())
+		if s.versions[0].last() != cut.last() {
+			interrupted++
+		}
+	}
+	require.Positive(t, interrupted, "no cut lost an entry")
+}
+
 // sim is one log, and beside it what it may hold.
 type sim struct {
 	t    *testing.T
@@ -66,6 +89,7 @@ type sim struct {
 	started  bool    // Create was acknowledged
 	term     uint64
 	written  int // makes the data of all entries different
+	padding  int // is added to the size of each entry
 }
 
 // model is the plainest thing that can say what a log holds.
@@ -251,7 +275,7 @@ func (s *sim) append(m *model) error {
 	var message []*raftpb.Entry
 	for i := range s.rng.Uint64N(4) {
 		s.written++
-		e := modelEntry{first + i, s.term, fmt.Sprintf("%d-%s", s.written, strings.Repeat("d", s.rng.IntN(1<<s.rng.IntN(11))))}
+		e := modelEntry{first + i, s.term, fmt.Sprintf("%d-%s", s.written, strings.Repeat("d", s.padding+s.rng.IntN(1<<s.rng.IntN(11))))}
 		entries, message = append(entries, e), append(message, entry(e.index, e.term, e.data))
 	}
 	var hard [3]uint64
