@@ -227,8 +227,8 @@ type HubResponse struct {
 	// The hub is unhealthy: it lags, or reaches no node that serves history. The proxy prefers
 	// any other hub while this is set.
 	Unfit bool `protobuf:"varint,10,opt,name=unfit,proto3" json:"unfit,omitempty"`
-	// The highest auth version that came with the hub's changes. It tells a proxy that reaches no node that
-	// auth was enabled before these events. Older hubs omit it.
+	// The highest auth version in the feed messages that the hub has received. A proxy that is disconnected
+	// from all nodes uses it to detect that auth is enabled. Older hubs omit it.
 	AuthVersion   uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
