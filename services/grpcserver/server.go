@@ -148,6 +148,8 @@ const (
 	internalConnWindow   = 16 << 20
 )
 
+// options keeps gRPC's write buffer of 32 KiB. One of 256 KiB sends large responses with 15% less CPU time, but
+// triples the heap when watch events go to thousands of connections.
 func options(c Config) []grpc.ServerOption {
 	stream, conn, interval := int32(streamWindow), int32(connWindow), keepaliveInterval
 	if c.Internal {
