@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
@@ -44,7 +45,8 @@ type member3 struct {
 	address string
 
 	// free are the free bytes of its disk.
-	free *atomic.Int64
+	free     *atomic.Int64
+	firewall firewall
 
 	node    *Node
 	calls   *direct.Conn
@@ -116,7 +118,10 @@ func (m *member3) start(listener net.Listener) {
 	require.NoError(m.t, err)
 	m.node, m.calls, m.running = node, direct.New(Program), true
 	node.RegisterConsensus(m.calls)
-	server := grpcserver.New(grpcserver.Config{Logger: logger, Internal: true, RecvBytesMax: PeerBytesMax, GraceMax: 10 * time.Millisecond}, listener)
+	server := grpcserver.New(grpcserver.Config{
+		Logger: logger, Internal: true, RecvBytesMax: PeerBytesMax, GraceMax: 10 * time.Millisecond,
+		Stream: []grpc.StreamServerInterceptor{m.firewall.intercept},
+	}, listener)
 	node.Register(server)
 	group := lifecycle.NewGroup(logger, 0, append(node.Parts(), server.Part("server"), node.LastPart())...)
 	var ctx context.Context
@@ -348,35 +353,9 @@ func TestALostWriteIsReportedAsNotProposed(t *testing.T) {
 	members := newClusterWith(t, longTimeout, "--heartbeat-interval=100", "--election-timeout=1000")
 	put(t, members, "a")
 	awaitNames(t, members)
-	old := leaderOf(t, members)
-	var others []*member3
-	for _, m := range members {
-		if m != old {
-			others = append(others, m)
-		}
-	}
-	deaf := func() { // the leader hears, and is heard no more
-		for _, m := range others {
-			old.node.transport.RemovePeer(m.node.memberID)
-		}
-	}
-	repeatedly(deaf)
-	c := newCaller(t, old.calls)
-	data, err := proto.Marshal(&pb.PutRequest{Key: []byte("lost")})
-	require.NoError(t, err)
-	answers := make(chan *consensusv1.Answer, 1)
-	go func() { answers <- c.do(&consensusv1.Call{Method: consensusv1.Method_METHOD_PUT, Request: data})[0] }()
-	require.Eventually(t, func() bool {
-		deaf() // its last look at the member list may have come after the first time
-		led := false
-		for _, m := range others {
-			led = led || m.node.raft.Status().Leader == m.node.memberID
-		}
-		return led && old.node.raft.Status().Leader != old.node.memberID
-	}, 20*time.Second, time.Millisecond)
-	for _, m := range others {
-		require.NoError(t, old.node.transport.AddPeer(m.node.memberID, m.cfg.AdvertisePeerURLs.Strings()))
-	}
+	old, answers := strandWrite(t, members, mute)
+	leaderOf(t, without(members, old))
+	heal(members)
 	select {
 	case answer := <-answers:
 		require.True(t, answer.GetNotProposed(), answer.GetMessage())

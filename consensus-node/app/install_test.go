@@ -28,9 +28,9 @@ import (
 func shortLogs() []string { return []string{"--snapshot-count=10", "--snapshot-catchup-entries=3"} }
 
 // busy writes what a member that is away will find: keys, some of them deleted, leases and a compaction. It ends once no log holds what
-// was written first: whoever of the others leads then, the member needs a snapshot, whatever its own log had beyond what it had applied. Before
-// each write it calls away, which keeps the member so. It gives the last revision.
-func busy(t *testing.T, members []*member3, away func()) int64 {
+// was written first: whoever of the others leads then, the member needs a snapshot, whatever its own log had beyond what it had applied.
+// It returns the last revision.
+func busy(t *testing.T, members []*member3) int64 {
 	t.Helper()
 	ask := func(method consensusv1.Method, request proto.Message) *consensusv1.Answer {
 		return askLeader(t, members, call(t, method, request))
@@ -42,7 +42,6 @@ func busy(t *testing.T, members []*member3, away func()) int64 {
 	view.Release()
 	held := func(m *member3) bool { return m.node.raft.LogBegins() <= first }
 	for i := 0; ; i++ {
-		away()
 		key := fmt.Appendf(nil, "busy-%d", i%7)
 		written := read[pb.PutResponse](t, ask(consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: key, Lease: lease.GetID()}))
 		if i%5 == 4 {
@@ -94,7 +93,7 @@ func TestKilledDuringAnInstall(t *testing.T) {
 		away := followerOf(t, members)
 		before := away.index()
 		require.NoError(t, away.stop())
-		busy(t, without(members, away), func() {})
+		busy(t, without(members, away))
 
 		copied := filepath.Join(t.TempDir(), "copy")
 		var once sync.Once
@@ -142,30 +141,6 @@ func TestKilledDuringAnInstall(t *testing.T) {
 	}
 }
 
-// cutOff parts a member from the others, in both directions, until heal.
-func cutOff(m *member3, others []*member3) {
-	for _, o := range others {
-		m.node.transport.RemovePeer(o.node.memberID)
-		o.node.transport.RemovePeer(m.node.memberID)
-	}
-}
-
-// repeatedly cuts for longer than a look at the member list takes: a member that had just begun one makes peers of the others again.
-func repeatedly(cut func()) {
-	const pollInterval = 50 * time.Millisecond
-	for until := time.Now().Add(pollInterval); time.Now().Before(until); time.Sleep(time.Millisecond) {
-		cut()
-	}
-}
-
-func heal(t *testing.T, m *member3, others []*member3) {
-	t.Helper()
-	for _, o := range others {
-		require.NoError(t, m.node.transport.AddPeer(o.node.memberID, o.cfg.AdvertisePeerURLs.Strings()))
-		require.NoError(t, o.node.transport.AddPeer(m.node.memberID, m.cfg.AdvertisePeerURLs.Strings()))
-	}
-}
-
 // A leader that was cut off gets a snapshot while it runs: followers of its feed hear of the jump before anything else, views stay what
 // they were, reads that waited are answered from the new state, and writes that raft took are settled as open.
 func TestSnapshotUnderARunningNode(t *testing.T) {
@@ -173,8 +148,8 @@ func TestSnapshotUnderARunningNode(t *testing.T) {
 	members := newClusterWith(t, longTimeout, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
 	put(t, members, "a")
 	awaitNames(t, members)
-	old := leaderOf(t, members)
-	others := without(members, old)
+	began := time.Now()
+	old, answers := strandWrite(t, members, cutOff)
 	feed, err := consensusv1.NewConsensusClient(old.calls).Feed(t.Context(), &consensusv1.FeedRequest{Name: "test"})
 	require.NoError(t, err)
 	messages := make(chan *feedv1.Message, 1<<16)
@@ -191,26 +166,16 @@ func TestSnapshotUnderARunningNode(t *testing.T) {
 	require.NoError(t, err)
 	head := kept.KV.Revision()
 
-	repeatedly(func() { cutOff(old, others) })
-	began := time.Now()
-	answers := make(chan *consensusv1.Answer, 1)
-	c := newCaller(t, old.calls)
-	lost := call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("lost")})
-	go func() { answers <- c.do(lost)[0] }()
-	require.Eventually(t, func() bool { // it may see the member list once more and join the others again
-		cutOff(old, others)
-		return old.node.raft.Status().Leader == 0
-	}, 20*time.Second, time.Millisecond)
 	reader := newCaller(t, old.calls)
 	reads := make(chan *consensusv1.Answer, 1)
 	question := call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("busy-6")})
 	go func() { reads <- reader.do(question)[0] }()
-	last := busy(t, others, func() { cutOff(old, others) })
-	heal(t, old, others)
+	last := busy(t, without(members, old))
+	heal(members)
 
 	write := <-answers
 	require.Less(t, time.Since(began), old.cfg.limits().RequestTimeout, "the write waited for its time-out")
-	require.False(t, write.GetNotProposed(), "the outcome is unknown after a snapshot")
+	require.False(t, write.GetNotProposed(), "the outcome is unknown after a snapshot: %s", write.GetMessage())
 	require.Equal(t, codes.Unavailable, codes.Code(write.GetCode()), write.GetMessage())
 	require.GreaterOrEqual(t, read[pb.RangeResponse](t, <-reads).GetHeader().GetRevision(), last)
 
@@ -290,11 +255,11 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 	alone := followerOf(t, members)
 	others := without(members, alone)
 	equalHashes(t, members, 2)
-	awaitNames(t, members) // from then on nobody looks at the member list and connects again
+	awaitNames(t, members)
 	require.NoError(t, alone.stop())
 	alone.start(listen(t, alone.address))
 	require.Eventually(t, func() bool { return alone.node.raft.Status().Leader != 0 }, 20*time.Second, time.Millisecond)
-	repeatedly(func() { cutOff(alone, others) })
+	cutOff(alone, others)
 	request := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
 	c := newCaller(t, alone.calls)
 	for range 2 {
@@ -303,7 +268,7 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 			require.EqualValues(t, 1, read[pb.RangeResponse](t, a).Count)
 		}
 	}
-	heal(t, alone, others)
+	heal(members)
 }
 
 // A snapshot that differs from the announced one is rejected before the log gets a snapshot record.

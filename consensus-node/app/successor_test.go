@@ -45,11 +45,9 @@ func inheritance(t *testing.T) time.Duration {
 	others := slices.DeleteFunc(slices.Clone(members), func(m *member3) bool { return m == old })
 	last := time.Now()
 	require.True(t, beat())
+	mute(old, others)
 	var next *member3
 	require.Eventually(t, func() bool {
-		for _, m := range others { // the leader is heard no more, also when it has just looked at its member list
-			old.node.transport.RemovePeer(m.node.memberID)
-		}
 		i := slices.IndexFunc(others, func(m *member3) bool { return m.node.raft.Status().Leader == m.node.memberID })
 		if i >= 0 {
 			next = others[i]
