@@ -37,6 +37,23 @@ func (c Config) resolve(endpoint string) (resolver.Address, error) {
 	return address, nil
 }
 
+// socketOf returns the socket of the address that gRPC is connecting to with ctx.
+func socketOf(ctx context.Context) (config.Socket, error) {
+	socket, ok := credentials.ClientHandshakeInfoFromContext(ctx).Attributes.Value(socketKey{}).(config.Socket)
+	if !ok {
+		return socket, errors.New("grpcclient: the address has no scheme")
+	}
+	return socket, nil
+}
+
+func dialSocket(ctx context.Context, _ string) (net.Conn, error) {
+	socket, err := socketOf(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, socket.Network, socket.Address)
+}
+
 // perAddress is a credentials.TransportCredentials that follows the scheme of each address, and
 // verifies each server against the name of the address that was dialed.
 type perAddress struct {
@@ -48,10 +65,10 @@ func newCredentials(c Config) perAddress { return perAddress{insecure.NewCredent
 
 // ClientHandshake runs the TLS handshake if the address asks for it.
 func (p perAddress) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	socket, ok := credentials.ClientHandshakeInfoFromContext(ctx).Attributes.Value(socketKey{}).(config.Socket)
+	socket, err := socketOf(ctx)
 	switch {
-	case !ok:
-		return nil, nil, errors.New("grpcclient: the address has no scheme")
+	case err != nil:
+		return nil, nil, err
 	case !socket.TLS:
 		return p.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	}

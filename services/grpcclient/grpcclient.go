@@ -45,14 +45,18 @@ type Config struct {
 
 // Keepalive and reconnection timing. grpc-go does not allow a ping interval below 10 seconds.
 const (
-	pingEvery      = 10 * time.Second
-	pingTimeout    = 3 * time.Second
-	backoffFirst   = 100 * time.Millisecond
-	backoffMax     = time.Second
-	backoffFactor  = 1.6
-	backoffJitter  = 0.2
-	connectTimeout = 2 * time.Second
+	pingEvery     = 10 * time.Second
+	pingTimeout   = 3 * time.Second
+	backoffFirst  = 100 * time.Millisecond
+	backoffMax    = time.Second
+	backoffFactor = 1.6
+	backoffJitter = 0.2
 )
+
+// An attempt to connect is abandoned after dialTimeout if the peer's kernel does not respond, so that the next one
+// finds a repaired network soon. The TLS and HTTP/2 handshakes need CPU time in both processes. If their limit were as
+// short, overloaded services would repeat them forever. attemptTimeout includes dialTimeout.
+const dialTimeout, attemptTimeout = 2 * time.Second, 10 * time.Second
 
 // Flow-control windows, matching those of an internal grpcserver. They are large because one stream
 // carries the traffic of many clients.
@@ -95,6 +99,7 @@ func options(c Config) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithStaticStreamWindowSize(streamWindow),
 		grpc.WithStaticConnWindowSize(connWindow),
+		grpc.WithContextDialer(dialSocket),
 		grpc.WithTransportCredentials(newCredentials(c)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: pingEvery, Timeout: pingTimeout, PermitWithoutStream: true,
@@ -103,7 +108,7 @@ func options(c Config) []grpc.DialOption {
 			Backoff: backoff.Config{
 				BaseDelay: backoffFirst, Multiplier: backoffFactor, Jitter: backoffJitter, MaxDelay: backoffMax,
 			},
-			MinConnectTimeout: connectTimeout,
+			MinConnectTimeout: attemptTimeout,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(recv), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.ForceCodecV2(codec.New(c.Payloads))),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),

@@ -35,6 +35,11 @@ func serve(t *testing.T) (*counter, string) {
 	var config net.ListenConfig
 	l, err := config.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+	return serveOn(t, l)
+}
+
+func serveOn(t *testing.T, l net.Listener) (*counter, string) {
+	t.Helper()
 	c, s, served := &counter{}, grpc.NewServer(), make(chan struct{})
 	pb.RegisterTestServiceServer(s, c)
 	go func() { defer close(served); _ = s.Serve(l) }()
@@ -87,4 +92,23 @@ func TestMessageBounds(t *testing.T) {
 func TestNoEndpoint(t *testing.T) {
 	_, err := grpcclient.Dial(grpcclient.Config{})
 	require.Error(t, err)
+}
+
+// overloaded is a listener whose server is late for every connection.
+type overloaded struct{ net.Listener }
+
+func (l overloaded) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil {
+		time.Sleep(3 * time.Second)
+	}
+	return conn, err
+}
+
+func TestSlowHandshakeCompletes(t *testing.T) {
+	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	_, address := serveOn(t, overloaded{l})
+	_, err = dial(t, grpcclient.Config{}, address).UnaryCall(t.Context(), &pb.SimpleRequest{})
+	require.NoError(t, err)
 }

@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	backoffLeast    = 20 * time.Millisecond
-	backoffMost     = time.Second
-	identifyTimeout = 2 * time.Second
+	backoffLeast = 20 * time.Millisecond
+	backoffMost  = time.Second
+	// dialTimeout limits a TCP connect, and handshakeTimeout each step that needs the member's CPU.
+	dialTimeout, handshakeTimeout = 2 * time.Second, 10 * time.Second
 	// roundTripEvery is the interval between round-trip measurements.
 	roundTripEvery = 4 * time.Second
 	// Minimum intervals between logs about an unreachable member, for the same and a different
@@ -130,7 +131,7 @@ func (p *peer) session(ctx context.Context) error {
 	p.noteRefused(false)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(identifyTimeout, func() { cancel(errors.New("the member did not respond to the handshake")) })
+	late := time.AfterFunc(handshakeTimeout, func() { cancel(errors.New("the member did not respond to the handshake")) })
 	var senders []*sender
 	for _, sendQueue := range []*sendQueue{p.urgent, p.appends} {
 		stream, err := open(ctx, client, p.cfg.hello(p.id))
@@ -187,7 +188,7 @@ func (p *peer) measure(ctx context.Context, client peerv1.PeerClient) {
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
 // one.
 func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
-	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	who, err := client.Identify(ctx, &peerv1.IdentifyRequest{})
 	switch {

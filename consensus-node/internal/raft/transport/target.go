@@ -61,7 +61,7 @@ const keepaliveTime, keepaliveTimeout = 10 * time.Second, 5 * time.Second
 // meaning that nothing listens at the address.
 func dialer(to target, refused *atomic.Bool) grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, to.socket.Network, to.socket.Address)
+		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, to.socket.Network, to.socket.Address)
 		refused.Store(errors.Is(err, syscall.ECONNREFUSED))
 		return conn, err
 	})
@@ -73,7 +73,7 @@ func (c *Config) dial(to target, more ...grpc.DialOption) (*grpc.ClientConn, err
 	return c.Network.Dial(grpcclient.Config{RecvBytesMax: replyBytesMax, Options: append(more,
 		grpc.WithStaticStreamWindowSize(receiveWindow),
 		grpc.WithStaticConnWindowSize(receiveWindow),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 2 * time.Second}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: handshakeTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 	)}, to.endpoint)
 }
