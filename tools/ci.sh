@@ -27,4 +27,8 @@ wait $! || failed=1
 cat "$log"
 [ $failed = 0 ] || exit 1
 # The tests run last, so that their results end the output.
-steps 0 test
+steps 0 test | tee "$log" || {
+	echo 'ci: the failures again, without the logs of servers'
+	sed -n -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' "$log" | cut -c1-240 | sed -n 1,60p
+	exit 1
+}
