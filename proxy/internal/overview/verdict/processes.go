@@ -84,7 +84,7 @@ func processFindings(rows []*statusv1.Instance) []*statusv1.Finding {
 		return finding(severity, nextStep, "%d of %d Holdfast processes %s: %s", len(names), len(rows), state, strings.Join(names, ", "))
 	}
 	return present(
-		list(down, failed, "down", "Restart what has stopped. If a process is running, check the network to it."),
+		list(down, failed, "down", "Restart what has stopped. If a process is running, check its log and the network to it."),
 		list(unhealthy, degraded, "unhealthy", "See the reasons below."),
 	)
 }
