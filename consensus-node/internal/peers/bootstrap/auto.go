@@ -88,8 +88,8 @@ func (d discovery) enter(ctx context.Context) (leaderURLs []string, err error) {
 	}
 	if e.unusable != nil {
 		e.urls = append(e.urls, e.unusable.Others...)
-		d.log.Warn("this member cannot use its data: it sets the data aside and rejoins once the others are a healthy quorum; "+
-			"it needs no manual repair", "cause", e.unusable)
+		d.log.Warn("this member cannot use its data: it sets the data aside and rejoins without manual repair "+
+			"once the others are a healthy quorum", "cause", e.unusable)
 	}
 	var stop func()
 	if e.waiter, stop, err = d.listen(ctx); err != nil {
