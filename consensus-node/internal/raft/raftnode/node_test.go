@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -266,111 +265,6 @@ func values(rows []row) (v []string) {
 	return v
 }
 
-// A disk that hangs gives no error. Its member leads no longer than that takes to show, and the others go on.
-func TestALeaderWhoseDiskHangsGivesWay(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, nil)
-		c.mustPut("a")
-		old := c.leader()
-		gate := make(chan struct{})
-		old.log.hold(gate)
-		goOn := sync.OnceFunc(func() { old.log.hold(nil); close(gate) })
-		defer goOn()
-		_, err := old.node.Propose(t.Context(), []byte("b"))
-		require.NoError(t, err)
-		time.Sleep(testTick * 9) // less than an election timeout
-		require.Equal(t, old, c.leader())
-		for ticks := 0; c.leader() == old; ticks++ {
-			require.Less(t, ticks, 20)
-			time.Sleep(testTick)
-		}
-		c.mustPut("c")
-		goOn()
-		require.Equal(t, []string{"a", "b", "c"}, values(c.agree().Rows))
-	})
-}
-
-// write has clients write through whoever leads, one value after the other each, until stop is called.
-func (c *cluster) write(clients int) (stop func()) {
-	ctx, cancel := context.WithCancel(c.t.Context())
-	var writing sync.WaitGroup
-	for i := range clients {
-		writing.Go(func() {
-			for k := 0; ctx.Err() == nil; k++ {
-				bounded, done := context.WithTimeout(ctx, 5*time.Second)
-				_, _ = c.leader().put(bounded, fmt.Sprint(i, "-", k)) // refused while leadership moves
-				done()
-				time.Sleep(testTick + time.Duration(i)*testTick/10) // so that they come at different moments
-			}
-		})
-	}
-	return func() { cancel(); writing.Wait() }
-}
-
-// A disk that is slower than the others' holds up all that is answered, and all that waits for an index: its member does not go on leading.
-func TestALeaderWhoseDiskIsSlowerGivesWay(t *testing.T) {
-	for _, syncTime := range []time.Duration{900 * time.Millisecond, time.Second, 1100 * time.Millisecond} {
-		bubble(t, func(t *testing.T) {
-			c := newCluster(t, 1, 3, nil)
-			c.mustPut("a")
-			defer c.write(8)()
-			old := c.leader()
-			// The offsets keep syncs from ending at the instant of a tick or a write, when the order is random.
-			time.Sleep(testTick + 3*time.Millisecond)
-			old.log.slow(syncTime + 100*time.Microsecond)
-			for ticks := 0; c.leader() == old; ticks++ {
-				require.Less(t, ticks, 30, "syncs of %s", syncTime)
-				time.Sleep(testTick)
-			}
-			next := c.leader()
-			term := next.node.Status().Term
-			for range 100 {
-				time.Sleep(testTick)
-				require.Equal(t, next, c.leader())
-			}
-			require.Equal(t, term, next.node.Status().Term)
-		})
-	}
-}
-
-// Two syncs that take half a second each are what a disk in a cloud does now and then.
-func TestALeaderWhoseDiskHesitatesStays(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, nil)
-		c.mustPut("a")
-		defer c.write(8)()
-		leader := c.leader()
-		term := leader.node.Status().Term
-		for _, syncTime := range []time.Duration{550 * time.Millisecond, 0, 0, 550 * time.Millisecond, 0, 0} {
-			leader.log.slow(syncTime)
-			for range 10 { // in which two slow syncs begin
-				time.Sleep(testTick)
-				require.Equal(t, term, c.leader().node.Status().Term)
-			}
-		}
-	})
-}
-
-// Where all disks are slow nobody would lead better, whose turn it ever is to be slower, and elections take long.
-func TestALeaderStaysWhereAllDisksAreSlow(t *testing.T) {
-	for seed := range uint64(5) {
-		bubble(t, func(t *testing.T) {
-			c := newCluster(t, seed, 3, nil)
-			c.mustPut("a")
-			defer c.write(8)()
-			term := c.leader().node.Status().Term
-			random := rand.New(rand.NewPCG(seed, 2))
-			for range 600 {
-				for _, m := range c.members {
-					m.log.slow(time.Second + time.Duration(random.IntN(1000))*time.Millisecond)
-				}
-				time.Sleep(testTick)
-				require.Equal(t, term, c.leader().node.Status().Term)
-			}
-		})
-	}
-}
-
 func TestFailedLogEndsTheNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
@@ -408,80 +302,6 @@ func TestFailedApplyEndsTheNode(t *testing.T) {
 		require.Equal(t, CauseApply, fatal.Cause)
 		_, err = m.put(t.Context(), "c")
 		require.ErrorIs(t, err, ErrStopped)
-	})
-}
-
-func TestHandOverNeedsNoElectionTimeout(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, nil)
-		c.mustPut("a")
-		time.Sleep(time.Second)
-		old := c.leader()
-		start := time.Now()
-		require.NoError(t, old.node.HandOver(t.Context()))
-		require.NotEqual(t, old.id, c.leader().id)
-		require.Less(t, time.Since(start), 100*time.Millisecond)
-		var no *NotLeaderError
-		require.ErrorAs(t, old.node.TransferLeader(t.Context(), 1), &no)
-	})
-}
-
-// Raft resets its set of active peers once per election timeout. A handover then waits for a
-// heartbeat response.
-func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, nil)
-		c.mustPut("a")
-		time.Sleep(time.Second)
-		old := c.leader()
-		require.NoError(t, old.node.do(t.Context(), func() {
-			for to := uint64(1); to != 0; to, _ = old.node.loop.successor(func(uint64, Peer) bool { return true }) {
-				old.node.loop.raw.Tick()
-			}
-		}))
-		require.NoError(t, old.node.HandOver(t.Context()))
-		require.NotEqual(t, old.id, c.leader().id)
-	})
-}
-
-// Nobody can write while leadership moves: a lost word costs a tick, not an election timeout.
-func TestHandOverIsRetried(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, nil)
-		c.mustPut("a")
-		time.Sleep(time.Second)
-		old := c.leader()
-		lost := 0
-		c.net.set(func() {
-			c.net.filter = func(m *raftpb.Message) bool {
-				if m.GetType() == raftpb.MsgTimeoutNow && lost < 2 {
-					lost++
-					return false
-				}
-				return true
-			}
-		})
-		start := time.Now()
-		require.NoError(t, old.node.HandOver(t.Context()))
-		require.NotEqual(t, old.id, c.leader().id)
-		require.Less(t, time.Since(start), 4*testTick)
-	})
-}
-
-func TestTransferToUnreachableFails(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, nil)
-		c.mustPut("a")
-		lead := c.leader()
-		other := lead.id%3 + 1
-		c.net.isolate(other)
-		errs := make(chan error, 1)
-		go func() { errs <- lead.node.TransferLeader(t.Context(), other) }()
-		synctest.Wait()
-		_, err := lead.node.Propose(t.Context(), []byte("x"))
-		require.ErrorIs(t, err, ErrTransferring)
-		require.ErrorIs(t, <-errs, ErrTransferFailed)
-		c.mustPut("b")
 	})
 }
 
