@@ -42,9 +42,18 @@ func (c *Cluster) ClientWith(tb testing.TB, options []grpc.DialOption, endpoints
 	return newClient(tb, clientv3.Config{Endpoints: endpoints, DialOptions: options, TLS: c.TLSConfig(tb, "")})
 }
 
+// reconnectSoon limits the backoff between connection attempts. With gRPC's defaults, a client ignores a
+// server for up to two minutes after its return, and a test would blame the cluster.
+func reconnectSoon() grpc.DialOption {
+	return grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, MaxDelay: time.Second}, MinConnectTimeout: answerTimeout,
+	})
+}
+
 func newClient(tb testing.TB, config clientv3.Config) *clientv3.Client {
 	tb.Helper()
 	config.DialTimeout, config.Logger = dialTimeout, zap.NewNop()
+	config.DialOptions = append([]grpc.DialOption{reconnectSoon()}, config.DialOptions...)
 	client, err := clientv3.New(config)
 	if err != nil {
 		tb.Fatal(err)
@@ -69,11 +78,7 @@ func Dial(tb testing.TB, hostPort string) *grpc.ClientConn {
 func dial(tb testing.TB, hostPort string, transport credentials.TransportCredentials) *grpc.ClientConn {
 	tb.Helper()
 	const responseBytesMax = 64 << 20
-	// With gRPC's defaults, a test would wait for seconds after its server has started.
-	reconnect := grpc.ConnectParams{
-		Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, MaxDelay: time.Second}, MinConnectTimeout: answerTimeout,
-	}
-	conn, err := grpc.NewClient(hostPort, grpc.WithTransportCredentials(transport), grpc.WithConnectParams(reconnect),
+	conn, err := grpc.NewClient(hostPort, grpc.WithTransportCredentials(transport), reconnectSoon(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))
 	if err != nil {
 		tb.Fatal(err)
