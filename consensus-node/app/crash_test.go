@@ -9,7 +9,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,31 +23,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
-var (
-	seedFlag     = flag.Uint64("seed", 0, "seed of the random tests; 0: HOLDFAST_SEED, or the time")
-	durationFlag = flag.Duration("duration", 4*time.Second, "how long random tests go on")
-)
+var durationFlag = flag.Duration("duration", 4*time.Second, "how long random tests go on")
 
-// newRand returns the test's source of chance, and prints its seed on failure.
 func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := *seedFlag
-	if env := os.Getenv("HOLDFAST_SEED"); seed == 0 && env != "" {
-		var err error
-		seed, err = strconv.ParseUint(env, 10, 64)
-		require.NoError(t, err, "HOLDFAST_SEED")
-	}
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("repeat with -seed %d", seed)
-		}
-	})
-	return rand.New(rand.NewPCG(seed, seed))
+	return rand.New(rand.NewPCG(testseed.For(t), 0))
 }
 
 // dbSnapshot is a data directory as a crash leaves it.

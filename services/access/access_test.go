@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 func contains(r access.Range, key string) bool {
@@ -31,7 +32,7 @@ func TestRangesAgreeWithTheirKeys(t *testing.T) {
 		keys = append(keys, bound, bound+"\x00")
 	}
 	slices.Sort(keys)
-	random := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(testseed.For(t), 2))
 	draw := func() access.Range {
 		return access.Range{Key: bounds[random.IntN(len(bounds))], End: append(bounds, "")[random.IntN(len(bounds)+1)]}
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 // user is a client that makes the same claim from several goroutines, each in a loop.
@@ -116,12 +117,13 @@ func TestCapacityHoldsAndNothingLeaks(t *testing.T) {
 		const capacity = 100
 		q := New("test", capacity)
 		var all sync.WaitGroup
-		for seed := range uint64(30) {
-			random := rand.New(rand.NewPCG(seed, 0))
+		seed := testseed.For(t)
+		for client := range uint64(30) {
+			random := rand.New(rand.NewPCG(seed, client))
 			all.Go(func() {
 				for range 200 {
 					claim := Claim{
-						Client: Client{seed % 3, seed % 7}, Cost: 1 + random.Int64N(capacity), Timeout: time.Duration(1+random.IntN(50)) * time.Millisecond,
+						Client: Client{client % 3, client % 7}, Cost: 1 + random.Int64N(capacity), Timeout: time.Duration(1+random.IntN(50)) * time.Millisecond,
 					}
 					if q.Acquire(t.Context(), claim) != nil {
 						continue

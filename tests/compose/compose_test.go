@@ -5,9 +5,7 @@ import (
 	"encoding/csv"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/holdfastdb/holdfast/services/testseed"
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
@@ -25,23 +24,7 @@ import (
 var (
 	composeFlag = flag.Bool("compose", false, "run the system of docker-compose.yml; needs a Docker engine and the images")
 	jaegerFlag  = flag.Bool("jaeger", true, "ask Jaeger for traces; without it everything else is checked")
-	seedFlag    = flag.Uint64("seed", 0, "the chance of the clients (0: another one each time)")
 )
-
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	s := *seedFlag
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	if text := os.Getenv("HOLDFAST_SEED"); text != "" {
-		var err error
-		s, err = strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("seed %d", s)
-	return s
-}
 
 // TestWholeSystem is one run of everything: the start, the proxies scaled, each service killed and cut off in turn, all under one load,
 // and then requests that are found in Jaeger.
@@ -58,7 +41,7 @@ func TestWholeSystem(t *testing.T) {
 	}
 	t.Logf("everything is up and healthy after %v, clients at %s", time.Since(begun).Round(time.Second), e.address("HOLDFAST_CLIENT_PORT"))
 
-	l := startLoad(t, e.address("HOLDFAST_CLIENT_PORT"), seed(t))
+	l := startLoad(t, e.address("HOLDFAST_CLIENT_PORT"), testseed.For(t))
 	defer l.stopReaders()
 	l.progress(t, "at the start")
 	e.spread(t, 3)

@@ -3,15 +3,14 @@ package expiry_test
 import (
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 func TestDeadlineSaturates(t *testing.T) {
@@ -28,7 +27,7 @@ func runs(lease expiry.Lease) bool {
 
 // The clocks against a model that looks at everything each time.
 func TestRandomAgainstModel(t *testing.T) {
-	seed := seedOf(t)
+	seed := testseed.For(t)
 	r := rand.New(rand.NewPCG(seed, 3))
 	clocks, model := expiry.New(0), map[int64]expiry.Lease{}
 	now := time.Duration(0)
@@ -193,18 +192,6 @@ func TestSweepForgetsWhatALoadDidNotName(t *testing.T) {
 	at, ok := clocks.Next()
 	require.True(t, ok)
 	require.Equal(t, time.Second, at)
-}
-
-// seedOf is HOLDFAST_SEED, or one of the time.
-func seedOf(t *testing.T) uint64 {
-	t.Helper()
-	text := os.Getenv("HOLDFAST_SEED")
-	if text == "" {
-		return uint64(time.Now().UnixNano())
-	}
-	seed, err := strconv.ParseUint(text, 10, 64)
-	require.NoError(t, err)
-	return seed
 }
 
 // One TTL after a takeover the clocks of all leases come up at once, most of them renewed since. Nobody waits until all were looked at.

@@ -3,17 +3,15 @@ package sequencer_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 func granted(sequence uint64, id, ttl int64) *feedv1.LeaseChange {
@@ -164,7 +162,7 @@ func TestTableThatIsNotNews(t *testing.T) {
 
 // Whatever the feed does and whenever the table is read, the follower ends with the table of the tier.
 func TestRandomFeeds(t *testing.T) {
-	seed := seedOf(t)
+	seed := testseed.For(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	for round := range 300 {
 		var f sequencer.Follower
@@ -255,16 +253,4 @@ func finish(f *sequencer.Follower, mine map[int64]grant, take func([]*feedv1.Lea
 		}
 	}
 	take(changes)
-}
-
-// seedOf is HOLDFAST_SEED, or one of the time.
-func seedOf(t *testing.T) uint64 {
-	t.Helper()
-	text := os.Getenv("HOLDFAST_SEED")
-	if text == "" {
-		return uint64(time.Now().UnixNano())
-	}
-	seed, err := strconv.ParseUint(text, 10, 64)
-	require.NoError(t, err)
-	return seed
 }

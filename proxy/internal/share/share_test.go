@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 type result struct {
@@ -25,7 +26,8 @@ type result struct {
 func TestRandomCallers(t *testing.T) {
 	const callers, delayMax, fetchTime = 300, 30 * time.Millisecond, 20 * time.Millisecond
 	errFetch := errors.New("the fetch failed")
-	for seed := range uint64(30) {
+	seed := testseed.For(t)
+	for round := range uint64(30) {
 		simtime.Test(t, func(t *testing.T) {
 			var fetches, held, served atomic.Int64
 			g := &Group[string, *result]{
@@ -48,7 +50,7 @@ func TestRandomCallers(t *testing.T) {
 				},
 			}
 			var all sync.WaitGroup
-			random := rand.New(rand.NewPCG(seed, 0))
+			random := rand.New(rand.NewPCG(seed, round))
 			for range callers {
 				time.Sleep(time.Duration(random.Int64N(int64(3 * time.Millisecond))))
 				key, timeout := string(rune('a'+random.IntN(2))), time.Duration(random.Int64N(int64(6*fetchTime)))
@@ -59,22 +61,22 @@ func TestRandomCallers(t *testing.T) {
 					err := g.Do(ctx, key, key, delayMax, func(r *result) {
 						served.Add(1)
 						assert.Equal(t, key, r.key)
-						assert.WithinRange(t, r.started, arrived, arrived.Add(delayMax), "seed %d", seed)
+						assert.WithinRange(t, r.started, arrived, arrived.Add(delayMax), "round %d", round)
 						assert.False(t, r.released.Load())
 					})
 					if err != nil && !errors.Is(err, errFetch) {
-						assert.Equal(t, timeout, time.Since(arrived), "seed %d", seed)
-						assert.ErrorIs(t, err, context.DeadlineExceeded, "seed %d", seed)
+						assert.Equal(t, timeout, time.Since(arrived), "round %d", round)
+						assert.ErrorIs(t, err, context.DeadlineExceeded, "round %d", round)
 					}
 				})
 			}
 			all.Wait()
 			time.Sleep(time.Second)
-			require.Greater(t, served.Load(), 2*fetches.Load(), "seed %d", seed)
-			require.Zero(t, held.Load(), "seed %d", seed)
+			require.Greater(t, served.Load(), 2*fetches.Load(), "round %d", round)
+			require.Zero(t, held.Load(), "round %d", round)
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			require.Empty(t, g.keys, "seed %d", seed)
+			require.Empty(t, g.keys, "round %d", round)
 		})
 	}
 }

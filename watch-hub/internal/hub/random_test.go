@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,33 +13,25 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
 
-var (
-	seedFlag = flag.Uint64("seed", 0, "seed of the simulation; 0 takes HOLDFAST_SEED or a new one")
-	runsFlag = flag.Int("runs", 8, "how many simulations")
-)
+var runsFlag = flag.Int("runs", 8, "how many simulations")
 
 // TestSimulation runs a hub between a naive consensus tier and naive proxies while everything in between goes wrong: messages
 // are lost, repeated, reordered and cut differently, publishers start again and jump, proxies are slow and go away, history is
 // compacted. Each watch must get each matching revision once, in order, with its previous values.
 func TestSimulation(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed, _ = strconv.ParseUint(os.Getenv("HOLDFAST_SEED"), 10, 64)
-	}
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	seed := testseed.For(t)
 	ended, again, events, dropped := 0, 0, 0, 0
 	for run := range *runsFlag {
 		s := newSim(t, seed+uint64(run))
 		if !t.Run(fmt.Sprint("seed=", seed+uint64(run)), func(t *testing.T) { s.t = t; s.run() }) {
-			t.Fatalf("run again with -seed=%d -runs=1", seed+uint64(run))
+			t.Fatalf("run again with HOLDFAST_SEED=%d and -runs=1", seed+uint64(run))
 		}
 		ended, again, events = ended+s.ended, again+s.again, events+s.events
 		dropped += hub.Dropped(s.core)

@@ -1,34 +1,17 @@
 package match_test
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 )
-
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes HOLDFAST_SEED or a new one")
-
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	s := *seedFlag
-	if s == 0 {
-		s, _ = strconv.ParseUint(os.Getenv("HOLDFAST_SEED"), 10, 64)
-	}
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	t.Logf("seed %d", s)
-	return s
-}
 
 type member struct {
 	spec       match.Spec
@@ -58,7 +41,7 @@ func word(r *feedv1.Revision, e *feedv1.Event) string {
 
 // Adding, removing and matching agree with a list that is searched from end to end.
 func TestIndexAgreesWithAList(t *testing.T) {
-	rng := rand.New(rand.NewPCG(seed(t), 1))
+	rng := rand.New(rand.NewPCG(testseed.For(t), 1))
 	key := func() string { return string([]byte{byte('a' + rng.IntN(6)), byte('a' + rng.IntN(4))})[:1+rng.IntN(2)] }
 	x := match.NewIndex()
 	var list []member

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -25,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 // rows are a database by bucket.
@@ -271,18 +271,7 @@ func TestAnInterruptedRestoreLeavesNothing(t *testing.T) {
 }
 
 func TestDamage(t *testing.T) {
-	seed := uint64(rand.Uint32())
-	if text := os.Getenv("HOLDFAST_SEED"); text != "" {
-		var err error
-		seed, err = strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("HOLDFAST_SEED=%d", seed)
-		}
-	})
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := rand.New(rand.NewPCG(testseed.For(t), 0))
 	good, err := os.ReadFile(write(t, sample("3.7.0")))
 	require.NoError(t, err)
 	refused := 0

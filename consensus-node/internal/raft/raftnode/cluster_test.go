@@ -3,11 +3,9 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -19,26 +17,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
-
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes HOLDFAST_SEED or the clock")
-
-// testSeed returns the seed of a random test and prints it if the test fails.
-func testSeed(t *testing.T) uint64 {
-	t.Helper()
-	seed := *seedFlag
-	if seed == 0 {
-		seed, _ = strconv.ParseUint(os.Getenv("HOLDFAST_SEED"), 10, 64)
-	}
-	if seed == 0 {
-		seed = uint64(os.Getpid())<<32 ^ rand.Uint64()
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("seed %d", seed)
-		}
-	})
-	return seed
-}
 
 // faults is what the network does to messages.
 type faults struct {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 // A disk that hangs gives no error. Its member leads no longer than that takes to show, and the others go on.
@@ -98,7 +100,9 @@ func TestALeaderWhoseDiskHesitatesStays(t *testing.T) {
 
 // Where all disks are slow nobody would lead better, whose turn it ever is to be slower, and elections take long.
 func TestALeaderStaysWhereAllDisksAreSlow(t *testing.T) {
-	for seed := range uint64(5) {
+	first := testseed.For(t)
+	for round := range uint64(5) {
+		seed := first + round
 		bubble(t, func(t *testing.T) {
 			c := newCluster(t, seed, 3, nil)
 			c.mustPut("a")

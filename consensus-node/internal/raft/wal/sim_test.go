@@ -5,9 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -16,36 +14,16 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
-var (
-	seedFlag   = flag.Uint64("seed", 0, "seed of the random tests; 0 takes HOLDFAST_SEED, else a random one")
-	roundsFlag = flag.Int("rounds", 80, "logs that TestCrash lives through")
-)
-
-// seed is printed where a test fails.
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	s := *seedFlag
-	if s == 0 {
-		s, _ = strconv.ParseUint(os.Getenv("HOLDFAST_SEED"), 10, 64)
-	}
-	if s == 0 {
-		s = rand.Uint64()
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("run again with -seed %d", s)
-		}
-	})
-	return s
-}
+var roundsFlag = flag.Int("rounds", 80, "logs that TestCrash lives through")
 
 // TestCrash lets logs live through power cuts, kills and failed syncs at any point: in appends, rotations, releases, in Create and in
 // Open itself. After each, what Open returns must be the state after some call, none before the last that was acknowledged as
 // durable: so every synced group is there, unsynced ones are there only as a prefix, and nothing is invented.
 func TestCrash(t *testing.T) {
-	s := seed(t)
+	s := testseed.For(t)
 	for round := range *roundsFlag {
 		sim := newSim(t, s+uint64(round))
 		for range 12 {
@@ -56,7 +34,7 @@ func TestCrash(t *testing.T) {
 
 // A group with large entries takes several writes, and the power can fail between any two.
 func TestCrashWhileWritingLargeEntries(t *testing.T) {
-	first, interrupted := seed(t), 0
+	first, interrupted := testseed.For(t), 0
 	for calls := range 30 {
 		s := newSim(t, first+uint64(calls))
 		s.padding, s.opts.SegmentBytes = 1<<20, 8<<20

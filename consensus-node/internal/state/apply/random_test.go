@@ -1,14 +1,11 @@
 package apply_test
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,26 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
-
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: HOLDFAST_SEED, or the time")
-
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	s := *seedFlag
-	if s == 0 {
-		s, _ = strconv.ParseUint(os.Getenv("HOLDFAST_SEED"), 10, 64)
-	}
-	if s == 0 {
-		s = uint64(time.Now().UnixNano())
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("seed %d (run again with -seed or HOLDFAST_SEED)", s)
-		}
-	})
-	return s
-}
 
 // node is a machine with its database.
 type node struct {
@@ -86,7 +65,7 @@ func (n *node) restart(t *testing.T) {
 // says, and one on which nobody waits for outcomes. All must store the same
 // bytes for each entry and publish the same, and in the end hold the same.
 func TestNodesAgree(t *testing.T) {
-	s := seed(t)
+	s := testseed.For(t)
 	for round := range uint64(4) {
 		t.Run(fmt.Sprintf("round%d", round), func(t *testing.T) {
 			g := &generator{Rand: rand.New(rand.NewPCG(s, round))}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 // database holds rows by bucket and key.
@@ -97,8 +98,9 @@ func TestRestoredTableAgrees(t *testing.T) {
 		`auth_role_delete:{role:"ROLE"}`, `auth_role_grant_permission:{name:"ROLE" perm:{permType:KIND key:"a" range_end:"END"}}`,
 		`auth_role_revoke_permission:{role:"ROLE" key:"a" range_end:"END"}`, "login", "login", "login", "extend",
 	}
-	for seed := range uint64(10) {
-		random := rand.New(rand.NewPCG(seed, 0))
+	seed := testseed.For(t)
+	for round := range uint64(10) {
+		random := rand.New(rand.NewPCG(seed, round))
 		pick := func(from ...string) string { return from[random.IntN(len(from))] }
 		table, db := auth.New(), database{}
 		for now := range int64(400) {
@@ -120,15 +122,15 @@ func TestRestoredTableAgrees(t *testing.T) {
 			require.NoError(t, err)
 			view := table.View()
 			before := describe(view, tokens)
-			require.Equal(t, before, describe(twin.View(), tokens), "seed %d", seed)
+			require.Equal(t, before, describe(twin.View(), tokens), "round %d", round)
 			b, err := step(table)
 			twinBatch, twinErr := step(twin)
-			require.Equal(t, err, twinErr, "seed %d: %s", seed, text)
-			require.Equal(t, b, twinBatch, "seed %d: %s", seed, text)
-			require.Equal(t, before, describe(view, tokens), "seed %d: %s changed a view", seed, text)
+			require.Equal(t, err, twinErr, "round %d: %s", round, text)
+			require.Equal(t, b, twinBatch, "round %d: %s", round, text)
+			require.Equal(t, before, describe(view, tokens), "round %d: %s changed a view", round, text)
 			require.GreaterOrEqual(t, table.View().Version(), view.Version())
 			if err != nil {
-				require.Empty(t, b.Rows, "seed %d: %s", seed, text)
+				require.Empty(t, b.Rows, "round %d: %s", round, text)
 			}
 			db.store(&b)
 		}

@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 func put(tb testing.TB, s *State, b *bucket, key, value string) {
@@ -295,7 +297,7 @@ func TestCheckRangeStream(t *testing.T) {
 
 // TestIntervals holds the merged list against every interval on its own.
 func TestIntervals(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(seed(t), 0))
+	rnd := rand.New(rand.NewPCG(testseed.For(t), 0))
 	point := func() string { return string([]byte{byte('a' + rnd.IntN(12))}) }
 	for range 500 {
 		var merged intervals

@@ -1,36 +1,20 @@
 package mvcc
 
 import (
-	"flag"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
-
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: HOLDFAST_SEED, or the time")
-
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	s := *seedFlag
-	if s == 0 {
-		s, _ = strconv.ParseUint(os.Getenv("HOLDFAST_SEED"), 10, 64)
-	}
-	if s == 0 {
-		s = uint64(time.Now().UnixNano())
-	}
-	t.Logf("seed %d (repeat with -seed or HOLDFAST_SEED)", s)
-	return s
-}
 
 // chance makes random requests over few keys, so that they meet.
 type chance struct {
@@ -140,7 +124,7 @@ func (c chance) txn(depth int) *pb.TxnRequest {
 // effects, views kept from earlier, history, and hashes that must not depend on
 // how far compaction is or on whether the State was restored.
 func TestModel(t *testing.T) {
-	s := seed(t)
+	s := testseed.For(t)
 	for i := range uint64(30) {
 		p := &pair{t: t, b: newBucket(1, 2, 3), s: New()}
 		p.m = newModel(p.b)

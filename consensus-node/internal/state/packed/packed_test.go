@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 func shape(e *feedv1.Event) packed.Event {
@@ -74,7 +75,7 @@ func size(revisions []*feedv1.Revision) (n int) {
 }
 
 func TestWhatIsWrittenIsDecodedWhateverWasExpected(t *testing.T) {
-	chance := rand.New(rand.NewPCG(1, 0))
+	chance := rand.New(rand.NewPCG(testseed.For(t), 1))
 	for range 300 {
 		revisions := drawn(chance)
 		runs := pack(revisions, func(int) packed.Ahead { return packed.Ahead{Revisions: chance.IntN(5), Bytes: chance.IntN(1 << 16)} })
@@ -91,7 +92,7 @@ func TestWhatIsWrittenIsDecodedWhateverWasExpected(t *testing.T) {
 }
 
 func TestSelectLeavesOutEventsAndEmptyRevisions(t *testing.T) {
-	chance := rand.New(rand.NewPCG(3, 0))
+	chance := rand.New(rand.NewPCG(testseed.For(t), 3))
 	wants := func(key []byte) bool { return key[len(key)-1]%3 == 0 }
 	for range 300 {
 		revisions := drawn(chance)

@@ -2,12 +2,10 @@ package store
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"testing"
 	"time"
 
@@ -17,9 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
-
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes HOLDFAST_SEED or the clock")
 
 func TestMain(m *testing.M) {
 	if os.Getenv(crashChildEnv) != "" {
@@ -29,24 +26,9 @@ func TestMain(m *testing.M) {
 	leaks.Main(m)
 }
 
-// newRand returns the test's source of chance, and prints its seed on failure.
 func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := *seedFlag
-	if env := os.Getenv("HOLDFAST_SEED"); seed == 0 && env != "" {
-		var err error
-		seed, err = strconv.ParseUint(env, 10, 64)
-		require.NoError(t, err, "HOLDFAST_SEED")
-	}
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("repeat with -seed %d", seed)
-		}
-	})
-	return rand.New(rand.NewPCG(seed, seed))
+	return rand.New(rand.NewPCG(testseed.For(t), 0))
 }
 
 // never is an interval after which no commit begins.

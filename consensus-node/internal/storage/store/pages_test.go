@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 // large makes a database with branch pages, pages of several, and free ones, and returns its bytes.
@@ -231,18 +231,7 @@ func TestADamagedRowIsLocated(t *testing.T) {
 
 // Damage anywhere is refused as such, or a start sees what it would have seen without: no panic, no fault, and nothing that is missing.
 func TestRandomDamage(t *testing.T) {
-	seed := uint64(rand.Uint32())
-	if text := os.Getenv("HOLDFAST_SEED"); text != "" {
-		var err error
-		seed, err = strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("HOLDFAST_SEED=%d", seed)
-		}
-	})
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := rand.New(rand.NewPCG(testseed.For(t), 0))
 	good := large(t)
 	want, err := contents(writeDamaged(t, good))
 	require.NoError(t, err)
