@@ -36,8 +36,9 @@ const (
 type situation struct {
 	standalone bool
 	voters     []string
+	learner    string
 	leader     string                 // of the highest term, or ""
-	up         []string               // the running services and voters
+	up         []string               // the running services and members
 	links      map[relay.Link]quality // by dialler and target
 }
 
@@ -124,6 +125,13 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		expect(e.healthy || strings.Contains(e.reason, "proxies cannot reach"), reach, "is unhealthy although it reaches a quorum")
 		isolated := s.best("node", func(node string) quality { return s.link(name, node) }) == dead
 		suspect(e.healthy && isolated, "is healthy although it reaches no node", healthBound)
+		return list
+	}
+	if name == s.learner {
+		// It is unhealthy until it has the data, even if it forwards reads. The admin port of a node refuses them.
+		expect(e.healthy, reach, "is unhealthy although the leader reaches it")
+		expect(e.reads || !s.standalone, reach, "serves no reads as a learner")
+		suspect(e.healthy && reach == dead, "is healthy although it gets no data", healthBound)
 		return list
 	}
 	expect(e.reads, reach, "serves no reads")

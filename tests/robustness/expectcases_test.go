@@ -31,10 +31,14 @@ func TestExpectations(t *testing.T) {
 		"stale watch":                {oneWay(proxy, nodes), "proxy1", experience{endpoint: true, silent: true}, []string{"keeps a stale watch open"}},
 		"wrongly healthy":            {oneWay(nodes, nodes), "n2", experience{healthy: true}, []string{"is healthy although its clients fail"}},
 		"wrongly unhealthy":          {nil, "n2", experience{reads: true}, []string{"is unhealthy although it serves its clients"}},
-		"isolated hub":               {oneWay([]string{"hub1"}, nodes), "hub1", experience{healthy: true}, []string{"is healthy although it reaches no node"}},
+		"isolated hub":               {oneWay([]string{"hub1"}, append(nodes, "n4")), "hub1", experience{healthy: true}, []string{"is healthy although it reaches no node"}},
 		"connected hub":              {nil, "hub1", experience{}, []string{"is unhealthy although it reaches a quorum"}},
+		"isolated learner":           {oneWay(nodes, []string{"n4"}), "n4", experience{healthy: true}, []string{"is healthy although it gets no data"}},
+		"connected learner":          {nil, "n4", experience{}, []string{"is unhealthy although the leader reaches it"}},
 	} {
-		s := situation{voters: nodes, leader: "n1", up: append([]string{"proxy1", "hub1", "lease1"}, nodes...), links: map[relay.Link]quality{}}
+		s := situation{
+			voters: nodes, learner: "n4", leader: "n1", up: append([]string{"proxy1", "hub1", "lease1", "n4"}, nodes...), links: map[relay.Link]quality{},
+		}
 		for _, link := range c.cut {
 			s.links[link] = dead
 		}

@@ -53,8 +53,10 @@ type monitor struct {
 	// authSince is when authentication was enabled, or never.
 	authSince time.Duration
 	// unfit is a voter with wrong data, which need not serve.
-	unfit  string
-	leases map[int64]*keptLease
+	unfit string
+	// learner is a member that does not vote, and has had no data before its start.
+	learner string
+	leases  map[int64]*keptLease
 }
 
 func startMonitor(ctx context.Context, t *testing.T, r *run, o *outage, report func(string)) *monitor {
@@ -111,9 +113,10 @@ func (m *monitor) locked(f func()) {
 // situation returns the current situation. m.mu must be held.
 func (m *monitor) situation() situation {
 	voters, running := m.run.names(), m.run.Running()
-	idle := append(except(ofKind(running, "node"), voters...), m.unfit)
+	idle := append(except(ofKind(running, "node"), append(voters, m.learner)...), m.unfit)
 	return situation{
-		standalone: m.run.standalone(), voters: voters, leader: m.leader, up: except(running, idle...), links: m.outage.qualities(),
+		standalone: m.run.standalone(), voters: voters, learner: m.learner, leader: m.leader,
+		up: except(running, idle...), links: m.outage.qualities(),
 	}
 }
 

@@ -19,6 +19,9 @@ func operatorActions(kind string) [][]scenario {
 	if kind == "split" {
 		added, moved, left = "node hub lease proxy", "leader follower hub lease", "none hubs leases proxies all"
 	}
+	if kind != "etcd" && *releaseFlag == "" { // the others have no replicas
+		added += " replica"
+	}
 	var upgrades [][]scenario
 	if kind != "etcd" { // etcd does not reload its CAs, and forms a second cluster beside a single member
 		rotated, sizes = "certificates ca", "1-to-3 3-to-5"
@@ -96,11 +99,12 @@ func changeAddress(t *testing.T, x *trial, args []string) {
 	move(x.Ports[name].Peer, x.PeerURL(name))
 }
 
-// scaleUp adds a learner or an instance of a service, which may be unreachable from its start, and later
+// scaleUp adds a learner, a replica or an instance of a service, which may be unreachable from its start, and later
 // removes it. No process dials a proxy, so a new proxy instead cannot dial the other services.
 func scaleUp(t *testing.T, x *trial, args []string) {
 	kind, name := args[0], x.freshName()
-	if kind != "node" {
+	member := kind == "node" || kind == "replica"
+	if !member {
 		name = kind + name[1:]
 	}
 	url, links := x.Reserve(t, name), oneWay(x.Processes(), []string{name})
@@ -112,17 +116,22 @@ func scaleUp(t *testing.T, x *trial, args []string) {
 			apply(x.outage, link)
 		}
 	}
-	if kind == "node" {
-		x.LaunchJoin(t, name, x.change(t, x.rng, adding(url, true)))
-	} else {
-		x.LaunchNew(t, name)
-		x.monitor.addProbe(t, name, kind == "proxy")
+	var flags []string
+	if member {
+		flags = []string{"--initial-cluster", x.initialCluster(append(x.names(), name)), "--initial-cluster-state", "existing"}
+		x.change(t, x.rng, adding(url, true))
+		x.monitor.locked(func() { x.monitor.learner = name })
 	}
+	if kind == "replica" {
+		flags = append(flags, "--replica=true")
+	}
+	x.LaunchNew(t, name, flags...)
+	x.monitor.addProbe(t, name, kind == "proxy")
 	x.monitor.sleep(recent) // for its start
 	x.hold()
 	x.repair(t)
 	x.retire(t, syscall.SIGTERM, name)
-	if kind == "node" {
+	if member {
 		x.change(t, x.rng, removing(memberAt(x.listed(t), url).GetID()))
 	}
 }

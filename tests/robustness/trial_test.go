@@ -107,7 +107,7 @@ func (x *trial) violation(t *testing.T, text string) {
 
 // etcdDiffers reports whether a violation is one of etcd's that README.md lists.
 func etcdDiffers(scenario, summary string) bool {
-	return strings.Contains(summary, "from before auth was enabled") ||
+	return strings.Contains(summary, "from before auth was enabled") || strings.Contains(summary, "as a learner") ||
 		strings.Contains(scenario, "stalled:") && strings.HasSuffix(summary, impairedBound.String())
 }
 
