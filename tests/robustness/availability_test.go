@@ -45,6 +45,7 @@ func TestAvailability(t *testing.T) {
 			scenarios := schedule(t, kind, i, rand.New(rand.NewPCG(own, 1)))
 			clusters.Go(func() {
 				t.Run(fmt.Sprintf("%s/seed=%d", kind, own), func(t *testing.T) {
+					defer logReplay(t, kind, own)
 					x := startTrial(t, kind, own)
 					for s := range scenarios {
 						x.play(t, s)
@@ -54,6 +55,22 @@ func TestAvailability(t *testing.T) {
 			})
 		}
 	}
+}
+
+// logReplay logs the flags that repeat a failed cluster. They include -duration and -only, which select
+// its scenarios as much as the seed does.
+func logReplay(t *testing.T, kind string, seed uint64) {
+	t.Helper()
+	if !t.Failed() {
+		return
+	}
+	flags := fmt.Sprintf("-run TestAvailability -system=%s -seed=%d", kind, seed)
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "duration" || f.Name == "only" || f.Name == "release" {
+			flags += fmt.Sprintf(" -%s='%s'", f.Name, f.Value)
+		}
+	})
+	t.Log("run again with", flags)
 }
 
 // scenario is a fault or an operator's action. It contains no expectations: those are the monitor's.
@@ -75,14 +92,14 @@ func schedule(t *testing.T, kind string, cluster int, rng *rand.Rand) iter.Seq[s
 	var selected []scenario
 	for pattern := range strings.SplitSeq(patterns, ",") {
 		found := c.matching(pattern)
-		require.NotEmpty(t, found, "no scenario of %s matches %q", kind, pattern)
+		require.NotEmpty(t, found, "no scenario of %s matches %q; README.md lists them", kind, pattern)
 		selected = append(selected, found...)
 	}
 	return func(yield func(scenario) bool) {
 		for i, begun := cluster, time.Now(); ; i += *clustersFlag {
 			var next scenario
 			switch {
-			case timed && time.Since(begun) > *durationFlag, !timed && i >= len(selected):
+			case timed && i > cluster && time.Since(begun) > *durationFlag, !timed && i >= len(selected):
 				return
 			case !timed:
 				next = selected[i]

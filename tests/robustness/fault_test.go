@@ -71,6 +71,11 @@ func changesMembers(f fault) bool {
 // chosen are the faults of a system, less those that the flag leaves out.
 func chosen(t *testing.T, s *system) (out []fault) {
 	t.Helper()
+	for name := range strings.FieldsFuncSeq(*onlyFlag, func(r rune) bool { return r == ',' }) {
+		if !slices.ContainsFunc(faults(), func(f fault) bool { return f.name == name }) {
+			t.Fatalf("no fault is called %q; README.md lists them", name)
+		}
+	}
 	for _, f := range faults() {
 		if (f.on == nil || f.on(s)) && (*onlyFlag == "" || slices.Contains(strings.Split(*onlyFlag, ","), f.name)) {
 			out = append(out, f)

@@ -2,6 +2,7 @@ package robustness
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -14,7 +15,7 @@ var (
 	seedFlag     = flag.Uint64("seed", 0, "seed of the faults and the clients; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
 	systemFlag   = flag.String("system", "standalone,split", "which of standalone, split and etcd")
 	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
-	onlyFlag     = flag.String("only", "", "let these faults alone happen, for example kill-leader,pause")
+	onlyFlag     = flag.String("only", "", "only these faults (kill-leader,pause), or scenarios of TestAvailability (killed:*)")
 	clustersFlag = flag.Int("clusters", 1, "how many clusters of each system TestAvailability runs side by side")
 	releaseFlag  = flag.String("release", "", "run TestAvailability on this released commit, for example 8cfe286f")
 
@@ -22,6 +23,11 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	flag.Parse()
+	if *durationFlag <= 0 || *clustersFlag <= 0 || *powerLossRoundsFlag <= 0 {
+		fmt.Fprintln(os.Stderr, "-duration, -clusters and -power-loss-rounds must be positive, or nothing is tested")
+		os.Exit(2)
+	}
 	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdutl")...))
 }
 

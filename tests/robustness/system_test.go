@@ -106,6 +106,7 @@ func startSystem(t *testing.T, kind string) *system {
 // startWith starts a system with the given options. With TLS, it also enables authentication.
 func startWith(t *testing.T, kind string, options framework.Options) *system {
 	t.Helper()
+	require.True(t, *releaseFlag == "" || options.Build != nil, "only TestAvailability takes -release")
 	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}, withTimeout: context.WithTimeout}
 	t.Cleanup(s.network.Close)
 	start, names := framework.Split, []string{"n1", "n2", "n3"}
