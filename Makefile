@@ -242,10 +242,25 @@ FUZZ_DURATION ?= 1m
 RANDOMIZED ?= consensus-node/internal/sim consensus-node/app lease-service/internal/decider \
 	tests/watchsim tests/robustness tests/differential tests/backup
 
-## test-long: Run test-random, test-fuzz and test-power-loss
+# $(call rounds,VARIABLE) counts up to the variable's value. Without a round, a target would pass and test nothing.
+rounds = $(or $(shell seq '$($(1))' 2>/dev/null),$(error $(1) must be a positive number, not "$($(1))"))
+
+## test-long: Run test-properties, test-random, test-faults, test-fuzz and test-power-loss
 .PHONY: test-long
 test-long:
-	@$(MAKE) --no-print-directory --keep-going --jobs=1 test-random test-fuzz test-power-loss
+	@$(MAKE) --no-print-directory --keep-going --jobs=1 test-properties test-random test-faults test-fuzz test-power-loss
+
+PROPERTY_ROUNDS ?= 20
+# The other packages with randomized tests.
+PROPERTIES ?= $(filter-out $(RANDOMIZED),$(sort $(patsubst %/,%,$(dir \
+	$(shell grep -rl --include='*_test.go' services/testseed $(filter-out tests,$(MODULES)))))))
+
+## test-properties: Run the property tests with PROPERTY_ROUNDS (20) new seeds, with the race detector
+.PHONY: test-properties
+test-properties:
+	@failed=0; for round in $(call rounds,PROPERTY_ROUNDS); do seed=$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '); \
+	echo "round $$round: HOLDFAST_SEED=$$seed"; HOLDFAST_SEED=$$seed CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
+	go test -race -count=1 $(GO_TEST_FLAGS) $(addprefix ./,$(PROPERTIES)) || failed=1; done; exit $$failed
 
 # A server that a test kills has no exit code to report a race with, so the reports go to files.
 ## test-random: Run the randomized tests with new seeds for DURATION (10m) each, on servers with the race detector
@@ -253,20 +268,20 @@ test-long:
 test-random: test-programs
 	$(MAKE) --no-print-directory build OUT=bin/race CGO_ENABLED=1 GOFLAGS='$(GOFLAGS) -race'
 	cd bin/race && rm -f report.* && ln -sf ../etcd ../etcdctl ../etcdutl ../nats-server .
-	@failed=0; TESTS_BIN='$(CURDIR)/bin/race' GORACE='atexit_sleep_ms=0 log_path="$(CURDIR)/bin/race/report"' \
-	go test -count=1 -p 1 -parallel 1 -timeout 0 $(addprefix ./,$(RANDOMIZED)) -skip TestAvailability -duration $(DURATION) || failed=1; \
-	$(MAKE) --no-print-directory test-faults || failed=1; \
+	@failed=0; export TESTS_BIN='$(CURDIR)/bin/race' GORACE='atexit_sleep_ms=0 log_path="$(CURDIR)/bin/race/report"'; \
+	$(foreach p,$(RANDOMIZED),$(if $(filter $(p),$(SUITES)),go test,CGO_ENABLED=1 go test -race) \
+	-count=1 -parallel 1 -timeout 0 ./$(p) -duration $(DURATION) || failed=1;) \
 	if cat bin/race/report.* 2>/dev/null; then failed=1; fi; exit $$failed
 
 CLUSTERS ?= 3
 ROUNDS ?= 1
 
-# Each round has new clusters and seeds, which keeps the histories short. The race detector would leave CPU time
-# for few clusters.
+# Each round has new clusters and seeds, which keeps the histories short. These servers have no race detector,
+# which leaves CPU time for only one cluster of each shape, as in test-random.
 ## test-faults: Play generated faults on CLUSTERS (3) clusters of each shape at once, ROUNDS (1) times for DURATION
 .PHONY: test-faults
 test-faults: test-programs
-	@failed=0; for round in $$(seq $(ROUNDS)); do go test -count=1 -v -vet=off -timeout 0 ./tests/robustness \
+	@failed=0; for round in $(call rounds,ROUNDS); do go test -count=1 -v -vet=off -timeout 0 ./tests/robustness \
 	-run TestAvailability -clusters $(CLUSTERS) -duration $(DURATION) || failed=1; done; exit $$failed
 
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
