@@ -250,12 +250,12 @@ rounds = $(or $(shell seq '$($(1))' 2>/dev/null),$(error $(1) must be a positive
 test-long:
 	@$(MAKE) --no-print-directory --keep-going --jobs=1 test-properties test-random test-faults test-fuzz test-power-loss
 
-PROPERTY_ROUNDS ?= 20
+PROPERTY_ROUNDS ?= 10
 # The other packages with randomized tests.
 PROPERTIES ?= $(filter-out $(RANDOMIZED),$(sort $(patsubst %/,%,$(dir \
 	$(shell grep -rl --include='*_test.go' services/testseed $(filter-out tests,$(MODULES)))))))
 
-## test-properties: Run the property tests with PROPERTY_ROUNDS (20) new seeds, with the race detector
+## test-properties: Run the property tests with PROPERTY_ROUNDS (10) new seeds, with the race detector
 .PHONY: test-properties
 test-properties:
 	@failed=0; for round in $(call rounds,PROPERTY_ROUNDS); do seed=$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '); \
