@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// reopenAfter is the minimum interval between attempts to open a stream. Without it, every call would try
+// ReopenAfter is the minimum interval between attempts to open a stream. Without it, every call would try
 // again to open a stream to a peer that refuses them.
-const reopenAfter = 20 * time.Millisecond
+const ReopenAfter = 20 * time.Millisecond
 
 // errHolderClosed is returned by Stream after Close.
 var errHolderClosed = errors.New("batch: closed")
@@ -42,7 +42,7 @@ func (h *Holder[Q, A]) Live() (*Stream[Q, A], bool) {
 	return stream, stream != nil && stream.Err() == nil
 }
 
-// Stream returns a healthy stream, blocking to open one if necessary. Within reopenAfter of the
+// Stream returns a healthy stream, blocking to open one if necessary. Within ReopenAfter of the
 // last attempt, it immediately returns the error of that attempt or of its stream. A stream that
 // breaks later than that is reopened without delay.
 func (h *Holder[Q, A]) Stream() (*Stream[Q, A], error) {
@@ -62,7 +62,7 @@ func (h *Holder[Q, A]) Stream() (*Stream[Q, A], error) {
 		h.stream.Store(nil)
 		h.err = err
 	}
-	if h.err != nil && time.Since(h.opened) < reopenAfter {
+	if h.err != nil && time.Since(h.opened) < ReopenAfter {
 		return nil, h.err
 	}
 	stream, err := h.open()

@@ -9,6 +9,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/batch"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -17,6 +18,9 @@ import (
 // error is a gRPC status.
 func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consensusv1.Answer, error) {
 	transport, err := c.node(endpoint).transport(call.Large)
+	if err != nil && clock.Pause(ctx, batch.ReopenAfter) == nil { // the error may be that of an earlier call
+		transport, err = c.node(endpoint).transport(call.Large)
+	}
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}
