@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The rest of a long lease that nobody renews is recorded every five minutes: whoever owns it next counts that, and not the whole TTL
-// again. A keepalive is acknowledged after the record is cleared, and then the full TTL counts.
+// The remaining TTL of a long lease that is not renewed is checkpointed every five minutes, so that the next owner
+// continues the countdown. A keepalive is acknowledged after the checkpoint is cleared, and restores the full TTL.
 func TestCheckpointsAreRecorded(t *testing.T) {
 	overBoth(t, func(t *testing.T, r *rig) {
 		const ttl, renews = 1500, 8

@@ -123,7 +123,7 @@ func TestACompactionEndsWhileOthersCome(t *testing.T) {
 	require.Error(t, b.node.AwaitCompacted(ended, revision))
 }
 
-// While entries come compaction rests longer.
+// Compaction pauses for longer while entries are being applied.
 func TestCompactionYieldsToWrites(t *testing.T) {
 	const pause = time.Hour
 	b := startWith(t, t.TempDir(), func(cfg *node.Config) { cfg.CompactBatch, cfg.CompactSleep = 1, pause })

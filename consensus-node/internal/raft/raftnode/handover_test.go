@@ -42,7 +42,7 @@ func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
 	})
 }
 
-// Nobody can write while leadership moves: a lost word costs a tick, not an election timeout.
+// Writes are blocked during a transfer, so a lost message must cost a tick, not an election timeout.
 func TestHandOverIsRetried(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)

@@ -37,7 +37,7 @@ func TestALeaderWhoseDiskHangsGivesWay(t *testing.T) {
 	})
 }
 
-// write has clients write through whoever leads, one value after the other each, until stop is called.
+// write starts clients that each write sequentially through the current leader, until stop is called.
 func (c *cluster) write(clients int) (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var writing sync.WaitGroup
@@ -98,7 +98,7 @@ func TestALeaderWhoseDiskHesitatesStays(t *testing.T) {
 	})
 }
 
-// Where all disks are slow nobody would lead better, whose turn it ever is to be slower, and elections take long.
+// If all disks are slow, the leader stays: no member would be faster, and elections take long.
 func TestALeaderStaysWhereAllDisksAreSlow(t *testing.T) {
 	first := testseed.For(t)
 	for round := range uint64(5) {
