@@ -33,6 +33,8 @@ type Client struct {
 	Network *network.Network
 	// Hello identifies this member. Only Call needs it.
 	Hello *consensusv1.Hello
+	// PeerURLs are those of this process if it has a cluster's data. Inspect sends them.
+	PeerURLs []string
 }
 
 // invoke runs call with a Consensus client on a new connection.

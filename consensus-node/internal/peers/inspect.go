@@ -42,7 +42,7 @@ func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Repor
 
 func (c Client) inspect(ctx context.Context, url string) automember.Report {
 	response, err := dial(c, []string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
-		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{})
+		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{PeerUrls: c.PeerURLs})
 	})
 	if status.Code(err) == codes.Unimplemented {
 		response, err = c.inspectReleased(ctx, url)

@@ -190,7 +190,7 @@ func (p *peer) measure(ctx context.Context, client peerv1.PeerClient) {
 func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	who, err := client.Identify(ctx, &peerv1.IdentifyRequest{})
+	who, err := client.Identify(ctx, &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id)})
 	switch {
 	case err != nil:
 		return err

@@ -92,7 +92,9 @@ func (ReconcileGoal) EnumDescriptor() ([]byte, []int) {
 }
 
 type InspectRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's peer URLs, if it has the data of a cluster. An empty process must then not bootstrap another.
+	PeerUrls      []string `protobuf:"bytes,1,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -125,6 +127,13 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *InspectRequest) GetPeerUrls() []string {
+	if x != nil {
+		return x.PeerUrls
+	}
+	return nil
 }
 
 type InspectResponse struct {
@@ -410,8 +419,9 @@ var File_holdfast_peer_v1_membership_proto protoreflect.FileDescriptor
 
 const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\n" +
-	"!holdfast/peer/v1/membership.proto\x12\x10holdfast.peer.v1\"\x10\n" +
-	"\x0eInspectRequest\"\x9a\x02\n" +
+	"!holdfast/peer/v1/membership.proto\x12\x10holdfast.peer.v1\"-\n" +
+	"\x0eInspectRequest\x12\x1b\n" +
+	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\x9a\x02\n" +
 	"\x0fInspectResponse\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x1d\n" +

@@ -359,7 +359,9 @@ func (x *SnapshotReply) GetReason() string {
 }
 
 type IdentifyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set by a member that sends Raft messages to this address. Older members omit it.
+	Hello         *Hello `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +394,13 @@ func (x *IdentifyRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use IdentifyRequest.ProtoReflect.Descriptor instead.
 func (*IdentifyRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *IdentifyRequest) GetHello() *Hello {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
 }
 
 type IdentifyResponse struct {
@@ -861,8 +870,9 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\"E\n" +
 	"\rSnapshotReply\x12\x1c\n" +
 	"\tinstalled\x18\x01 \x01(\bR\tinstalled\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x11\n" +
-	"\x0fIdentifyRequest\"\xa1\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"@\n" +
+	"\x0fIdentifyRequest\x12-\n" +
+	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\"\xa1\x01\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -933,22 +943,23 @@ var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
-	0,  // 2: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
-	10, // 3: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
-	11, // 4: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
-	1,  // 5: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
-	3,  // 6: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
-	5,  // 7: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	7,  // 8: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2,  // 9: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4,  // 10: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6,  // 11: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	8,  // 12: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	9,  // [9:13] is the sub-list for method output_type
-	5,  // [5:9] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	0,  // 2: holdfast.peer.v1.IdentifyRequest.hello:type_name -> holdfast.peer.v1.Hello
+	0,  // 3: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
+	10, // 4: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
+	11, // 5: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
+	1,  // 6: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
+	3,  // 7: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
+	5,  // 8: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
+	7,  // 9: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 10: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 11: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 12: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	8,  // 13: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	10, // [10:14] is the sub-list for method output_type
+	6,  // [6:10] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_peer_proto_init() }
