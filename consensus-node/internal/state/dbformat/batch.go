@@ -37,6 +37,10 @@ type Row struct {
 	Delete     bool
 }
 
+// HistoryPrefix begins the keys in the bucket holdfast_meta that record which entries a member has applied. They
+// can differ between members with the same state.
+const HistoryPrefix = "history"
+
 // Put appends a Row that sets key.
 func (b *Batch) Put(bucket string, key, value []byte) {
 	b.Rows = append(b.Rows, Row{Bucket: bucket, Key: key, Value: value})

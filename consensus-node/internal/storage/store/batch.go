@@ -54,7 +54,7 @@ func checkLevel(rows []Row) error {
 	raised := false
 	for i := range rows {
 		switch r := &rows[i]; {
-		case r.Bucket == markerBucket:
+		case r.Bucket == markerBucket && string(r.Key) == markerFormat:
 			level, err := feature.Parse(r.Value, math.MaxUint32)
 			if raised = err == nil && level > feature.Base && !r.Delete; !raised {
 				return fmt.Errorf("%w: the feature level can only be raised", ErrBatch)

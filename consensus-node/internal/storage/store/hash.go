@@ -1,11 +1,14 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"hash/crc32"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 )
 
 // Hash commits everything applied before the call and returns the CRC-32C of all bucket names, keys
@@ -32,6 +35,8 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 					return ErrClosed
 				case string(name) == BucketMeta && (string(k) == keyConsistentIndex || string(k) == keyTerm):
 					return ctx.Err()
+				case string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.HistoryPrefix)):
+					return nil
 				}
 				_, _ = sum.Write(k)
 				_, _ = sum.Write(v)

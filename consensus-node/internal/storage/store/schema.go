@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/services/schema"
@@ -73,7 +74,7 @@ func writable(bucket string, key []byte) bool {
 		BucketAuth, BucketAuthUsers, BucketAuthRoles:
 		return true
 	case markerBucket:
-		return string(key) == markerFormat
+		return string(key) == markerFormat || strings.HasPrefix(string(key), dbformat.HistoryPrefix)
 	default:
 		return strings.HasPrefix(bucket, OwnPrefix)
 	}
