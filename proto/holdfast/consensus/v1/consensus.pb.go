@@ -1627,7 +1627,11 @@ type Topology struct {
 	// Set only by a read replica: whether it keeps up with the leader, and so should get reads.
 	ReplicaCurrent *bool `protobuf:"varint,17,opt,name=replica_current,json=replicaCurrent,proto3,oneof" json:"replica_current,omitempty"`
 	// The node's --zone.
-	Zone          string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
+	Zone string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Describes a listed peer that belongs to another cluster or history, or is empty.
+	Conflict string `protobuf:"bytes,19,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	// That history has a leader, and runs on at least as many of the listed peers as the node's own.
+	Outnumbered   bool `protobuf:"varint,20,opt,name=outnumbered,proto3" json:"outnumbered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1765,6 +1769,20 @@ func (x *Topology) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *Topology) GetConflict() string {
+	if x != nil {
+		return x.Conflict
+	}
+	return ""
+}
+
+func (x *Topology) GetOutnumbered() bool {
+	if x != nil {
+		return x.Outnumbered
+	}
+	return false
 }
 
 type Member struct {
@@ -3041,7 +3059,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\x9d\x05\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xdb\x05\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3059,7 +3077,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bdegraded\x18\f \x03(\v2-.holdfast.consensus.v1.Topology.DegradedEntryR\bdegraded\x12'\n" +
 	"\x0flineage_pending\x18\x10 \x01(\bR\x0elineagePending\x12,\n" +
 	"\x0freplica_current\x18\x11 \x01(\bH\x00R\x0ereplicaCurrent\x88\x01\x01\x12\x12\n" +
-	"\x04zone\x18\x12 \x01(\tR\x04zone\x1a;\n" +
+	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x1a\n" +
+	"\bconflict\x18\x13 \x01(\tR\bconflict\x12 \n" +
+	"\voutnumbered\x18\x14 \x01(\bR\voutnumbered\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +

@@ -91,6 +91,121 @@ func (ReconcileGoal) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{0}
 }
 
+type LocateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MemberId      uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocateRequest) Reset() {
+	*x = LocateRequest{}
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocateRequest) ProtoMessage() {}
+
+func (x *LocateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
+func (*LocateRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *LocateRequest) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+type LocateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The callee's generation, and the applied index of its member list.
+	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Index      uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// Empty if the list lacks the member.
+	PeerUrls []string `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// The processes that answered there.
+	Found         []*InspectResponse `protobuf:"bytes,4,rep,name=found,proto3" json:"found,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocateResponse) Reset() {
+	*x = LocateResponse{}
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocateResponse) ProtoMessage() {}
+
+func (x *LocateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
+func (*LocateResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LocateResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *LocateResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LocateResponse) GetPeerUrls() []string {
+	if x != nil {
+		return x.PeerUrls
+	}
+	return nil
+}
+
+func (x *LocateResponse) GetFound() []*InspectResponse {
+	if x != nil {
+		return x.Found
+	}
+	return nil
+}
+
 type InspectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The caller's peer URLs, if it has the data of a cluster. An empty process must then not bootstrap another.
@@ -101,7 +216,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[0]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -113,7 +228,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[0]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -126,7 +241,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{0}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *InspectRequest) GetPeerUrls() []string {
@@ -152,14 +267,17 @@ type InspectResponse struct {
 	Leader     uint64   `protobuf:"varint,8,opt,name=leader,proto3" json:"leader,omitempty"`
 	LeaderUrls []string `protobuf:"bytes,9,rep,name=leader_urls,json=leaderUrls,proto3" json:"leader_urls,omitempty"`
 	// The member's database is damaged or its disk is low on space.
-	Faulty        bool `protobuf:"varint,10,opt,name=faulty,proto3" json:"faulty,omitempty"`
+	Faulty bool   `protobuf:"varint,10,opt,name=faulty,proto3" json:"faulty,omitempty"`
+	Origin Origin `protobuf:"varint,11,opt,name=origin,proto3,enum=holdfast.peer.v1.Origin" json:"origin,omitempty"`
+	// The member's revision. Older members omit it.
+	Revision      int64 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[1]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -171,7 +289,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[1]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -184,7 +302,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *InspectResponse) GetTicket() uint64 {
@@ -257,6 +375,20 @@ func (x *InspectResponse) GetFaulty() bool {
 	return false
 }
 
+func (x *InspectResponse) GetOrigin() Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return Origin_ORIGIN_UNSPECIFIED
+}
+
+func (x *InspectResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type ReconcileRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Goal  ReconcileGoal          `protobuf:"varint,1,opt,name=goal,proto3,enum=holdfast.peer.v1.ReconcileGoal" json:"goal,omitempty"`
@@ -276,7 +408,7 @@ type ReconcileRequest struct {
 
 func (x *ReconcileRequest) Reset() {
 	*x = ReconcileRequest{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[2]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -288,7 +420,7 @@ func (x *ReconcileRequest) String() string {
 func (*ReconcileRequest) ProtoMessage() {}
 
 func (x *ReconcileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[2]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -301,7 +433,7 @@ func (x *ReconcileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconcileRequest.ProtoReflect.Descriptor instead.
 func (*ReconcileRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReconcileRequest) GetGoal() ReconcileGoal {
@@ -373,7 +505,7 @@ type ReconcileResponse struct {
 
 func (x *ReconcileResponse) Reset() {
 	*x = ReconcileResponse{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -385,7 +517,7 @@ func (x *ReconcileResponse) String() string {
 func (*ReconcileResponse) ProtoMessage() {}
 
 func (x *ReconcileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -398,7 +530,7 @@ func (x *ReconcileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconcileResponse.ProtoReflect.Descriptor instead.
 func (*ReconcileResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReconcileResponse) GetWait() string {
@@ -419,9 +551,18 @@ var File_holdfast_peer_v1_membership_proto protoreflect.FileDescriptor
 
 const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\n" +
-	"!holdfast/peer/v1/membership.proto\x12\x10holdfast.peer.v1\"-\n" +
+	"!holdfast/peer/v1/membership.proto\x12\x10holdfast.peer.v1\x1a\x1eholdfast/peer/v1/history.proto\",\n" +
+	"\rLocateRequest\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\"\x9c\x01\n" +
+	"\x0eLocateResponse\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\x04R\n" +
+	"generation\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1b\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x127\n" +
+	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"-\n" +
 	"\x0eInspectRequest\x12\x1b\n" +
-	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\x9a\x02\n" +
+	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\xe8\x02\n" +
 	"\x0fInspectResponse\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x1d\n" +
@@ -437,7 +578,9 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\vleader_urls\x18\t \x03(\tR\n" +
 	"leaderUrls\x12\x16\n" +
 	"\x06faulty\x18\n" +
-	" \x01(\bR\x06faulty\"\xf9\x01\n" +
+	" \x01(\bR\x06faulty\x120\n" +
+	"\x06origin\x18\v \x01(\x0e2\x18.holdfast.peer.v1.OriginR\x06origin\x12\x1a\n" +
+	"\brevision\x18\f \x01(\x03R\brevision\"\xf9\x01\n" +
 	"\x10ReconcileRequest\x123\n" +
 	"\x04goal\x18\x01 \x01(\x0e2\x1f.holdfast.peer.v1.ReconcileGoalR\x04goal\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x12\n" +
@@ -464,7 +607,9 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\n" +
 	"Membership\x12N\n" +
 	"\aInspect\x12 .holdfast.peer.v1.InspectRequest\x1a!.holdfast.peer.v1.InspectResponse\x12T\n" +
-	"\tReconcile\x12\".holdfast.peer.v1.ReconcileRequest\x1a#.holdfast.peer.v1.ReconcileResponseB>Z<github.com/holdfastdb/holdfast/proto/holdfast/peer/v1;peerv1b\x06proto3"
+	"\tReconcile\x12\".holdfast.peer.v1.ReconcileRequest\x1a#.holdfast.peer.v1.ReconcileResponse2V\n" +
+	"\aLocator\x12K\n" +
+	"\x06Locate\x12\x1f.holdfast.peer.v1.LocateRequest\x1a .holdfast.peer.v1.LocateResponseB>Z<github.com/holdfastdb/holdfast/proto/holdfast/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_holdfast_peer_v1_membership_proto_rawDescOnce sync.Once
@@ -479,25 +624,32 @@ func file_holdfast_peer_v1_membership_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_peer_v1_membership_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_holdfast_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_holdfast_peer_v1_membership_proto_goTypes = []any{
 	(ReconcileGoal)(0),        // 0: holdfast.peer.v1.ReconcileGoal
-	(*InspectRequest)(nil),    // 1: holdfast.peer.v1.InspectRequest
-	(*InspectResponse)(nil),   // 2: holdfast.peer.v1.InspectResponse
-	(*ReconcileRequest)(nil),  // 3: holdfast.peer.v1.ReconcileRequest
-	(*ReconcileResponse)(nil), // 4: holdfast.peer.v1.ReconcileResponse
+	(*LocateRequest)(nil),     // 1: holdfast.peer.v1.LocateRequest
+	(*LocateResponse)(nil),    // 2: holdfast.peer.v1.LocateResponse
+	(*InspectRequest)(nil),    // 3: holdfast.peer.v1.InspectRequest
+	(*InspectResponse)(nil),   // 4: holdfast.peer.v1.InspectResponse
+	(*ReconcileRequest)(nil),  // 5: holdfast.peer.v1.ReconcileRequest
+	(*ReconcileResponse)(nil), // 6: holdfast.peer.v1.ReconcileResponse
+	(Origin)(0),               // 7: holdfast.peer.v1.Origin
 }
 var file_holdfast_peer_v1_membership_proto_depIdxs = []int32{
-	0, // 0: holdfast.peer.v1.ReconcileRequest.goal:type_name -> holdfast.peer.v1.ReconcileGoal
-	1, // 1: holdfast.peer.v1.Membership.Inspect:input_type -> holdfast.peer.v1.InspectRequest
-	3, // 2: holdfast.peer.v1.Membership.Reconcile:input_type -> holdfast.peer.v1.ReconcileRequest
-	2, // 3: holdfast.peer.v1.Membership.Inspect:output_type -> holdfast.peer.v1.InspectResponse
-	4, // 4: holdfast.peer.v1.Membership.Reconcile:output_type -> holdfast.peer.v1.ReconcileResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4, // 0: holdfast.peer.v1.LocateResponse.found:type_name -> holdfast.peer.v1.InspectResponse
+	7, // 1: holdfast.peer.v1.InspectResponse.origin:type_name -> holdfast.peer.v1.Origin
+	0, // 2: holdfast.peer.v1.ReconcileRequest.goal:type_name -> holdfast.peer.v1.ReconcileGoal
+	3, // 3: holdfast.peer.v1.Membership.Inspect:input_type -> holdfast.peer.v1.InspectRequest
+	5, // 4: holdfast.peer.v1.Membership.Reconcile:input_type -> holdfast.peer.v1.ReconcileRequest
+	1, // 5: holdfast.peer.v1.Locator.Locate:input_type -> holdfast.peer.v1.LocateRequest
+	4, // 6: holdfast.peer.v1.Membership.Inspect:output_type -> holdfast.peer.v1.InspectResponse
+	6, // 7: holdfast.peer.v1.Membership.Reconcile:output_type -> holdfast.peer.v1.ReconcileResponse
+	2, // 8: holdfast.peer.v1.Locator.Locate:output_type -> holdfast.peer.v1.LocateResponse
+	6, // [6:9] is the sub-list for method output_type
+	3, // [3:6] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_membership_proto_init() }
@@ -505,15 +657,16 @@ func file_holdfast_peer_v1_membership_proto_init() {
 	if File_holdfast_peer_v1_membership_proto != nil {
 		return
 	}
+	file_holdfast_peer_v1_history_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_peer_v1_membership_proto_rawDesc), len(file_holdfast_peer_v1_membership_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   6,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_holdfast_peer_v1_membership_proto_goTypes,
 		DependencyIndexes: file_holdfast_peer_v1_membership_proto_depIdxs,

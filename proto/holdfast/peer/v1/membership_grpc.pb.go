@@ -167,3 +167,111 @@ var Membership_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "holdfast/peer/v1/membership.proto",
 }
+
+const (
+	Locator_Locate_FullMethodName = "/holdfast.peer.v1.Locator/Locate"
+)
+
+// LocatorClient is the client API for Locator service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Locator lets a process find out whether it is the member whose data it has, or a copy.
+type LocatorClient interface {
+	// Locate inspects a member at its peer URLs in the callee's member list.
+	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
+}
+
+type locatorClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLocatorClient(cc grpc.ClientConnInterface) LocatorClient {
+	return &locatorClient{cc}
+}
+
+func (c *locatorClient) Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LocateResponse)
+	err := c.cc.Invoke(ctx, Locator_Locate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// LocatorServer is the server API for Locator service.
+// All implementations must embed UnimplementedLocatorServer
+// for forward compatibility.
+//
+// Locator lets a process find out whether it is the member whose data it has, or a copy.
+type LocatorServer interface {
+	// Locate inspects a member at its peer URLs in the callee's member list.
+	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
+	mustEmbedUnimplementedLocatorServer()
+}
+
+// UnimplementedLocatorServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLocatorServer struct{}
+
+func (UnimplementedLocatorServer) Locate(context.Context, *LocateRequest) (*LocateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Locate not implemented")
+}
+func (UnimplementedLocatorServer) mustEmbedUnimplementedLocatorServer() {}
+func (UnimplementedLocatorServer) testEmbeddedByValue()                 {}
+
+// UnsafeLocatorServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LocatorServer will
+// result in compilation errors.
+type UnsafeLocatorServer interface {
+	mustEmbedUnimplementedLocatorServer()
+}
+
+func RegisterLocatorServer(s grpc.ServiceRegistrar, srv LocatorServer) {
+	// If the following call panics, it indicates UnimplementedLocatorServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Locator_ServiceDesc, srv)
+}
+
+func _Locator_Locate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LocateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocatorServer).Locate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locator_Locate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocatorServer).Locate(ctx, req.(*LocateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Locator_ServiceDesc is the grpc.ServiceDesc for Locator service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Locator_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "holdfast.peer.v1.Locator",
+	HandlerType: (*LocatorServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Locate",
+			Handler:    _Locator_Locate_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "holdfast/peer/v1/membership.proto",
+}

@@ -361,7 +361,9 @@ func (x *SnapshotReply) GetReason() string {
 type IdentifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set by a member that sends Raft messages to this address. Older members omit it.
-	Hello         *Hello `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	Hello *Hello `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	// The log indexes at which the caller wants to compare the running hash.
+	Indexes       []uint64 `protobuf:"varint,2,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -403,6 +405,13 @@ func (x *IdentifyRequest) GetHello() *Hello {
 	return nil
 }
 
+func (x *IdentifyRequest) GetIndexes() []uint64 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
 type IdentifyResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -410,7 +419,9 @@ type IdentifyResponse struct {
 	MemberId  uint64                 `protobuf:"varint,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	Name      string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// Highest feature level that the member supports. The first release sends none and supports level 1.
-	FeatureLevel  uint32 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	FeatureLevel uint32 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// Set if the request has a hello. Older members omit it.
+	History       *History `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +489,13 @@ func (x *IdentifyResponse) GetFeatureLevel() uint32 {
 		return x.FeatureLevel
 	}
 	return 0
+}
+
+func (x *IdentifyResponse) GetHistory() *History {
+	if x != nil {
+		return x.History
+	}
+	return nil
 }
 
 type SilenceRequest struct {
@@ -842,7 +860,7 @@ var File_holdfast_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1bholdfast/peer/v1/peer.proto\x12\x10holdfast.peer.v1\"\xe3\x01\n" +
+	"\x1bholdfast/peer/v1/peer.proto\x12\x10holdfast.peer.v1\x1a\x1eholdfast/peer/v1/history.proto\"\xe3\x01\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -870,16 +888,18 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\"E\n" +
 	"\rSnapshotReply\x12\x1c\n" +
 	"\tinstalled\x18\x01 \x01(\bR\tinstalled\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"@\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"Z\n" +
 	"\x0fIdentifyRequest\x12-\n" +
-	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\"\xa1\x01\n" +
+	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
+	"\aindexes\x18\x02 \x03(\x04R\aindexes\"\xd6\x01\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x03 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12#\n" +
-	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\"S\n" +
+	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\x123\n" +
+	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\"S\n" +
 	"\x0eSilenceRequest\x12-\n" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
@@ -939,27 +959,29 @@ var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*LatencyReport)(nil),    // 9: holdfast.peer.v1.LatencyReport
 	(*LatencyEcho)(nil),      // 10: holdfast.peer.v1.LatencyEcho
 	(*Suspicion)(nil),        // 11: holdfast.peer.v1.Suspicion
+	(*History)(nil),          // 12: holdfast.peer.v1.History
 }
 var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 2: holdfast.peer.v1.IdentifyRequest.hello:type_name -> holdfast.peer.v1.Hello
-	0,  // 3: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
-	10, // 4: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
-	11, // 5: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
-	1,  // 6: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
-	3,  // 7: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
-	5,  // 8: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	7,  // 9: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2,  // 10: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4,  // 11: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6,  // 12: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	8,  // 13: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	10, // [10:14] is the sub-list for method output_type
-	6,  // [6:10] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	12, // 3: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
+	0,  // 4: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
+	10, // 5: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
+	11, // 6: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
+	1,  // 7: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
+	3,  // 8: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
+	5,  // 9: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
+	7,  // 10: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 11: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 12: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 13: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	8,  // 14: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	11, // [11:15] is the sub-list for method output_type
+	7,  // [7:11] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_peer_proto_init() }
@@ -967,6 +989,7 @@ func file_holdfast_peer_v1_peer_proto_init() {
 	if File_holdfast_peer_v1_peer_proto != nil {
 		return
 	}
+	file_holdfast_peer_v1_history_proto_init()
 	file_holdfast_peer_v1_peer_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -36,8 +36,8 @@ type PeerClient interface {
 	Messages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MessageBatch, MessageAck], error)
 	// Snapshot carries one database snapshot. The reply follows its installation or refusal.
 	Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, SnapshotReply], error)
-	// Identify returns the identity of the member at this address, so that a new member can
-	// learn the cluster ID.
+	// Identify returns the identity and the history of the member at this address. A sender calls it before it
+	// opens its streams, and then once a second.
 	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error)
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
 	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began
@@ -109,8 +109,8 @@ type PeerServer interface {
 	Messages(grpc.BidiStreamingServer[MessageBatch, MessageAck]) error
 	// Snapshot carries one database snapshot. The reply follows its installation or refusal.
 	Snapshot(grpc.ClientStreamingServer[SnapshotChunk, SnapshotReply]) error
-	// Identify returns the identity of the member at this address, so that a new member can
-	// learn the cluster ID.
+	// Identify returns the identity and the history of the member at this address. A sender calls it before it
+	// opens its streams, and then once a second.
 	Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error)
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
 	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began

@@ -627,7 +627,9 @@ type DescribeResponse struct {
 	// The last report of each backup process of the last 24 hours.
 	Backups []*BackupRecord `protobuf:"bytes,10,rep,name=backups,proto3" json:"backups,omitempty"`
 	// The status of the Raft library in its own JSON encoding, if it was requested.
-	RaftStatus    []byte `protobuf:"bytes,11,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
+	RaftStatus []byte `protobuf:"bytes,11,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
+	// See holdfast.consensus.v1.Topology.conflict.
+	Conflict      string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,6 +739,13 @@ func (x *DescribeResponse) GetRaftStatus() []byte {
 		return x.RaftStatus
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetConflict() string {
+	if x != nil {
+		return x.Conflict
+	}
+	return ""
 }
 
 // Growth is the change of a member's database in a recent period without a compaction.
@@ -1099,7 +1108,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x04_lag\"2\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
-	"raftStatus\"\xbf\x03\n" +
+	"raftStatus\"\xdb\x03\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1113,7 +1122,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\abackups\x18\n" +
 	" \x03(\v2 .holdfast.status.v1.BackupRecordR\abackups\x12\x1f\n" +
 	"\vraft_status\x18\v \x01(\fR\n" +
-	"raftStatusB\t\n" +
+	"raftStatus\x12\x1a\n" +
+	"\bconflict\x18\x0e \x01(\tR\bconflictB\t\n" +
 	"\a_leases\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
 	"\tperiod_ms\x18\x01 \x01(\x04R\bperiodMs\x12\x14\n" +
