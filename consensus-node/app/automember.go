@@ -104,13 +104,13 @@ func (n *Node) markUnusable(err error) error {
 }
 
 // joining returns an error until the member has applied the entry that added it, and so has the cluster's data. With
-// --auto-membership it must vote too, unless it is a replica: a rolling restart takes a ready member for part of the quorum.
+// --auto-membership it must vote too, unless it stays a learner: a rolling restart takes a ready member for part of the quorum.
 func (n *Node) joining() error {
 	list := n.views.Members()
 	switch self, listed := list.Get(n.memberID); {
 	case !listed && !list.IsRemoved(n.memberID):
 		return errors.New("joining the cluster: this member does not have the data yet")
-	case self.Learner && n.cfg.auto.Enabled && !n.cfg.auto.Replica:
+	case self.Learner && n.cfg.auto.Enabled && !n.keeper.StaysLearner():
 		return errors.New("joining the cluster: this member is not a voter yet")
 	}
 	return nil

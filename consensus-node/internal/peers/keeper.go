@@ -36,8 +36,13 @@ type Keeper struct {
 	settled atomic.Bool
 }
 
-// Settled reports whether the member has been a voter or a replica with current data in this run.
+// Settled reports whether the member has had current data in this run, and awaits no automatic promotion.
 func (k *Keeper) Settled() bool { return k.settled.Load() }
+
+// StaysLearner is as in automember.Self.
+func (k *Keeper) StaysLearner() bool {
+	return k.Replica || !automember.Automatic(k.Tracker.Self.GetId())
+}
 
 // Describe returns the member's answer to Inspect.
 func (k *Keeper) Describe() *peerv1.InspectResponse {
@@ -96,8 +101,8 @@ func (k *Keeper) observe(ctx context.Context) automember.Self {
 		cancel()
 	}
 	m, listed := t.Views.Members().Get(t.Self.GetId())
-	self := automember.Self{Current: k.current, Voter: listed && !m.Learner, Damaged: t.Disk.Store.Damage() != nil, Replica: k.Replica}
-	if self.Current && (self.Voter || listed && k.Replica) {
+	self := automember.Self{Current: k.current, Voter: listed && !m.Learner, Damaged: t.Disk.Store.Damage() != nil, StaysLearner: k.StaysLearner()}
+	if self.Current && (self.Voter || listed && self.StaysLearner) {
 		k.settled.Store(true)
 	}
 	if listed && !k.placed {

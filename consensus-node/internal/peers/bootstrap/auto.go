@@ -43,10 +43,10 @@ func (e *UnusableError) Unwrap() error { return e.Cause }
 
 // automatic gives the directory a Raft log if it has no usable one, and then continues as a restart.
 func (d discovery) automatic(ctx context.Context) (Result, error) {
-	var leaderURLs []string
+	var entered Result
 	if d.Auto.Unusable != nil || !d.Dir.HasLog() && !exists(d.Dir.DatabasePath()) {
 		var err error
-		if leaderURLs, err = d.enter(ctx); err != nil {
+		if entered, err = d.enter(ctx); err != nil {
 			return Result{}, err
 		}
 	}
@@ -62,7 +62,10 @@ func (d discovery) automatic(ctx context.Context) (Result, error) {
 		d.Existing, d.joinedAs = true, ticket.Number
 	}
 	result, err := d.restart(ctx)
-	result.Ticket, result.Others = ticket, append(result.Others, leaderURLs...)
+	result.Ticket, result.Others = ticket, append(result.Others, entered.Others...)
+	if entered.Joined != nil {
+		result.Joined, result.PeerURLs = entered.Joined, entered.PeerURLs
+	}
 	return result, err
 }
 
@@ -74,14 +77,14 @@ type entrant struct {
 	urls     []string       // to inspect
 	unusable *UnusableError // nil once the directory is empty
 	core     *automember.Newcomer
+	result   Result // what the cluster has said about itself
 }
 
-// enter waits until this process may bootstrap or has been admitted, and creates its Raft log. It returns the
-// URLs of the leader that admitted it.
-func (d discovery) enter(ctx context.Context) (leaderURLs []string, err error) {
+// enter waits until this process may bootstrap or has been admitted, and creates its Raft log.
+func (d discovery) enter(ctx context.Context) (_ Result, err error) {
 	e := &entrant{discovery: d, unusable: d.Auto.Unusable}
 	if e.flagged, err = d.Member(); err != nil {
-		return nil, err
+		return Result{}, err
 	}
 	for _, m := range e.flagged.Initial {
 		e.urls = append(e.urls, m.PeerURLs...)
@@ -93,32 +96,49 @@ func (d discovery) enter(ctx context.Context) (leaderURLs []string, err error) {
 	}
 	var stop func()
 	if e.waiter, stop, err = d.listen(ctx); err != nil {
-		return nil, err
+		return Result{}, err
 	}
 	defer stop()
 	d.log.Info("looking for a cluster to join or to bootstrap", "initial_cluster", d.Cluster)
-	if err := e.takeTicket(0); err != nil {
-		return nil, err
+	if err = e.takeTicket(0); err == nil {
+		err = e.run(ctx)
 	}
-	return e.run(ctx)
+	return e.result, err
 }
 
-func (e *entrant) run(ctx context.Context) (leaderURLs []string, err error) {
+func (e *entrant) run(ctx context.Context) error {
 	for waiting := (peers.Waiting{Log: e.log, Message: "waiting to join a cluster"}); ; {
-		step := e.core.Decide(e.client.Inspect(ctx, e.urls), e.waiter.quiet())
-		if step.Founders != nil {
-			return nil, e.bootstrap(step.Founders)
+		wait, err := e.round(ctx)
+		if err != nil || wait == "" {
+			return err
 		}
-		if step.Leader != nil {
-			if step.Wait, err = e.ask(ctx, step.Leader); err != nil || step.Wait == "" {
-				return step.Leader.GetLeaderUrls(), err
-			}
-		}
-		e.waiter.reason.Store(&step.Wait)
-		if err := clock.Pause(ctx, waiting.Note(step.Wait)); err != nil {
-			return nil, err
+		e.waiter.reason.Store(&wait)
+		if err := clock.Pause(ctx, waiting.Note(wait)); err != nil {
+			return err
 		}
 	}
+}
+
+// round inspects the others and makes one step. wait is empty once the log is created.
+func (e *entrant) round(ctx context.Context) (wait string, _ error) {
+	reports := e.client.Inspect(ctx, e.urls)
+	step := e.core.Decide(reports, e.waiter.quiet())
+	var added *datadir.Joined
+	// With old data and a leader, the leader removes an added member, which may be the one of that data.
+	if step.OneCluster && (e.unusable == nil || step.Leader == nil) {
+		added, wait = e.findAdded(ctx, reports)
+	}
+	switch {
+	case wait != "":
+		return wait, nil
+	case added != nil:
+		return "", e.takeAdded(added)
+	case step.Founders != nil:
+		return "", e.bootstrap(step.Founders)
+	case step.Leader != nil:
+		return e.ask(ctx, step.Leader)
+	}
+	return step.Wait, nil
 }
 
 // takeTicket continues with the stored ticket, unless it is used, is for another role or is the removed one.
@@ -156,6 +176,7 @@ func (e *entrant) joinOnly() string {
 func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait string, _ error) {
 	request := &peerv1.ReconcileRequest{
 		Goal: automember.Join, Token: e.Token, Name: e.Name, PeerUrls: slices.Sorted(slices.Values(e.PeerURLs.Strings())), Ticket: e.core.Ticket,
+		TakesAddedId: e.unusable == nil,
 	}
 	if e.unusable != nil {
 		request.Goal, request.Generation = automember.Release, e.unusable.Generation
@@ -169,10 +190,30 @@ func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait stri
 		return "the old data is set aside, and the join begins", e.setAside()
 	}
 	e.log.Info("joining the cluster as a learner", "cluster_id", fmt.Sprintf("%x", leader.GetClusterId()), "member_id", fmt.Sprintf("%x", e.core.Ticket))
-	if err := e.Dir.WriteTicket(datadir.Ticket{Number: e.core.Ticket, Joined: true}); err != nil {
-		return "", err
+	e.result.Others = leader.GetLeaderUrls()
+	return "", e.createJoined(&datadir.Joined{ClusterID: leader.GetClusterId(), Self: e.core.Ticket})
+}
+
+// takeAdded makes this process the member that an operator added.
+func (e *entrant) takeAdded(joined *datadir.Joined) error {
+	e.log.Info("joining the cluster as the member that an operator added",
+		"cluster_id", fmt.Sprintf("%x", joined.ClusterID), "member_id", fmt.Sprintf("%x", joined.Self))
+	e.result.Joined = joined
+	for _, m := range joined.Members {
+		if m.ID == joined.Self {
+			e.result.PeerURLs = m.PeerURLs
+		} else {
+			e.result.Others = append(e.result.Others, m.PeerURLs...)
+		}
 	}
-	return "", e.Dir.Create(datadir.Member{Existing: true, Joined: &datadir.Joined{ClusterID: leader.GetClusterId(), Self: e.core.Ticket}})
+	return e.createJoined(joined)
+}
+
+func (e *entrant) createJoined(joined *datadir.Joined) error {
+	if err := e.Dir.WriteTicket(datadir.Ticket{Number: joined.Self, Joined: true}); err != nil {
+		return err
+	}
+	return e.Dir.Create(datadir.Member{Existing: true, Joined: joined})
 }
 
 func (e *entrant) setAside() error {

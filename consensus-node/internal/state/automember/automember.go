@@ -76,6 +76,9 @@ func Replica(m member.Member) bool { return m.Learner && ReplicaID(m.ID) }
 // Joining reports whether m is the learner of an unfinished automatic change.
 func Joining(m member.Member) bool { return m.Learner && isTicket(m.ID) }
 
+// Automatic reports whether a member got its ID from an automatic join, and not from an operator or the initial list.
+func Automatic(id uint64) bool { return isTicket(id) || ReplicaID(id) }
+
 func isTicket(id uint64) bool { return Ticket(id>>checksumBits) == id }
 
 func hash(text string) uint64 {
@@ -90,8 +93,8 @@ type Self struct {
 	// Voter is set if its applied member list has it as a voter, and Moved if under other peer URLs than its flags.
 	Voter, Moved bool
 	Damaged      bool
-	// Replica is --replica.
-	Replica bool
+	// StaysLearner is set with --replica, and for a member that an operator added and therefore promotes.
+	StaysLearner bool
 }
 
 // Goal returns what the member asks of the leader, or None. Nothing else causes an automatic promotion.
@@ -103,7 +106,7 @@ func (s Self) Goal() peerv1.ReconcileGoal {
 		return Move
 	case !s.Current: // a member that was removed before it received anything has no other way to learn that
 		return Confirm
-	case !s.Voter && !s.Replica:
+	case !s.Voter && !s.StaysLearner:
 		return Promote
 	}
 	return None

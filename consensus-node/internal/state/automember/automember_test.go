@@ -114,5 +114,5 @@ func TestAReplicaStays(t *testing.T) {
 	require.Zero(t, c.CleanUp())
 	require.Contains(t, c.Decide(&peerv1.ReconcileRequest{Goal: Promote, MemberId: replica.ID}).Wait, "joined as a replica")
 	require.Equal(t, Decision{Barrier: true}, c.Decide(&peerv1.ReconcileRequest{Goal: Resize, Names: []string{"a"}}))
-	require.Equal(t, None, Self{Current: true, Replica: true}.Goal())
+	require.Equal(t, None, Self{Current: true, StaysLearner: true}.Goal())
 }

@@ -176,7 +176,7 @@ func (c *Cluster) healthyVoters() (healthy, voters int) {
 
 // reaches reports whether the caller's URLs lead from the leader to the caller.
 func (c *Cluster) reaches(r *peerv1.ReconcileRequest) bool {
-	return (isTicket(r.GetTicket()) || ReplicaID(r.GetTicket())) && c.Reports.best(r.GetPeerUrls()).GetTicket() == r.GetTicket()
+	return Automatic(r.GetTicket()) && c.Reports.best(r.GetPeerUrls()).GetTicket() == r.GetTicket()
 }
 
 func (c *Cluster) unreached(r *peerv1.ReconcileRequest) Decision {

@@ -21,7 +21,7 @@ type Newcomer struct {
 	previous []uint64 // the tickets of the last round, if all listed members were empty
 }
 
-// Step is what a Newcomer does next. Exactly one field is set.
+// Step is what a Newcomer does next. Exactly one of Founders, Leader and Wait is set.
 type Step struct {
 	// Founders must be stored; the process then bootstraps.
 	Founders []uint64
@@ -29,6 +29,9 @@ type Step struct {
 	Leader *Report
 	// Wait is the reason to start another round.
 	Wait string
+	// OneCluster means that members answer, and not with leaders of two histories. An operator may have added this
+	// process to them, which takes precedence; see [Newcomer.MayTake].
+	OneCluster bool
 }
 
 // Plan returns the value of InspectResponse.Plan.
@@ -53,7 +56,7 @@ func (n *Newcomer) Decide(reports Reports, quiet bool) Step {
 	}
 	if members {
 		leader, wait := reports.Leader()
-		return Step{Leader: leader, Wait: wait}
+		return Step{Leader: leader, Wait: wait, OneCluster: leader != nil || !reports.nameLeader()}
 	}
 	tickets, wait := n.emptyMembers(reports)
 	n.previous = tickets
@@ -92,6 +95,10 @@ func (n *Newcomer) emptyMembers(reports Reports) (tickets []uint64, wait string)
 		tickets = append(tickets, r.GetTicket())
 	}
 	return tickets, ""
+}
+
+func (r Reports) nameLeader() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(r)), func(report Report) bool { return len(report.GetLeaderUrls()) > 0 })
 }
 
 // Leader returns the report that names the most recent leader, or why there is none to ask.

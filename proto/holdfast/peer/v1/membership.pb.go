@@ -401,7 +401,9 @@ type ReconcileRequest struct {
 	// The generation of the caller's data, or 0 if it is not known.
 	Generation uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The names that a resize keeps.
-	Names         []string `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"`
+	Names []string `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"`
+	// The caller takes the ID of a member that an operator added at its peer URLs, so a join must not replace that member.
+	TakesAddedId  bool `protobuf:"varint,20,opt,name=takes_added_id,json=takesAddedId,proto3" json:"takes_added_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -492,6 +494,13 @@ func (x *ReconcileRequest) GetNames() []string {
 	return nil
 }
 
+func (x *ReconcileRequest) GetTakesAddedId() bool {
+	if x != nil {
+		return x.TakesAddedId
+	}
+	return false
+}
+
 // With no field set, the goal is reached.
 type ReconcileResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -580,7 +589,7 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\x06faulty\x18\n" +
 	" \x01(\bR\x06faulty\x120\n" +
 	"\x06origin\x18\v \x01(\x0e2\x18.holdfast.peer.v1.OriginR\x06origin\x12\x1a\n" +
-	"\brevision\x18\f \x01(\x03R\brevision\"\xf9\x01\n" +
+	"\brevision\x18\f \x01(\x03R\brevision\"\x9f\x02\n" +
 	"\x10ReconcileRequest\x123\n" +
 	"\x04goal\x18\x01 \x01(\x0e2\x1f.holdfast.peer.v1.ReconcileGoalR\x04goal\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x12\n" +
@@ -591,7 +600,8 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12\x14\n" +
-	"\x05names\x18\b \x03(\tR\x05names\"A\n" +
+	"\x05names\x18\b \x03(\tR\x05names\x12$\n" +
+	"\x0etakes_added_id\x18\x14 \x01(\bR\ftakesAddedId\"A\n" +
 	"\x11ReconcileResponse\x12\x12\n" +
 	"\x04wait\x18\x01 \x01(\tR\x04wait\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved*\xea\x01\n" +

@@ -1,0 +1,125 @@
+package automember
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+const stateExisting = "--initial-cluster-state=existing"
+
+// addMember runs "member add" for added at m, and returns the new ID.
+func (m *member) addMember(added *member, learner bool) (id uint64) {
+	cluster := pb.NewClusterClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	require.EventuallyWithT(m.t, func(c *assert.CollectT) { // refused until the members have been connected for a while
+		response, err := cluster.MemberAdd(bounded(m.t), &pb.MemberAddRequest{PeerURLs: []string{added.peer}, IsLearner: learner})
+		require.NoError(c, err)
+		id = response.GetMember().GetID()
+	}, timeout, poll)
+	return id
+}
+
+// changeMember runs "member VERB ID" at m.
+func (m *member) changeMember(verb string, id uint64, more ...string) {
+	m.t.Helper()
+	holdfast(m.t, append([]string{"ctl", "--endpoints", m.client, "--command-timeout=1m", "member", verb, fmt.Sprintf("%x", id)}, more...)...)
+}
+
+func TestOperatorAddsVoters(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c")
+	a, b, c := all[0], all[1], all[2]
+	all[:1].found()
+	id := a.addMember(b, false) // the cluster has no quorum until b starts
+	b.start(all[:2], stateExisting)
+	require.Equal(t, id, all[:2].whole()["b"])
+
+	id = a.addMember(c, false)
+	c.start(all)
+	require.Equal(t, id, all.whole()["c"])
+
+	all[2:].wipe()
+	c.start(all, stateExisting)
+	require.NotEqual(t, id, all.whole()["c"], "a member that has run never gets its ID again")
+}
+
+func TestOperatorPromotesALearner(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b")
+	a, b := all[0], all[1]
+	all[:1].found()
+	id := a.addMember(b, true)
+	for range 2 {
+		b.stop(syscall.SIGTERM).start(all, stateExisting).await("ready to serve client requests")
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			code, body := framework.Get(t, b.client+"/readyz?exclude=non_learner")
+			require.Equal(c, http.StatusOK, code, body)
+		}, timeout, poll)
+	}
+	a.changeMember("promote", id)
+	require.Equal(t, id, all.whole()["b"])
+	require.NotContains(t, a.output(), "member list changed automatically")
+}
+
+func TestOperatorReplacesAndMovesMembers(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	a, c := all[0], all[2]
+	ids := all.whole()
+	all[2:].wipe()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		_, err := pb.NewClusterClient(framework.Dial(t, framework.HostPort(t, a.client))).MemberRemove(bounded(t), &pb.MemberRemoveRequest{ID: ids["c"]})
+		require.NoError(collect, err)
+	}, timeout, poll)
+	ids["c"] = a.addMember(c, false)
+	c.start(all, stateExisting)
+	require.Equal(t, ids, all.whole())
+
+	c.peer = newMembers(t, "c")[0].peer
+	a.changeMember("update", ids["c"], "--peer-urls", c.peer)
+	c.stop(syscall.SIGTERM).start(all, stateExisting)
+	require.Equal(t, ids, all.whole())
+}
+
+func TestOperatorRecoversFromADisaster(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b").found()
+	a, b := all[0], all[1]
+	snapshot := filepath.Join(t.TempDir(), "saved.db")
+	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
+	for _, m := range all.wipe() {
+		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
+	}
+	all.start(all).whole()
+
+	all[1:].wipe()
+	a.stop(syscall.SIGKILL).start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve client requests")
+	id := a.addMember(b, false)
+	b.start(all, stateExisting)
+	require.Equal(t, id, all.whole()["b"])
+}
+
+func TestOperatorAddsToAClusterOfARelease(t *testing.T) {
+	t.Parallel()
+	for _, release := range framework.Releases() {
+		t.Run(release.Commit, func(t *testing.T) {
+			all := newMembers(t, "a", "b")
+			a, b := all[0], all[1]
+			a.program, a.flags = release.Program(t, "holdfast"), nil
+			a.start(all[:1]).put("key", "value")
+			id := a.addMember(b, false)
+			b.start(all, stateExisting)
+			b.await("ready to serve client requests")
+			require.Contains(t, b.output(), fmt.Sprintf(`"member_id":"%x"`, id))
+			a.put("key", "needs both members")
+		})
+	}
+}
