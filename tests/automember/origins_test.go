@@ -11,10 +11,13 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// A member of the release follows the changes, and the release starts from what they leave.
+// earlyReleases returns the releases before 159de185. They have neither --auto-membership nor compressed snapshots.
+func earlyReleases() []framework.Release { return framework.Releases()[:2] }
+
+// A member of a release without --auto-membership follows the changes, and starts from what they leave.
 func TestClusterOfARelease(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases() {
+	for _, release := range earlyReleases() {
 		t.Run(release.Commit, func(t *testing.T) {
 			t.Parallel()
 			all := newMembers(t, "a", "b", "c")
@@ -33,6 +36,27 @@ func TestClusterOfARelease(t *testing.T) {
 			require.Equal(t, 3, all[2].exitCode())
 			b.put("key", "needs both members")
 		})
+	}
+}
+
+// Each build admits a member of the other, and replaces it after the loss of its data.
+func TestMembersJoinAcrossReleases(t *testing.T) {
+	t.Parallel()
+	for _, release := range framework.Releases()[len(earlyReleases()):] {
+		for role, old := range map[string][]int{"leads": {0, 1}, "joins": {2}} {
+			t.Run(release.Commit+" "+role, func(t *testing.T) {
+				t.Parallel()
+				all := newMembers(t, "a", "b", "c")
+				for _, i := range old {
+					all[i].program = release.Program(t, "holdfast")
+				}
+				all[:2].found()
+				all[2].start(all)
+				joined := all.whole()
+				all[2:].wipe().start(all)
+				require.NotEqual(t, joined["c"], all.whole()["c"])
+			})
+		}
 	}
 }
 
@@ -72,7 +96,7 @@ func TestRestoreBesideTheOldHistory(t *testing.T) {
 	all.start(all).whole()
 }
 
-// The releases neither offer nor send compressed snapshots.
+// Snapshots are compressed to and from 159de185. The early releases neither offer nor send compressed ones.
 func TestSnapshotsBetweenReleases(t *testing.T) {
 	t.Parallel()
 	for _, release := range framework.Releases() {

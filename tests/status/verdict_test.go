@@ -80,8 +80,9 @@ func TestNATSAndBackup(t *testing.T) {
 
 func TestVerdictBesideReleasedBuilds(t *testing.T) {
 	t.Parallel()
-	c, newest := framework.StandaloneCluster(t, framework.Options{Released: true}), framework.Releases()[1]
-	for name, build := range map[string]func(testing.TB, string) string{"s2": newest.Program, "s3": framework.Program} {
+	// The second release has the command but sends no verdict.
+	c, second := framework.StandaloneCluster(t, framework.Options{Released: true}), framework.Releases()[1]
+	for name, build := range map[string]func(testing.TB, string) string{"s2": second.Program, "s3": framework.Program} {
 		c.Kill(t, name, syscall.SIGTERM)
 		c.Wait(t, name)
 		c.UseBuild(t, name, build)
@@ -99,7 +100,7 @@ func TestVerdictBesideReleasedBuilds(t *testing.T) {
 	for _, name := range []string{"s2", "s3"} {
 		awaitVerdict(t, c.ClientURL(name), 1, `\Afailed: Writes are refused: the quota`)
 	}
-	released := exec.CommandContext(t.Context(), newest.Program(t, "holdfast"), "status", "--endpoints", c.ClientURL("s3"))
+	released := exec.CommandContext(t.Context(), second.Program(t, "holdfast"), "status", "--endpoints", c.ClientURL("s3"))
 	output, _ := released.Output() // only the rows matter
 	require.Regexp(t, `(?m)^s3 +watch-hub `, string(output))
 }

@@ -13,7 +13,8 @@ import (
 )
 
 // The released services exit when the generation rises. Neither the start of a new cluster nor a rollback of
-// its nodes may look like that, and a new history must. tests/robustness upgrades a cluster of generation 0.
+// its nodes may look like that, and a new history must. tests/robustness upgrades clusters that the
+// releases began, which have generation 0 before 159de185.
 func TestReleasedServicesFollowTheGeneration(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release framework.Release) {

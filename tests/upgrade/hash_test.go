@@ -12,7 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// Only current members keep the hash from before a compaction. Each release leads in turn, and compares.
+// The releases before 159de185 do not keep the hash from before a compaction. Each build leads in
+// turn, and compares.
 func TestCompactionRaisesNoAlarmInAMixedCluster(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, release framework.Release) {

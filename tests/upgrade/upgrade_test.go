@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -102,6 +103,9 @@ func TestReleasedSubcommandFlagsRemain(t *testing.T) {
 			} {
 				flagsRemain(t, release, "holdfast", command)
 			}
+		}
+		if !slices.Contains(framework.Releases()[:2], release) {
+			commands = append(commands, "resize")
 		}
 		for _, command := range commands {
 			flagsRemain(t, release, "holdfast", command)

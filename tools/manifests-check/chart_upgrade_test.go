@@ -101,13 +101,15 @@ func TestChartRejectsUnsafeChanges(t *testing.T) {
 }
 
 func TestChartWithReusedValues(t *testing.T) {
-	released, err := exec.Command("git", "show", "8cfe286f:deploy/helm/holdfast/values.yaml").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, values := range variants() {
-		if !reflect.DeepEqual(site{defaults: parseValues(t, string(released))}.apply(t, values), install(t, values)) {
-			t.Errorf("%s renders differently with the released defaults", name)
+	for _, commit := range []string{"8cfe286f", "159de185"} { // the first release has no chart
+		released, err := exec.Command("git", "show", commit+":deploy/helm/holdfast/values.yaml").Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, values := range variants() {
+			if !reflect.DeepEqual(site{defaults: parseValues(t, string(released))}.apply(t, values), install(t, values)) {
+				t.Errorf("%s renders differently with the defaults of %s", name, commit)
+			}
 		}
 	}
 }

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	chartDir         = repository + "/deploy/helm/holdfast"
+	chartDir = repository + "/deploy/helm/holdfast"
+	// releasedChartDir is the last chart without automatic membership, so an upgrade from it changes the most.
 	releasedChartDir = repository + "/bin/released-8cfe286f/src/deploy/helm/holdfast"
 	rootPassword     = "test-only"
 )
