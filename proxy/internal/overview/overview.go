@@ -89,7 +89,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	}
 	asking.Wait()
 	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
-	overview.ClusterId = state.ClusterID
+	identify(overview, state, members)
 	return overview, nil
 }
 

@@ -29,6 +29,8 @@ type Service struct {
 	// InitialCluster is the value of --initial-cluster, or empty if the flag is not set.
 	InitialCluster string
 	AutoCompaction bool
+	// RunID is the value of DescribeResponse.Run.
+	RunID uint64
 
 	growth  growth
 	backups backups
@@ -59,7 +61,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	defer view.Release()
 	response := &statusv1.DescribeResponse{
 		Version: version.Holdfast, Commit: version.Commit(), Warnings: s.Backend.Network.Warnings(), Bus: bus.Link(s.Bus),
-		Services: s.Registry.Registrations(), Backups: s.backups.list(time.Now()),
+		Services: s.Registry.Registrations(), Backups: s.backups.list(time.Now()), Run: s.RunID,
 		Leases: new(uint64(view.Leases.Len())), Importing: migration.Active(view.Import), Growth: s.growth.until(s.sample(view.KV)),
 	}
 	response.Growth.AutoCompaction = s.AutoCompaction

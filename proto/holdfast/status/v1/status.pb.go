@@ -260,7 +260,14 @@ type OverviewResponse struct {
 	// Unset if no member that follows the leader reports it.
 	Leases *uint64 `protobuf:"varint,4,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
 	// The watches of all running proxies. Unset if one of them does not report the number.
-	Watches       *uint64 `protobuf:"varint,5,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
+	Watches *uint64 `protobuf:"varint,5,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
+	// The generation of the proxy's history (holdfast.feed.v1.View.lineage). Unset until the history has begun.
+	// Older proxies omit it and the following fields.
+	Generation *uint64 `protobuf:"varint,6,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
+	// The highest revision of the members that answered; 0 if none did.
+	Revision int64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Unset if the proxy reaches no leader, or the leader's linearizable reads time out.
+	Leadership    *Leadership `protobuf:"bytes,8,opt,name=leadership,proto3" json:"leadership,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -330,6 +337,89 @@ func (x *OverviewResponse) GetWatches() uint64 {
 	return 0
 }
 
+func (x *OverviewResponse) GetGeneration() uint64 {
+	if x != nil && x.Generation != nil {
+		return *x.Generation
+	}
+	return 0
+}
+
+func (x *OverviewResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *OverviewResponse) GetLeadership() *Leadership {
+	if x != nil {
+		return x.Leadership
+	}
+	return nil
+}
+
+// Leadership is one term of one process as the leader.
+type Leadership struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	Term     uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	// See DescribeResponse.run.
+	Run           uint64 `protobuf:"varint,3,opt,name=run,proto3" json:"run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Leadership) Reset() {
+	*x = Leadership{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Leadership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Leadership) ProtoMessage() {}
+
+func (x *Leadership) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Leadership.ProtoReflect.Descriptor instead.
+func (*Leadership) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Leadership) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *Leadership) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Leadership) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
 // Verdict says whether the cluster works.
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -343,7 +433,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -355,7 +445,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -368,7 +458,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Verdict) GetFindings() []*Finding {
@@ -397,7 +487,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +499,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +512,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Finding) GetSeverity() Severity {
@@ -470,7 +560,7 @@ type Instance struct {
 
 func (x *Instance) Reset() {
 	*x = Instance{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +572,7 @@ func (x *Instance) String() string {
 func (*Instance) ProtoMessage() {}
 
 func (x *Instance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +585,7 @@ func (x *Instance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instance.ProtoReflect.Descriptor instead.
 func (*Instance) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Instance) GetName() string {
@@ -571,7 +661,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +673,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +686,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DescribeRequest) GetRaftStatus() bool {
@@ -629,14 +719,16 @@ type DescribeResponse struct {
 	// The status of the Raft library in its own JSON encoding, if it was requested.
 	RaftStatus []byte `protobuf:"bytes,11,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
 	// See holdfast.consensus.v1.Topology.conflict.
-	Conflict      string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	Conflict string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	// Random at each start of the node, so it tells a member from a copy of it. Older releases send 0.
+	Run           uint64 `protobuf:"varint,16,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +740,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +753,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DescribeResponse) GetVersion() string {
@@ -748,6 +840,13 @@ func (x *DescribeResponse) GetConflict() string {
 	return ""
 }
 
+func (x *DescribeResponse) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
 // Growth is the change of a member's database in a recent period without a compaction.
 type Growth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -767,7 +866,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +878,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +891,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Growth) GetPeriodMs() uint64 {
@@ -849,7 +948,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +960,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +973,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReportRequest) GetName() string {
@@ -927,7 +1026,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1038,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1051,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
 }
 
 type BackupRecord struct {
@@ -966,7 +1065,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1077,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1090,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BackupRecord) GetReport() *ReportRequest {
@@ -1023,7 +1122,7 @@ type Registration struct {
 
 func (x *Registration) Reset() {
 	*x = Registration{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1134,7 @@ func (x *Registration) String() string {
 func (*Registration) ProtoMessage() {}
 
 func (x *Registration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1147,7 @@ func (x *Registration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registration.ProtoReflect.Descriptor instead.
 func (*Registration) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Registration) GetAnnouncement() *v1.Announcement {
@@ -1077,17 +1176,30 @@ var File_holdfast_status_v1_status_proto protoreflect.FileDescriptor
 const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"\x1fholdfast/status/v1/status.proto\x12\x12holdfast.status.v1\x1a%holdfast/consensus/v1/consensus.proto\"\x11\n" +
-	"\x0fOverviewRequest\"\xf7\x01\n" +
+	"\x0fOverviewRequest\"\x87\x03\n" +
 	"\x10OverviewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12:\n" +
 	"\tinstances\x18\x02 \x03(\v2\x1c.holdfast.status.v1.InstanceR\tinstances\x125\n" +
 	"\averdict\x18\x03 \x01(\v2\x1b.holdfast.status.v1.VerdictR\averdict\x12\x1b\n" +
 	"\x06leases\x18\x04 \x01(\x04H\x00R\x06leases\x88\x01\x01\x12\x1d\n" +
-	"\awatches\x18\x05 \x01(\x04H\x01R\awatches\x88\x01\x01B\t\n" +
+	"\awatches\x18\x05 \x01(\x04H\x01R\awatches\x88\x01\x01\x12#\n" +
+	"\n" +
+	"generation\x18\x06 \x01(\x04H\x02R\n" +
+	"generation\x88\x01\x01\x12\x1a\n" +
+	"\brevision\x18\a \x01(\x03R\brevision\x12>\n" +
+	"\n" +
+	"leadership\x18\b \x01(\v2\x1e.holdfast.status.v1.LeadershipR\n" +
+	"leadershipB\t\n" +
 	"\a_leasesB\n" +
 	"\n" +
-	"\b_watches\"~\n" +
+	"\b_watchesB\r\n" +
+	"\v_generation\"O\n" +
+	"\n" +
+	"Leadership\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
+	"\x03run\x18\x03 \x01(\x04R\x03run\"~\n" +
 	"\aVerdict\x127\n" +
 	"\bfindings\x18\x01 \x03(\v2\x1b.holdfast.status.v1.FindingR\bfindings\x12:\n" +
 	"\tprocesses\x18\x02 \x03(\v2\x1c.holdfast.status.v1.InstanceR\tprocesses\"t\n" +
@@ -1108,7 +1220,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x04_lag\"2\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
-	"raftStatus\"\xdb\x03\n" +
+	"raftStatus\"\xed\x03\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1123,7 +1235,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	" \x03(\v2 .holdfast.status.v1.BackupRecordR\abackups\x12\x1f\n" +
 	"\vraft_status\x18\v \x01(\fR\n" +
 	"raftStatus\x12\x1a\n" +
-	"\bconflict\x18\x0e \x01(\tR\bconflictB\t\n" +
+	"\bconflict\x18\x0e \x01(\tR\bconflict\x12\x10\n" +
+	"\x03run\x18\x10 \x01(\x04R\x03runB\t\n" +
 	"\a_leases\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
 	"\tperiod_ms\x18\x01 \x01(\x04R\bperiodMs\x12\x14\n" +
@@ -1194,51 +1307,53 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
 	(Health)(0),              // 2: holdfast.status.v1.Health
 	(*OverviewRequest)(nil),  // 3: holdfast.status.v1.OverviewRequest
 	(*OverviewResponse)(nil), // 4: holdfast.status.v1.OverviewResponse
-	(*Verdict)(nil),          // 5: holdfast.status.v1.Verdict
-	(*Finding)(nil),          // 6: holdfast.status.v1.Finding
-	(*Instance)(nil),         // 7: holdfast.status.v1.Instance
-	(*DescribeRequest)(nil),  // 8: holdfast.status.v1.DescribeRequest
-	(*DescribeResponse)(nil), // 9: holdfast.status.v1.DescribeResponse
-	(*Growth)(nil),           // 10: holdfast.status.v1.Growth
-	(*ReportRequest)(nil),    // 11: holdfast.status.v1.ReportRequest
-	(*ReportResponse)(nil),   // 12: holdfast.status.v1.ReportResponse
-	(*BackupRecord)(nil),     // 13: holdfast.status.v1.BackupRecord
-	(*Registration)(nil),     // 14: holdfast.status.v1.Registration
-	(*v1.BusLink)(nil),       // 15: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 16: holdfast.consensus.v1.Announcement
+	(*Leadership)(nil),       // 5: holdfast.status.v1.Leadership
+	(*Verdict)(nil),          // 6: holdfast.status.v1.Verdict
+	(*Finding)(nil),          // 7: holdfast.status.v1.Finding
+	(*Instance)(nil),         // 8: holdfast.status.v1.Instance
+	(*DescribeRequest)(nil),  // 9: holdfast.status.v1.DescribeRequest
+	(*DescribeResponse)(nil), // 10: holdfast.status.v1.DescribeResponse
+	(*Growth)(nil),           // 11: holdfast.status.v1.Growth
+	(*ReportRequest)(nil),    // 12: holdfast.status.v1.ReportRequest
+	(*ReportResponse)(nil),   // 13: holdfast.status.v1.ReportResponse
+	(*BackupRecord)(nil),     // 14: holdfast.status.v1.BackupRecord
+	(*Registration)(nil),     // 15: holdfast.status.v1.Registration
+	(*v1.BusLink)(nil),       // 16: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 17: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
-	7,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
-	5,  // 1: holdfast.status.v1.OverviewResponse.verdict:type_name -> holdfast.status.v1.Verdict
-	6,  // 2: holdfast.status.v1.Verdict.findings:type_name -> holdfast.status.v1.Finding
-	7,  // 3: holdfast.status.v1.Verdict.processes:type_name -> holdfast.status.v1.Instance
-	0,  // 4: holdfast.status.v1.Finding.severity:type_name -> holdfast.status.v1.Severity
-	1,  // 5: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
-	2,  // 6: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
-	14, // 7: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	15, // 8: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	10, // 9: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	13, // 10: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	11, // 11: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	16, // 12: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 13: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	8,  // 14: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	11, // 15: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	4,  // 16: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	9,  // 17: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	12, // 18: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	8,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
+	6,  // 1: holdfast.status.v1.OverviewResponse.verdict:type_name -> holdfast.status.v1.Verdict
+	5,  // 2: holdfast.status.v1.OverviewResponse.leadership:type_name -> holdfast.status.v1.Leadership
+	7,  // 3: holdfast.status.v1.Verdict.findings:type_name -> holdfast.status.v1.Finding
+	8,  // 4: holdfast.status.v1.Verdict.processes:type_name -> holdfast.status.v1.Instance
+	0,  // 5: holdfast.status.v1.Finding.severity:type_name -> holdfast.status.v1.Severity
+	1,  // 6: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
+	2,  // 7: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
+	15, // 8: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	16, // 9: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	11, // 10: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	14, // 11: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	12, // 12: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	17, // 13: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 14: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	9,  // 15: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	12, // 16: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	4,  // 17: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	10, // 18: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	13, // 19: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -1247,15 +1362,15 @@ func file_holdfast_status_v1_status_proto_init() {
 		return
 	}
 	file_holdfast_status_v1_status_proto_msgTypes[1].OneofWrappers = []any{}
-	file_holdfast_status_v1_status_proto_msgTypes[4].OneofWrappers = []any{}
-	file_holdfast_status_v1_status_proto_msgTypes[6].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[5].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
