@@ -27,6 +27,15 @@ func (m *member) addMember(added *member, learner bool) (id uint64) {
 	return id
 }
 
+// removeMember repeats "member remove" at m until the cluster accepts it.
+func (m *member) removeMember(id uint64) {
+	cluster := pb.NewClusterClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
+		_, err := cluster.MemberRemove(bounded(m.t), &pb.MemberRemoveRequest{ID: id})
+		require.NoError(c, err)
+	}, timeout, poll)
+}
+
 // changeMember runs "member VERB ID" at m.
 func (m *member) changeMember(verb string, id uint64, more ...string) {
 	m.t.Helper()
@@ -75,10 +84,7 @@ func TestOperatorReplacesAndMovesMembers(t *testing.T) {
 	a, c := all[0], all[2]
 	ids := all.whole()
 	all[2:].wipe()
-	require.EventuallyWithT(t, func(collect *assert.CollectT) {
-		_, err := pb.NewClusterClient(framework.Dial(t, framework.HostPort(t, a.client))).MemberRemove(bounded(t), &pb.MemberRemoveRequest{ID: ids["c"]})
-		require.NoError(collect, err)
-	}, timeout, poll)
+	a.removeMember(ids["c"])
 	ids["c"] = a.addMember(c, false)
 	c.start(all, stateExisting)
 	require.Equal(t, ids, all.whole())

@@ -18,16 +18,19 @@ type Ticket struct {
 	Joined bool `json:"joined,omitempty"`
 	// Founders are the tickets with which the member bootstrapped.
 	Founders []uint64 `json:"founders,omitempty"`
+	// Callers are the peer URLs of the members that have contacted this directory's process while it waited.
+	Callers [][]string `json:"callers,omitempty"`
 	// Used is set before Raft first runs.
 	Used bool `json:"used,omitempty"`
 }
 
-func (d Dir) ticketPath() string { return filepath.Join(d.Path, "member", "ticket") }
+// TicketPath returns the path of the ticket file.
+func (d Dir) TicketPath() string { return filepath.Join(d.Path, "member", "ticket") }
 
 // ReadTicket returns the stored ticket. It returns the zero value if the file is missing or damaged, which is
 // safe: the directory then counts as wiped, or as a member that helps no other to bootstrap.
 func (d Dir) ReadTicket() (Ticket, error) {
-	data, err := os.ReadFile(d.ticketPath())
+	data, err := os.ReadFile(d.TicketPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Ticket{}, d.openError("ticket", err)
 	}
@@ -40,7 +43,7 @@ func (d Dir) ReadTicket() (Ticket, error) {
 
 // WriteTicket replaces the stored ticket atomically and durably.
 func (d Dir) WriteTicket(t Ticket) error {
-	path := d.ticketPath()
+	path := d.TicketPath()
 	if err := (vfs.OS{}).MkdirAll(filepath.Dir(path)); err != nil {
 		return failure.Wrap(failure.Config, "data directory "+d.Path+" cannot be created: choose another --data-dir", err)
 	}

@@ -3,7 +3,6 @@ package bootstrap
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"time"
@@ -73,6 +72,7 @@ func (d discovery) automatic(ctx context.Context) (Result, error) {
 type entrant struct {
 	discovery
 	waiter   *waiter
+	ticket   *ticketFile
 	flagged  datadir.Member
 	urls     []string       // to inspect
 	unusable *UnusableError // nil once the directory is empty
@@ -99,6 +99,8 @@ func (d discovery) enter(ctx context.Context) (_ Result, err error) {
 		return Result{}, err
 	}
 	defer stop()
+	e.ticket = &ticketFile{dir: d.Dir, own: d.PeerURLs.Strings(), waiter: e.waiter, log: d.log}
+	e.waiter.remember.Store(new(e.ticket.remember))
 	d.log.Info("looking for a cluster to join or to bootstrap", "initial_cluster", d.Cluster)
 	if err = e.takeTicket(0); err == nil {
 		err = e.run(ctx)
@@ -120,8 +122,12 @@ func (e *entrant) run(ctx context.Context) error {
 }
 
 // round inspects the others and makes one step. wait is empty once the log is created.
-func (e *entrant) round(ctx context.Context) (wait string, _ error) {
-	reports := e.client.Inspect(ctx, e.urls)
+func (e *entrant) round(ctx context.Context) (wait string, err error) {
+	reports := e.client.Inspect(ctx, slices.Concat(append(e.ticket.remembered(), e.urls)...))
+	if e.core.Callers, err = e.ticket.forgetEmpty(reports); err != nil {
+		return "", err
+	}
+	reports = reports.Preferring(e.urls)
 	step := e.core.Decide(reports, e.waiter.quiet())
 	var added *datadir.Joined
 	// With old data and a leader, the leader removes an added member, which may be the one of that data.
@@ -141,21 +147,11 @@ func (e *entrant) round(ctx context.Context) (wait string, _ error) {
 	return step.Wait, nil
 }
 
-// takeTicket continues with the stored ticket, unless it is used, is for another role or is the removed one.
-func (e *entrant) takeTicket(removed uint64) error {
-	ticket, err := e.Dir.ReadTicket()
-	if err == nil && (e.unusable != nil || ticket.Used || ticket.Number != automember.TicketFor(ticket.Number, e.Auto.Replica) || ticket.Number == removed) {
-		ticket = datadir.Ticket{Number: automember.TicketFor(rand.Uint64(), e.Auto.Replica)}
-		if e.unusable == nil { // old data stays as it is, and its ticket never becomes an ID
-			err = e.Dir.WriteTicket(ticket)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	e.core = &automember.Newcomer{Name: e.Name, Ticket: ticket.Number, Listed: e.flagged.Initial, JoinOnly: e.joinOnly()}
-	e.waiter.self.Store(&peerv1.InspectResponse{Ticket: ticket.Number, Plan: e.core.Plan()})
-	return nil
+// takeTicket begins an attempt to enter, with a ticket other than removed.
+func (e *entrant) takeTicket(removed uint64) (err error) {
+	e.core = &automember.Newcomer{Name: e.Name, Listed: e.flagged.Initial, JoinOnly: e.joinOnly(), TicketPath: e.Dir.TicketPath()}
+	e.core.Ticket, err = e.ticket.take(e.unusable != nil, e.Auto.Replica, removed, e.core.Plan())
+	return err
 }
 
 func (e *entrant) joinOnly() string {
@@ -210,7 +206,7 @@ func (e *entrant) takeAdded(joined *datadir.Joined) error {
 }
 
 func (e *entrant) createJoined(joined *datadir.Joined) error {
-	if err := e.Dir.WriteTicket(datadir.Ticket{Number: joined.Self, Joined: true}); err != nil {
+	if err := e.ticket.finish(datadir.Ticket{Number: joined.Self, Joined: true}); err != nil {
 		return err
 	}
 	return e.Dir.Create(datadir.Member{Existing: true, Joined: joined})
@@ -229,8 +225,7 @@ func (e *entrant) setAside() error {
 
 func (e *entrant) bootstrap(founders []uint64) error {
 	e.log.Info("bootstrapping a new cluster: every listed member was empty", "initial_cluster", e.Cluster)
-	e.waiter.self.Store(nil)
-	err := e.Dir.WriteTicket(datadir.Ticket{Number: e.core.Ticket, Founders: founders})
+	err := e.ticket.finish(datadir.Ticket{Number: e.core.Ticket, Founders: founders})
 	if err == nil {
 		err = e.Dir.Create(e.flagged)
 	}

@@ -29,10 +29,15 @@ type waiter struct {
 	self    atomic.Pointer[peerv1.InspectResponse]
 	reason  atomic.Pointer[string]
 	dialled atomic.Pointer[time.Time] // when a member last tried to connect, or listening began
+	// remember, if set, receives the peer URLs with which a member names itself, before the member gets its answer.
+	remember atomic.Pointer[func(urls []string)]
 }
 
 // Inspect implements peerv1.MembershipServer.
-func (w *waiter) Inspect(context.Context, *peerv1.InspectRequest) (*peerv1.InspectResponse, error) {
+func (w *waiter) Inspect(_ context.Context, request *peerv1.InspectRequest) (*peerv1.InspectResponse, error) {
+	if urls := request.GetPeerUrls(); len(urls) > 0 {
+		w.contacted(urls)
+	}
 	if self := w.self.Load(); self != nil {
 		return self, nil
 	}
@@ -47,9 +52,19 @@ func (*waiter) Reconcile(context.Context, *peerv1.ReconcileRequest) (*peerv1.Rec
 // refuse answers all other calls. Unimplemented would make the caller take this process for an older release.
 func (w *waiter) refuse(_ any, stream grpc.ServerStream) error {
 	if method, _ := grpc.MethodFromServerStream(stream); method == peerv1.Peer_Identify_FullMethodName {
-		w.dialled.Store(new(time.Now()))
+		request := &peerv1.IdentifyRequest{}
+		_ = stream.RecvMsg(request) // a caller without URLs counts too
+		w.contacted(request.GetHello().GetPeerUrls())
 	}
 	return errNotMember
+}
+
+// contacted records a call from a member. Older releases send no URLs.
+func (w *waiter) contacted(urls []string) {
+	w.dialled.Store(new(time.Now()))
+	if remember := w.remember.Load(); remember != nil {
+		(*remember)(urls)
+	}
 }
 
 func (w *waiter) quiet() bool { return time.Since(*w.dialled.Load()) > quietPeriod }

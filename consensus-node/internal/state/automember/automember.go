@@ -34,6 +34,9 @@ type Report struct {
 	Refused bool
 }
 
+// empty reports whether a process without data answered.
+func (r Report) empty() bool { return r.GetEmpty() || r.GetPlan() != 0 }
+
 // Reports holds one round of inspections by URL.
 type Reports map[string]Report
 

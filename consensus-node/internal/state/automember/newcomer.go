@@ -17,6 +17,9 @@ type Newcomer struct {
 	Listed []member.Member
 	// JoinOnly, if not empty, is why this process must not bootstrap.
 	JoinOnly string
+	// Callers prevent a bootstrap too, and their URLs must be inspected. They are stored with the ticket, in TicketPath.
+	Callers    Callers
+	TicketPath string
 
 	previous []uint64 // the tickets of the last round, if all listed members were empty
 }
@@ -34,7 +37,7 @@ type Step struct {
 	OneCluster bool
 }
 
-// Plan returns the value of InspectResponse.Plan.
+// Plan returns the value of InspectResponse.Plan while there are no Callers.
 func (n *Newcomer) Plan() uint64 {
 	if n.JoinOnly != "" {
 		return 0
@@ -77,6 +80,8 @@ func (n *Newcomer) emptyMembers(reports Reports) (tickets []uint64, wait string)
 	switch {
 	case n.JoinOnly != "":
 		return nil, "no member of a cluster answers, and this member does not bootstrap one because " + n.JoinOnly
+	case len(n.Callers) > 0:
+		return nil, n.Callers.wait(reports, n.TicketPath)
 	case len(n.Listed) == 1: // need not be reachable
 		return []uint64{n.Ticket}, ""
 	}
@@ -98,7 +103,13 @@ func (n *Newcomer) emptyMembers(reports Reports) (tickets []uint64, wait string)
 }
 
 func (r Reports) nameLeader() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(r)), func(report Report) bool { return len(report.GetLeaderUrls()) > 0 })
+	return slices.ContainsFunc(slices.Collect(maps.Values(r)), r.hasLeader)
+}
+
+// hasLeader reports whether a member names a leader that is not known to be wiped. A learner never campaigns, and so
+// keeps naming its last leader.
+func (r Reports) hasLeader(report Report) bool {
+	return len(report.GetLeaderUrls()) > 0 && !r.best(report.GetLeaderUrls()).GetEmpty()
 }
 
 // Leader returns the report that names the most recent leader, or why there is none to ask.
@@ -110,7 +121,7 @@ func (r Reports) Leader() (leader *Report, wait string) {
 		case report.InspectResponse == nil:
 			wait += "; " + report.Problem
 		case report.GetMemberId() == 0:
-		case len(report.GetLeaderUrls()) == 0:
+		case !r.hasLeader(report):
 			wait = fmt.Sprintf("the member at %s has data, but its cluster has no leader: start the other members that have data or, "+
 				"if a majority is permanently lost, restart one with --force-new-cluster", url)
 		case leader != nil && (leader.GetClusterId() != report.GetClusterId() || leader.GetGeneration() != report.GetGeneration()):

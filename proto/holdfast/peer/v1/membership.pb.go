@@ -257,6 +257,8 @@ type InspectResponse struct {
 	Ticket uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// The ID of the cluster that a waiting process would bootstrap, or 0 if it must not bootstrap.
 	Plan uint64 `protobuf:"varint,2,opt,name=plan,proto3" json:"plan,omitempty"`
+	// The process waits and has no data, not even any that it set aside. Older releases only send a plan.
+	Empty bool `protobuf:"varint,20,opt,name=empty,proto3" json:"empty,omitempty"`
 	// The other fields are set by members only.
 	ClusterId  uint64 `protobuf:"varint,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	MemberId   uint64 `protobuf:"varint,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -317,6 +319,13 @@ func (x *InspectResponse) GetPlan() uint64 {
 		return x.Plan
 	}
 	return 0
+}
+
+func (x *InspectResponse) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
 }
 
 func (x *InspectResponse) GetClusterId() uint64 {
@@ -571,10 +580,11 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x127\n" +
 	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"-\n" +
 	"\x0eInspectRequest\x12\x1b\n" +
-	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\xe8\x02\n" +
+	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\xfe\x02\n" +
 	"\x0fInspectResponse\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x12\n" +
-	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x1d\n" +
+	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x14\n" +
+	"\x05empty\x18\x14 \x01(\bR\x05empty\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x04 \x01(\x04R\bmemberId\x12\x1e\n" +
