@@ -62,6 +62,10 @@ func (n *Node) buildAutoMembership() {
 		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),
 		Election: c.election(), Client: n.client, Describe: n.keeper.Describe,
 	}
+	n.admission.ListedURLs = map[string][]string{}
+	for _, name := range n.admission.Names {
+		n.admission.ListedURLs[name] = n.keeper.Listed.Strings(name)
+	}
 	n.keeper.Reconcile = n.admission.Serve
 }
 

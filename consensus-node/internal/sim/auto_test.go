@@ -29,6 +29,9 @@ const (
 func (f *fleet) checkChange(d automember.Decision, list *member.List, began uint64) {
 	m, _ := list.Get(d.Member.GetMemberId())
 	h := f.holder(m.ID)
+	if d.Kind == member.Update && f.broken == allRulesHold && f.at(m.PeerURLs[0]) == nil && !f.refuses(m.PeerURLs[0]) {
+		f.fail("member %d (%s) is moved although its old address is only silent", m.ID, m.Name)
+	}
 	if d.Kind != member.Remove || m.Learner || h == nil || h.damaged || f.size == 0 {
 		return
 	}

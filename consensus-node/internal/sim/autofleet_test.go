@@ -26,6 +26,8 @@ type fleet struct {
 	operator  *host
 	cut       map[[2]*host]bool
 	connected map[[2]uint64]uint64 // when one member last had a connection to another
+	// vacated has the URLs that a host has left, and whether they refuse connections yet.
+	vacated map[string]bool
 	// wanted is the size that the operator is asking for, and size the last confirmed one, or 0 during a resize.
 	wanted, size int
 	count        map[string]int
@@ -91,10 +93,12 @@ func (f *fleet) newMachine(id uint64, founder bool) *machine {
 // report is the result of Inspect.
 func (f *fleet) report(from *host, url string) automember.Report {
 	switch h := f.at(url); {
+	case h == nil && f.refuses(url):
+		return automember.Report{Problem: "refused", Refused: true}
 	case h == nil, f.cut[[2]*host{from, h}], h.runs() && f.now < h.m.pausedUntil:
 		return automember.Report{Problem: "timeout", Refused: f.broken == silenceIsDeath}
 	case h.waiting != nil:
-		return automember.Report{InspectResponse: &peerv1.InspectResponse{Ticket: h.waiting.Ticket, Plan: h.waiting.Plan()}}
+		return automember.Report{InspectResponse: &peerv1.InspectResponse{Ticket: h.waiting.Ticket, Plan: h.waiting.Plan(), Empty: h.m == nil && !h.setAside}}
 	case h.runs():
 		status := h.m.raft.Status()
 		leader, _ := h.m.node.Members().Get(status.Leader)
@@ -106,6 +110,12 @@ func (f *fleet) report(from *host, url string) automember.Report {
 		h.lastDown = f.now
 		return automember.Report{Problem: "refused", Refused: true}
 	}
+}
+
+// refuses reports whether a URL without a host refuses connections. All vacated ones do at the end of a run.
+func (f *fleet) refuses(url string) bool {
+	refuses, vacated := f.vacated[url]
+	return refuses || vacated && f.healed
 }
 
 // links counts a tick as an election timeout, so that outages are long enough within a short run.
@@ -186,6 +196,7 @@ func (f *fleet) disturb(reckless bool) {
 	case k == 9 && len(f.hosts) < votersMax+2 && len(h.listed) > 1: // a duplicate, which may claim the same URL
 		f.addHost(h.name, oneOf(f.rng, h.url, fmt.Sprint("http://twin", f.now)), len(h.listed))
 	case k == 10 && h.runs() && f.list().Changes() > uint64(f.faults.Voters) && !f.shared(h):
+		f.vacated[h.url] = f.rng.IntN(2) == 0
 		h.url = fmt.Sprint("http://moved", f.now)
 		h.restart(0)
 	case k == 11:
@@ -233,7 +244,7 @@ func (f *fleet) recoverable(without *host) bool {
 func newFleet(seed uint64, faults Faults, broken brokenRule, count map[string]int) *fleet {
 	f := &fleet{
 		world: &world{}, broken: broken, count: count, wanted: votersMax, size: votersMax,
-		cut: map[[2]*host]bool{}, connected: map[[2]uint64]uint64{},
+		cut: map[[2]*host]bool{}, connected: map[[2]uint64]uint64{}, vacated: map[string]bool{},
 	}
 	voters := faults.Voters
 	faults.Voters, faults.Members, faults.Partition, faults.OneWay = 0, 0, 0, 0 // the fleet does these

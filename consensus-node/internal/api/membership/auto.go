@@ -26,11 +26,12 @@ type Auto struct {
 	peerv1.UnsafeMembershipServer
 	Manager *Manager
 	Enabled bool
-	// Token and Names are as in automember.Cluster.
-	Token    string
-	Names    []string
-	Election time.Duration
-	Client   peers.Client
+	// Token, Names and ListedURLs are as in automember.Cluster.
+	Token      string
+	Names      []string
+	ListedURLs map[string][]string
+	Election   time.Duration
+	Client     peers.Client
 	// Describe returns this member's answer to Inspect.
 	Describe func() *peerv1.InspectResponse
 

@@ -3,6 +3,7 @@ package automember
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -24,9 +25,10 @@ type Cluster struct {
 	List    *member.List
 	Reports Reports
 	Links   map[uint64]Link
-	// Token, Names (from --initial-cluster) and LearnersMax are the leader's flags.
+	// Token, Names, ListedURLs (both from --initial-cluster) and LearnersMax are the leader's flags.
 	Token       string
 	Names       []string
+	ListedURLs  map[string][]string
 	LearnersMax uint32
 }
 
@@ -134,10 +136,38 @@ func (c *Cluster) move(m member.Member, r *peerv1.ReconcileRequest) Decision {
 		return waitf("another process runs as member %x at %v: stop the one that has a copy of the data directory", m.ID, m.PeerURLs)
 	case !c.reaches(r):
 		return c.unreached(r)
+	case !c.vacated(m, r) && !c.movedTogether(m, r):
+		return waitf(`member %x may still be running at %v, and this process may have a copy of its data: if the member has moved, `+
+			`run "member update %[1]x --peer-urls=%[3]s"`, m.ID, m.PeerURLs, strings.Join(r.GetPeerUrls(), ","))
 	}
 	return Decision{
 		Kind: member.Update, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name, PeerUrls: r.GetPeerUrls()}, Why: "its peer URLs have changed",
 	}
+}
+
+// vacated reports whether there is evidence that no process but the caller runs as m at its listed URLs. Silence is
+// none. Unlike gone it cannot use the Link, which may lead to the caller. A leader always answers for itself.
+func (c *Cluster) vacated(m member.Member, r *peerv1.ReconcileRequest) bool {
+	return !slices.ContainsFunc(m.PeerURLs, func(url string) bool {
+		if old := c.Reports[url]; old.InspectResponse != nil {
+			return old.GetMemberId() == m.ID && old.GetTicket() != r.GetTicket()
+		}
+		return !c.Reports[url].Refused
+	})
+}
+
+// movedTogether reports whether the leader's own --initial-cluster has m at the caller's URLs, and no voter answers at
+// URLs that this flag has replaced. The old addresses of a cluster that has moved may be silent for good.
+func (c *Cluster) movedTogether(m member.Member, r *peerv1.ReconcileRequest) bool {
+	return sameURLs(c.ListedURLs[m.Name], r.GetPeerUrls()) && !slices.ContainsFunc(c.List.Members(), func(voter member.Member) bool {
+		listed, found := c.ListedURLs[voter.Name]
+		replaced := found && !sameURLs(listed, voter.PeerURLs)
+		return replaced && !voter.Learner && voter.ID != c.Leader && c.Reports.best(voter.PeerURLs).GetMemberId() == voter.ID
+	})
+}
+
+func sameURLs(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
 // CleanUp returns the removal of a learner that an interrupted change left behind, if there is one. It reads only

@@ -50,7 +50,7 @@ func (c *Cluster) predecessors(r *peerv1.ReconcileRequest) (replaced []member.Me
 		switch {
 		case m.Name != r.GetName() && !sharesURL:
 			others = append(others, m)
-		case r.GetTakesAddedId() && Added(m, c.Token) && slices.Equal(slices.Sorted(slices.Values(m.PeerURLs)), r.GetPeerUrls()):
+		case r.GetTakesAddedId() && Added(m, c.Token) && sameURLs(m.PeerURLs, r.GetPeerUrls()):
 			return nil, waitf("an operator added member %x at %v: this process takes that ID once --initial-cluster lists it there", m.ID, m.PeerURLs)
 		case m.Name != r.GetName() && m.Started():
 			return nil, waitf(`member %x (%s) has this member's peer URL: fix --name or the URL, or run "member remove %[1]x"`, m.ID, m.Name)
