@@ -100,6 +100,9 @@ func (d *Disk) openStore(options store.Options) (err error) {
 		return err
 	}
 	if d.Store, err = store.Open(d.dir.DatabasePath(), options); err == nil {
+		err = d.Store.Damage()
+	}
+	if err == nil {
 		d.Meta, err = d.Store.Meta()
 	}
 	if err == nil {

@@ -62,9 +62,9 @@ func Check(file io.ReaderAt, tx *bbolt.Tx, row func(bucket string, key, value []
 }
 
 // CheckExcept is Check for the pages outside one bucket, and for those on the path to one of its keys.
-func CheckExcept(file io.ReaderAt, tx *bbolt.Tx, bucket string, key []byte) error {
+func CheckExcept(file io.ReaderAt, tx *bbolt.Tx, bucket string, key []byte, row func(bucket string, key, value []byte) error) error {
 	c := newPageCheck(file, tx)
-	c.except = bucket
+	c.except, c.row = bucket, row
 	if err := c.tree(rootPage(tx), nil, nil); err != nil {
 		return err
 	}
@@ -74,8 +74,13 @@ func CheckExcept(file io.ReaderAt, tx *bbolt.Tx, bucket string, key []byte) erro
 
 // VisitBucket is Check for the pages and rows of one bucket. A missing bucket has none.
 func VisitBucket(file io.ReaderAt, tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) error {
+	return VisitBucketFrom(file, tx, bucket, nil, fn)
+}
+
+// VisitBucketFrom is VisitBucket for the rows whose key is not below from.
+func VisitBucketFrom(file io.ReaderAt, tx *bbolt.Tx, bucket string, from []byte, fn func(key, value []byte) error) error {
 	c := newPageCheck(file, tx)
-	c.row = func(_ string, key, value []byte) error { return fn(key, value) }
+	c.from, c.row = from, func(_ string, key, value []byte) error { return fn(key, value) }
 	id, value, err := c.find(rootPage(tx), []byte(bucket))
 	if err != nil || value == nil {
 		return err
@@ -108,6 +113,8 @@ type pageCheck struct {
 	bucket string
 	// except names a bucket that is not checked.
 	except string
+	// from is the lowest key of interest; rows and subtrees below it are skipped.
+	from []byte
 }
 
 func (c *pageCheck) bad(id uint64, format string, args ...any) error {
@@ -146,7 +153,7 @@ func (c *pageCheck) rows(id uint64, p page) error {
 		return nil
 	}
 	for i := range p.count {
-		if p.bucket(i) {
+		if p.bucket(i) || bytes.Compare(p.key(i), c.from) < 0 {
 			continue
 		}
 		if err := c.row(c.bucket, p.key(i), p.value(i)); err != nil {
@@ -161,6 +168,9 @@ func (c *pageCheck) below(id uint64, p page, i int, high []byte) error {
 	if !p.leaf {
 		if i+1 < p.count {
 			high = p.key(i + 1)
+		}
+		if high != nil && bytes.Compare(high, c.from) <= 0 {
+			return nil
 		}
 		return c.tree(p.child(i), p.key(i), high)
 	}

@@ -23,7 +23,8 @@ type base struct {
 	tx         *bbolt.Tx
 	keys       *bbolt.Bucket
 	meta       Meta
-	sum        checksum                 // of the revision bucket
+	seal       seal                     // describes the content as it should be
+	sealed     bool                     // the transaction has stored seal
 	index      atomic.Pointer[keyIndex] // see Reader.VisitIndex
 	generation uint64
 	refs       atomic.Int64
@@ -42,7 +43,7 @@ func openBase(f *file, generation uint64) (*base, error) {
 		return nil, err
 	}
 	f.acquire()
-	b := &base{file: f, tx: tx, keys: tx.Bucket([]byte(BucketKey)), meta: meta, generation: generation}
+	b := &base{file: f, tx: tx, keys: tx.Bucket([]byte(BucketKey)), meta: meta, sealed: lastWriterOf(tx) == writerStore, generation: generation}
 	b.refs.Store(1)
 	return b, nil
 }
@@ -81,6 +82,9 @@ const bucketKeyLen = 17
 // get returns the stored bytes of a revision, valid until b's read transaction ends. It returns ErrNoRevision
 // or ErrCorrupt on failure.
 func (b *base) get(rev mvcc.Revision) ([]byte, error) {
+	if err := b.file.knownDamage(); err != nil {
+		return nil, err
+	}
 	l, ok := b.lookups.Get().(*lookup)
 	if !ok {
 		l = &lookup{cursor: b.keys.Cursor()}
@@ -121,7 +125,8 @@ func (b *base) last() (mvcc.Revision, error) {
 	return rev, err
 }
 
-// scan calls fn for the stored changes in [from, to]. It returns ErrClosed if the Store is closing.
+// scan calls fn for the stored changes in [from, to]. It returns ErrClosed if the Store is closing, and
+// ErrCorrupt if it is damaged.
 func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone bool, key, data []byte) error) error {
 	var buf [bucketKeyLen + 1]byte
 	c := b.keys.Cursor()
@@ -138,6 +143,9 @@ func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone
 		}
 		if b.file.ending.Load() {
 			return ErrClosed
+		}
+		if err := b.file.knownDamage(); err != nil {
+			return err
 		}
 		if err := fn(rev, tombstone, k, v); err != nil {
 			return err

@@ -119,7 +119,7 @@ func (s *Store) commit() error {
 	s.mu.Unlock()
 
 	start := time.Now()
-	times, sum, err := s.writeRetrying(last, g)
+	times, sums, err := s.writeRetrying(last, g)
 	if err != nil {
 		return fmt.Errorf("commit up to index %d to %s: %w", g.index, s.path, err)
 	}
@@ -139,7 +139,7 @@ func (s *Store) commit() error {
 	if err != nil {
 		return fmt.Errorf("after commit to %s: %w", s.path, err)
 	}
-	b.sum = sum
+	b.seal, b.file.scrub = sums.seal, sums.scrub
 	s.replaceBase(b, g)
 	s.opts.OnDurable(b.meta.Index)
 	return nil
@@ -183,18 +183,24 @@ func (s *Store) fail(err error) {
 // (Rebalance), laying out new pages (Spill), and writing and syncing them (Write).
 type CommitTimes struct{ Whole, Rebalance, Spill, Write time.Duration }
 
-// write commits the pending changes g in one fsynced transaction and returns the new checksum of the revision
-// bucket. b must be the latest committed state. The caller sets times.Whole.
-func (b *base) write(g *generation) (times CommitTimes, sum checksum, err error) {
-	sum = b.sum
-	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sum) }); damage != nil {
-		return times, sum, damage
-	}
-	return times, sum, err
+// checksums is what a commit updates besides the file. A commit that fails must leave it unchanged.
+type checksums struct {
+	seal  seal
+	scrub scrub
 }
 
-// write commits the pending changes g in the bbolt transaction that follows lastTx, and updates sum.
-func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTimes, err error) {
+// write commits the pending changes g in one fsynced transaction and returns the new checksums. b must be the latest
+// committed state. The caller sets times.Whole.
+func (b *base) write(g *generation) (times CommitTimes, sums checksums, err error) {
+	sums = checksums{seal: b.seal, scrub: b.file.scrub}
+	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sums) }); damage != nil {
+		return times, sums, damage
+	}
+	return times, sums, err
+}
+
+// write commits the pending changes g in the bbolt transaction that follows lastTx, and updates sums.
+func (f *file) write(g *generation, lastTx int, sums *checksums) (times CommitTimes, err error) {
 	tx, err := f.db.Begin(true)
 	if err != nil {
 		return times, err
@@ -204,14 +210,14 @@ func (f *file) write(g *generation, lastTx int, sum *checksum) (times CommitTime
 		return times, err
 	}
 	f.drops(!g.drops.empty())
-	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment, sum); err != nil {
+	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment, sums); err != nil {
 		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
 	}
-	if err := writeRows(tx, g.rows); err != nil {
+	if err := writeRows(tx, g.rows, &sums.seal.Sum); err != nil {
 		return times, err
 	}
-	if err := writeProgress(tx.Bucket([]byte(BucketMeta)), g); err != nil {
-		return times, fmt.Errorf("bucket %s: %w", BucketMeta, err)
+	if err := writeProgress(tx, g, &sums.seal); err != nil {
+		return times, err
 	}
 	err = tx.Commit()
 	if errors.Is(err, berrors.ErrMaxSizeReached) {
@@ -237,7 +243,7 @@ const yieldEvery = 128
 
 // writeRevisions writes the new revisions in s and deletes those that compaction has dropped. A revision that
 // was dropped before being committed is never written.
-func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
+func writeRevisions(keys *bbolt.Bucket, s *segment, sums *checksums) error {
 	keys.FillPercent = fillPercent
 	var buf [bucketKeyLen + 1]byte
 	drops := !s.drops.empty()
@@ -250,7 +256,8 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 		if err := keys.Put(key, r.data); err != nil {
 			return err
 		}
-		sum.add(key, r.data)
+		sums.seal.Sum.Revisions.add(key, r.data)
+		sums.seal.Revision = max(sums.seal.Revision, r.rev.Main)
 	}
 	cursor := keys.Cursor()
 	for i, d := range s.drops.sorted() {
@@ -265,7 +272,8 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 		if !bytes.Equal(found, key) {
 			continue
 		}
-		sum.remove(key, value)
+		sums.seal.Sum.Revisions.remove(key, value)
+		sums.scrub.drop(key, value)
 		if err := cursor.Delete(); err != nil {
 			return err
 		}
@@ -273,9 +281,9 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sum *checksum) error {
 	return nil
 }
 
-// writeRows writes rows, looking up the bucket once for each run of rows in the same bucket. A run
+// writeRows writes rows and updates sum, looking up the bucket once for each run of rows in the same bucket. A run
 // may have thousands of rows.
-func writeRows(tx *bbolt.Tx, rows []Row) error {
+func writeRows(tx *bbolt.Tx, rows []Row, sum *checksum) error {
 	for i := 0; i < len(rows); {
 		n := i + 1
 		for n < len(rows) && rows[n].Bucket == rows[i].Bucket {
@@ -283,7 +291,7 @@ func writeRows(tx *bbolt.Tx, rows []Row) error {
 		}
 		bucket, err := tx.CreateBucketIfNotExists([]byte(rows[i].Bucket))
 		if err == nil {
-			err = writeBucket(bucket, rows[i:n])
+			err = writeBucket(bucket, rows[i:n], sum)
 		}
 		if err != nil {
 			return fmt.Errorf("bucket %s: %w", rows[i].Bucket, err)
@@ -293,43 +301,43 @@ func writeRows(tx *bbolt.Tx, rows []Row) error {
 	return nil
 }
 
-// writeBucket writes rows to bucket. Deletes share one cursor, because bbolt's Delete allocates a
-// new one each time.
-func writeBucket(bucket *bbolt.Bucket, rows []Row) error {
+// writeBucket writes rows to bucket. It skips a row that the next one replaces.
+func writeBucket(bucket *bbolt.Bucket, rows []Row, sum *checksum) error {
 	cursor := bucket.Cursor()
 	for i := range rows {
-		r := &rows[i]
 		if i%yieldEvery == yieldEvery-1 {
 			runtime.Gosched()
 		}
-		var err error
-		if !r.Delete {
-			err = bucket.Put(r.Key, r.Value)
-		} else if key, _ := cursor.Seek(r.Key); bytes.Equal(key, r.Key) {
-			err = cursor.Delete()
+		if i+1 < len(rows) && bytes.Equal(rows[i].Key, rows[i+1].Key) {
+			continue
 		}
-		if err != nil {
+		if err := sum.write(cursor, &rows[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// writeProgress stores the index, term and ConfState of the transaction's last entry.
-func writeProgress(meta *bbolt.Bucket, g *generation) error {
+// writeProgress stores the index, term and ConfState of the transaction's last entry, and then the seal.
+func writeProgress(tx *bbolt.Tx, g *generation, s *seal) error {
+	rows := []Row{numberRow(keyConsistentIndex, g.index)}
+	if g.term > 0 {
+		rows = append(rows, numberRow(keyTerm, g.term))
+	}
 	if g.conf != nil {
 		conf, err := encodeConfState(g.conf)
 		if err != nil {
 			return err
 		}
-		if err := meta.Put([]byte(keyConfState), conf); err != nil {
-			return err
-		}
+		rows = append(rows, Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: conf})
 	}
-	if g.term > 0 {
-		if err := meta.Put([]byte(keyTerm), binary.BigEndian.AppendUint64(nil, g.term)); err != nil {
-			return err
-		}
+	if err := writeRows(tx, rows, &s.Sum); err != nil {
+		return err
 	}
-	return meta.Put([]byte(keyConsistentIndex), binary.BigEndian.AppendUint64(nil, g.index))
+	s.Index = g.index
+	return s.write(tx)
+}
+
+func numberRow(key string, number uint64) Row {
+	return Row{Bucket: BucketMeta, Key: []byte(key), Value: binary.BigEndian.AppendUint64(nil, number)}
 }

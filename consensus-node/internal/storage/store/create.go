@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -36,6 +37,8 @@ func createFile(path string, opts Options) (f *file, err error) {
 	if err := f.db.Update(initialize); err != nil {
 		return f, err
 	}
+	f.opened.seal = initialSeal()
+	f.verified.Store(new(time.Now()))
 	if err := os.Rename(temp, path); err != nil {
 		return f, err
 	}
@@ -48,10 +51,22 @@ func initialize(tx *bbolt.Tx) error {
 			return fmt.Errorf("bucket %s: %w", name, err)
 		}
 	}
-	return errors.Join(
-		tx.Bucket([]byte(BucketMeta)).Put([]byte(keyStorageVersion), []byte(storageVersion)),
-		tx.Bucket([]byte(markerBucket)).Put([]byte(markerFormat), feature.Base.Row()),
-	)
+	return errors.Join(writeRows(tx, initialRows(), &checksum{}), initialSeal().write(tx))
+}
+
+func initialRows() []Row {
+	return []Row{
+		{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)},
+		{Bucket: markerBucket, Key: []byte(markerFormat), Value: feature.Base.Row()},
+	}
+}
+
+// initialSeal returns the seal of a database after initialize.
+func initialSeal() (s seal) {
+	for _, r := range initialRows() {
+		s.add(r.Bucket, r.Key, r.Value)
+	}
+	return s
 }
 
 func removeStale(path string) error {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,10 +82,7 @@ func (s *Store) Defragment(ctx context.Context) error {
 
 // OpenReads returns the number of open read transactions.
 func (s *Store) OpenReads() int {
-	s.mu.Lock()
-	f := s.file
-	s.mu.Unlock()
-	return f.db.Stats().OpenTxN
+	return s.currentFile().db.Stats().OpenTxN
 }
 
 // Defragmenting reports whether a Defragment is running.
@@ -228,7 +226,7 @@ func (d *defragmentation) mayGoOn() error {
 	if d.store.file != d.src {
 		return errReplaced
 	}
-	return d.ctx.Err()
+	return cmp.Or(d.src.knownDamage(), d.ctx.Err())
 }
 
 // finish blocks commits, copies the remaining changes, and replaces the file with the copy.
@@ -253,7 +251,8 @@ func (d *defragmentation) finish() error {
 	if err != nil {
 		return err
 	}
-	b.sum = s.base.sum
+	b.seal = s.base.seal
+	d.dst.verified.Store(d.src.verified.Load())
 	if b.meta.Index != s.base.meta.Index {
 		b.release()
 		return fmt.Errorf("%w: the copy ends at index %d, not %d", ErrCorrupt, b.meta.Index, s.base.meta.Index)
@@ -295,11 +294,15 @@ func (d *defragmentation) copyPause() error {
 	if err := dropRevisions(tx.Bucket([]byte(BucketKey)), n.drops); err != nil {
 		return err
 	}
-	if err := writeRows(tx, n.rows); err != nil {
+	if err := writeRows(tx, n.rows, &checksum{}); err != nil {
 		return err
 	}
 	// The consistent index, term and ConfState are not recorded as rows.
 	if err := src.Bucket([]byte(BucketMeta)).ForEach(tx.Bucket([]byte(BucketMeta)).Put); err != nil {
+		return err
+	}
+	// The copy gets the source's checksum, so rows that were damaged after the verification still differ from it.
+	if err := d.store.base.seal.write(tx); err != nil {
 		return err
 	}
 	return tx.Commit()

@@ -28,18 +28,18 @@ func (s *Store) DiskFull() bool {
 //
 // Only a refused write is retried. It leaves the previous transaction intact and the retry writes
 // every page again, whereas after a failed sync the content of the disk is unknown.
-func (s *Store) writeRetrying(b *base, g *generation) (CommitTimes, checksum, error) {
+func (s *Store) writeRetrying(b *base, g *generation) (CommitTimes, checksums, error) {
 	for {
 		began := time.Now()
-		times, sum, err := b.write(g)
+		times, sums, err := b.write(g)
 		failed, ok := errors.AsType[*fs.PathError](err)
 		if !ok || failed.Op != "write" || !errors.Is(err, syscall.ENOSPC) {
 			s.setDiskFull(nil)
-			return times, sum, err
+			return times, sums, err
 		}
 		s.setDiskFull(fmt.Errorf("%w: %w", ErrDiskFull, err))
 		if !s.pause(max(retryPause, retryFactor*time.Since(began))) {
-			return times, sum, err
+			return times, sums, err
 		}
 	}
 }

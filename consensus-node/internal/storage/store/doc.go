@@ -21,8 +21,8 @@
 //     the error. There is no retry, because after a failed fsync the kernel may treat lost pages as
 //     clean. The exception is a write that fails for lack of space, which is retried until space is
 //     available.
-//   - DBSnapshot.Verify and VerifyFile check every page and row. Damage reports corruption that a
-//     verification or a read found in the open file.
+//   - DBSnapshot.Verify and VerifyFile check every page and row, and the checksum. Damage reports
+//     corruption that Open, a verification, Scrub or a read found in the open file.
 //
 // # Caller requirements
 //
@@ -38,6 +38,18 @@
 //     quota is a good value. Stop writing at SizeMax.
 //  7. Pause compaction (Batch.Drop) while Defragmenting, because each dropped revision is kept in memory
 //     until the defragmentation ends.
+//  8. Do not serve from a Store that reports Damage after Open.
+//
+// # Checksum
+//
+// Each commit updates a checksum of all rows from its own changes, and stores it in the same transaction (type seal).
+// A defragmentation carries it over. Only Open and Foreign.Import compute one from existing rows, after comparing
+// those with the stored one.
+//
+// Earlier releases, etcd and etcdutl keep the seal as it is while they change the database. The sequence number of the
+// seal's bucket tells them apart from damage. It is the ID of the last transaction if this package wrote that, an
+// older ID after another program's commit, and 0 in a defragmented copy. In the last two cases, only what the other
+// program cannot have changed is compared (audit.check), and Open writes a new seal.
 //
 // # Memory map size
 //

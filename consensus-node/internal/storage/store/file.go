@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
@@ -31,6 +32,8 @@ type file struct {
 	opened   survey
 	damage   atomic.Pointer[error] // see Store.Damage
 	onDamage func()
+	verified atomic.Pointer[time.Time] // see Store.Verified
+	scrub    scrub                     // guarded by Store.commitMu
 	refs     atomic.Int64
 	closed   chan struct{}
 	err      error // result of the close; valid once closed is closed
@@ -110,7 +113,8 @@ func openFile(path string, opts Options) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	if found.used != nil {
+	// A file that differs from its checksum gets no transaction, which the next Open would take for another program's.
+	if found.used != nil && found.changed == nil {
 		if err := prepareFreelist(path, found, opts); err != nil {
 			return nil, fmt.Errorf("open database %s: %w", path, err)
 		}
@@ -125,14 +129,45 @@ func openFile(path string, opts Options) (*file, error) {
 		return nil, err
 	}
 	f.opened = found
-	if opts.NoSync {
-		return f, nil
+	if !opts.NoSync {
+		err = boltfile.SyncMeta(path, f.db.Info().PageSize)
 	}
-	if err := boltfile.SyncMeta(path, f.db.Info().PageSize); err != nil {
+	if err == nil {
+		err = f.settleChecksum()
+	}
+	if err != nil {
 		f.release()
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
 	return f, nil
+}
+
+// settleChecksum records the result of the survey in a file that was just opened, and seals an intact one that
+// another program, or prepareFreelist, wrote last.
+func (f *file) settleChecksum() error {
+	found := &f.opened
+	if found.changed != nil {
+		f.damage.Store(new(damaged(f.path, withAcceptHint(f.path, found.changed))))
+		return nil //nolint:nilerr // Store.Damage reports it
+	}
+	if !found.skipped {
+		f.verified.Store(new(time.Now()))
+	}
+	var lastTx int
+	var writer lastWriter
+	if err := f.db.View(func(tx *bbolt.Tx) error { lastTx, writer = tx.ID(), lastWriterOf(tx); return nil }); err != nil {
+		return err
+	}
+	// The first commit writes a seal too, so a start does not depend on this one. With one valid meta page a repair may
+	// need the pages that a commit would overwrite; see boltfile.ReplaceFreelist.
+	accepted := exists(f.path + acceptSuffix)
+	if found.sealed && writer == writerStore || found.oneMeta && !accepted {
+		return nil
+	}
+	if err := f.commitSeal(found.seal, lastTx); accepted || !lacksSpace(err) {
+		return err
+	}
+	return nil
 }
 
 // inspect validates a database through a read-only handle, which reads pages only on demand.
@@ -168,18 +203,6 @@ func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error)
 		}
 		return checkMarker(path, tx)
 	})
-}
-
-// checkPagesOf runs boltfile.Check on the file at path. It bypasses the memory map, so that an
-// unreadable page is an error instead of a memory fault.
-func checkPagesOf(path string, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	_, err = boltfile.Check(file, tx, row)
-	return err
 }
 
 // damaged wraps err with path and ErrCorrupt.

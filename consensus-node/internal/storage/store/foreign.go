@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +11,8 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 )
 
 // ErrUnreadable is wrapped by errors for a file that is not an intact database.
@@ -25,7 +26,8 @@ type Foreign struct {
 	db   *bbolt.DB
 }
 
-// OpenForeign opens the database at path, which must not be open for writing, and checks its pages.
+// OpenForeign opens the database at path, which must not be open for writing, and checks its pages and
+// its checksum, if it has one.
 // The caller must close it. It returns ErrUnreadable, ErrInUse or an os error on failure.
 func OpenForeign(path string) (f *Foreign, err error) {
 	defer recoverUnreadable(path, &err)()
@@ -52,7 +54,7 @@ func OpenForeign(path string) (f *Foreign, err error) {
 		if tx.Size() > info.Size() {
 			return fmt.Errorf("%s: %w (truncated to %d bytes of %d)", path, ErrUnreadable, info.Size(), tx.Size())
 		}
-		if err := checkPagesOf(path, tx, nil); err != nil {
+		if err := checkSaved(path, tx); err != nil {
 			return fmt.Errorf("%s: %w (%w)", path, ErrUnreadable, err)
 		}
 		return nil
@@ -61,6 +63,25 @@ func OpenForeign(path string) (f *Foreign, err error) {
 		return nil, errors.Join(err, db.Close())
 	}
 	return f, nil
+}
+
+// checkSaved checks the pages and the checksum of the database at path. It bypasses the memory map, so that an
+// unreadable page is an error instead of a memory fault.
+func checkSaved(path string, tx *bbolt.Tx) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	a := newAudit(file, tx)
+	_, err = boltfile.Check(file, tx, func(bucket string, key, value []byte) error {
+		a.add(bucket, key, value)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return withAcceptHint(path, applyMarkers(path, a.check(lastWriterOf(tx), true)))
 }
 
 // Close closes the file.
@@ -180,7 +201,7 @@ func (f *Foreign) Import(path string, im Import) error {
 	if err != nil {
 		return err
 	}
-	w := &importer{db: db}
+	w := &importer{db: db, seal: initialSeal()}
 	err = f.view(func(tx *bbolt.Tx) error { return w.run(tx, im, conf) })
 	if w.tx != nil {
 		err = errors.Join(err, w.tx.Rollback())
@@ -199,6 +220,7 @@ type importer struct {
 	db    *bbolt.DB
 	tx    *bbolt.Tx // nil between transactions
 	bytes int
+	seal  seal
 }
 
 func (w *importer) run(source *bbolt.Tx, im Import, conf []byte) error {
@@ -219,8 +241,7 @@ func (w *importer) run(source *bbolt.Tx, im Import, conf []byte) error {
 		return err
 	}
 	rows := append(im.End(),
-		Row{Bucket: BucketMeta, Key: []byte(keyConsistentIndex), Value: binary.BigEndian.AppendUint64(nil, im.Index)},
-		Row{Bucket: BucketMeta, Key: []byte(keyTerm), Value: binary.BigEndian.AppendUint64(nil, im.Term)},
+		numberRow(keyConsistentIndex, im.Index), numberRow(keyTerm, im.Term),
 		Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: conf},
 		Row{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)},
 	)
@@ -229,7 +250,11 @@ func (w *importer) run(source *bbolt.Tx, im Import, conf []byte) error {
 			return err
 		}
 	}
-	return w.commit()
+	if err := w.commit(); err != nil {
+		return err
+	}
+	w.seal.Index = im.Index
+	return w.db.Update(w.seal.write)
 }
 
 func (w *importer) put(bucket string, key, value []byte) error {
@@ -245,7 +270,13 @@ func (w *importer) put(bucket string, key, value []byte) error {
 		return err
 	}
 	b.FillPercent = 0.9 // rows come in order
-	if err := b.Put(key, value); err != nil {
+	if bucket == BucketKey {
+		w.seal.add(bucket, key, value)
+		err = b.Put(key, value)
+	} else {
+		err = w.seal.Sum.write(b.Cursor(), &Row{Bucket: bucket, Key: key, Value: value})
+	}
+	if err != nil {
 		return fmt.Errorf("%w (%w)", ErrUnreadable, err) // invalid key
 	}
 	if w.bytes += len(key) + len(value); w.bytes >= importBatchBytes {

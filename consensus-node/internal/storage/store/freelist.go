@@ -7,19 +7,30 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 )
 
-// storeFreelist commits an empty transaction that writes bbolt's freelist. b must be the latest committed state,
-// and no commit may follow.
-func (b *base) storeFreelist() (err error) {
-	f := b.file
+// commitSeal commits a transaction that follows lastTx and writes only s and bbolt's freelist. No other commit may be
+// running.
+func (f *file) commitSeal(s seal, lastTx int) (err error) {
 	f.db.NoFreelistSync = false
+	defer func() { f.db.NoFreelistSync = true }()
 	damage := f.guard(func() {
-		err = f.db.Update(func(tx *bbolt.Tx) error { return f.checkFollows(tx, b.tx.ID()) })
+		err = f.db.Update(func(tx *bbolt.Tx) error {
+			if err := f.checkFollows(tx, lastTx); err != nil {
+				return err
+			}
+			return s.write(tx)
+		})
 	})
 	return errors.Join(damage, err)
+}
+
+// lacksSpace reports whether a commit failed because the disk or the memory map is full.
+func lacksSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, berrors.ErrMaxSizeReached)
 }
 
 // prepareFreelist makes sure that bbolt finds a correct freelist, or none, in the closed database at path. bbolt

@@ -12,7 +12,7 @@ import (
 )
 
 // Hash commits everything applied before the call and returns the CRC-32C of all bucket names, keys
-// and values, in order. It excludes the consistent index and term, which can differ between nodes
+// and values, in order. It excludes the consistent index, the term and the checksum, which can differ between nodes
 // with the same state. As in etcd, the hash depends on the progress of physical compaction. It
 // covers Holdfast's own buckets, so it differs from etcd's hash. Hash returns ctx's error, an error
 // from Flush, or ErrCorrupt.
@@ -35,7 +35,7 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 					return ErrClosed
 				case string(name) == BucketMeta && (string(k) == keyConsistentIndex || string(k) == keyTerm):
 					return ctx.Err()
-				case string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.HistoryPrefix)):
+				case isSealRow(string(name), k), string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.HistoryPrefix)):
 					return nil
 				}
 				_, _ = sum.Write(k)

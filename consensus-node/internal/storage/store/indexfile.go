@@ -10,11 +10,9 @@ import (
 	"io"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"go.etcd.io/bbolt"
-	berrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
@@ -33,7 +31,7 @@ const indexMagic = 0x31_58_44_4e_49_46_48 // "HFINDX1"
 type indexHeader struct {
 	Magic    uint64
 	Database fingerprint
-	Sum      checksum
+	Sum      revisionSum
 }
 
 // fingerprint identifies one state of a database file. Any write to the file changes ModifiedNs.
@@ -62,10 +60,10 @@ func fingerprintOf(file *os.File, tx *bbolt.Tx) (fingerprint, error) {
 }
 
 // loadIndexFile returns the content of the index file if it describes the database as tx sees it.
-func loadIndexFile(database *os.File, tx *bbolt.Tx) (saved survey, ok bool) {
+func loadIndexFile(database *os.File, tx *bbolt.Tx) (_ *keyIndex, _ revisionSum, ok bool) {
 	file, err := os.Open(database.Name() + indexSuffix)
 	if err != nil {
-		return survey{}, false
+		return nil, revisionSum{}, false
 	}
 	defer file.Close()
 	sum := crc32.New(castagnoli)
@@ -73,30 +71,30 @@ func loadIndexFile(database *os.File, tx *bbolt.Tx) (saved survey, ok bool) {
 	var header indexHeader
 	info, err := file.Stat()
 	if err != nil {
-		return survey{}, false
+		return nil, revisionSum{}, false
 	}
 	now, err := fingerprintOf(database, tx)
 	if err != nil || binary.Read(in, binary.LittleEndian, &header) != nil || header.Magic != indexMagic || header.Database != now {
-		return survey{}, false
+		return nil, revisionSum{}, false
 	}
 	index := &keyIndex{}
 	for {
 		var size uint32
 		if binary.Read(in, binary.LittleEndian, &size) != nil || int64(size) > info.Size() {
-			return survey{}, false
+			return nil, revisionSum{}, false
 		}
 		if size == 0 {
 			break
 		}
 		block := make([]byte, size)
 		if _, err := io.ReadFull(in, block); err != nil {
-			return survey{}, false
+			return nil, revisionSum{}, false
 		}
 		index.blocks = append(index.blocks, block)
 	}
 	var stored uint32
 	ok = binary.Read(file, binary.LittleEndian, &stored) == nil && stored == sum.Sum32()
-	return survey{sum: header.Sum, index: index, skipped: true}, ok
+	return index, header.Sum, ok
 }
 
 // Index lists the changes that the caller holds in memory; see mvcc.View.EachChange.
@@ -125,12 +123,12 @@ func (s *Store) saveIndex(ctx context.Context, source Index) error {
 	}
 	err := ctx.Err()
 	if err == nil {
-		if err = b.storeFreelist(); err != nil && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, berrors.ErrMaxSizeReached) {
+		if err = b.file.commitSeal(b.seal, b.tx.ID()); err != nil && !lacksSpace(err) {
 			return fmt.Errorf("commit the freelist to %s: %w", s.path, err)
 		}
 	}
 	if err == nil {
-		err = b.file.db.View(func(tx *bbolt.Tx) error { return b.file.writeIndexFile(ctx, tx, b.sum, source) })
+		err = b.file.db.View(func(tx *bbolt.Tx) error { return b.file.writeIndexFile(ctx, tx, b.seal.Sum.Revisions, source) })
 	}
 	if err != nil {
 		s.opts.Logger.Info("the key index was not saved, so the next start reads the whole database", "reason", err)
@@ -140,7 +138,7 @@ func (s *Store) saveIndex(ctx context.Context, source Index) error {
 }
 
 // writeIndexFile does not sync the file, because its checksum reveals one that a power failure cut short.
-func (f *file) writeIndexFile(ctx context.Context, tx *bbolt.Tx, sum checksum, source Index) (err error) {
+func (f *file) writeIndexFile(ctx context.Context, tx *bbolt.Tx, sum revisionSum, source Index) (err error) {
 	state, err := fingerprintOf(f.handle, tx)
 	if err != nil {
 		return err
@@ -165,7 +163,7 @@ func (f *file) writeIndexFile(ctx context.Context, tx *bbolt.Tx, sum checksum, s
 	return binary.Write(file, binary.LittleEndian, crc.Sum32())
 }
 
-// writeBlocks encodes source one block at a time, and returns checksum.Keys of its revisions.
+// writeBlocks encodes source one block at a time, and returns revisionSum.Keys of its revisions.
 func writeBlocks(ctx context.Context, out io.Writer, source Index) (keys uint64, err error) {
 	write := func(block []byte) {
 		if err = cmp.Or(err, ctx.Err(), binary.Write(out, binary.LittleEndian, uint32(len(block)))); err == nil {
@@ -192,10 +190,7 @@ func writeBlocks(ctx context.Context, out io.Writer, source Index) (keys uint64,
 // VerifySkipped checks the whole database if Open did not, because it found an index file. It reports whether
 // it did so, and returns the errors of DBSnapshot.Verify.
 func (s *Store) VerifySkipped(ctx context.Context) (bool, error) {
-	s.mu.Lock()
-	skipped := s.file.opened.skipped
-	s.mu.Unlock()
-	if !skipped {
+	if !s.currentFile().opened.skipped {
 		return false, nil
 	}
 	return true, s.verifyCurrent(ctx)

@@ -29,6 +29,9 @@ func (s *Store) Install(path string) error {
 }
 
 func (s *Store) install(path string, f *file) error {
+	if err := f.knownDamage(); err != nil {
+		return err
+	}
 	if err := syncFile(path); err != nil {
 		return err
 	}
@@ -55,6 +58,7 @@ func (s *Store) install(path string, f *file) error {
 		s.fail(err)
 		return err
 	}
+	_ = removeMarkers(s.path) // they refer to the replaced file; the next Open reports a leftover
 	s.replaceFile(f, b, last)
 	s.opts.OnDurable(b.meta.Index)
 	return nil

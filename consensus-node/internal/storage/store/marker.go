@@ -3,50 +3,48 @@ package store
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 )
 
-// markerSuffix is the suffix of the damage marker, an empty file created beside a database whose values no
-// longer match their checksum. Without it a restart would forget that damage, because Open recomputes the
-// checksum from the changed content. Open detects all other damage by itself, because a damaged
-// database gets no index file.
-const markerSuffix = ".damaged"
-
-var (
-	errChanged       = errors.New("stored key-values have changed on disk since they were written")
-	errChangedBefore = errors.New("a check before the last restart found that stored key-values had changed on disk")
+// Suffixes of two empty files beside a database that override its checksum.
+const (
+	// acceptSuffix names the file with which an operator accepts changed data. Open deletes it when it has stored
+	// a new checksum.
+	acceptSuffix = ".accept"
+	// markerSuffix names the file with which earlier releases, which store no checksum, remember changed data.
+	markerSuffix = ".damaged"
 )
 
-// isCurrent reports whether f is still the file at its path, and has not been replaced.
-func (f *file) isCurrent() bool {
-	opened, errOpened := f.handle.Stat()
-	named, errNamed := os.Stat(f.path)
-	return errOpened == nil && errNamed == nil && os.SameFile(opened, named)
+var errChangedBefore = errors.New("a check before the last restart found that stored key-values had changed on disk")
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }
 
-func (f *file) writeMarker() error {
-	if !f.isCurrent() {
+// applyMarkers returns the damage of the database at path, given the result of its audit.
+func applyMarkers(path string, changed error) error {
+	switch {
+	case exists(path + acceptSuffix):
+		return nil
+	case exists(path + markerSuffix):
+		return errChangedBefore
+	}
+	return changed
+}
+
+// withAcceptHint adds the way to accept changed data to an error that reports it.
+func withAcceptHint(path string, err error) error {
+	if !errors.Is(err, errChanged) && !errors.Is(err, errChangedBefore) {
+		return err
+	}
+	return fmt.Errorf("%w (if no intact copy exists, creating the file %s accepts the data as it is at the next start or restore)", err, path+acceptSuffix)
+}
+
+// removeMarkers durably deletes the files that override the checksum of the database at path.
+func removeMarkers(path string) error {
+	if !exists(path+acceptSuffix) && !exists(path+markerSuffix) {
 		return nil
 	}
-	if err := os.WriteFile(f.path+markerSuffix, nil, 0o600); err != nil {
-		return fmt.Errorf("cannot write the damage marker file, so a restart will forget this damage: %w", err)
-	}
-	return syncDir(f.path)
-}
-
-// loadMarker marks f as damaged if a damage marker file was left beside it before this start.
-func (f *file) loadMarker() {
-	if _, err := os.Stat(f.path + markerSuffix); !errors.Is(err, fs.ErrNotExist) {
-		err = damaged(f.path, fmt.Errorf("%w (deleting %s accepts the changed values as correct at the next start)", errChangedBefore, f.path+markerSuffix))
-		f.damage.Store(&err)
-	}
-}
-
-// removeMarker deletes the damage marker file, unless f has been replaced. It ignores errors, because a
-// leftover marker is safe: it can only report an intact database as damaged.
-func (f *file) removeMarker() {
-	if f.isCurrent() {
-		_ = os.Remove(f.path + markerSuffix)
-	}
+	return errors.Join(removeStale(path+markerSuffix), removeStale(path+acceptSuffix), syncDir(path))
 }

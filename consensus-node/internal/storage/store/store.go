@@ -37,6 +37,8 @@ type Store struct {
 
 	// copying holds a token while a Defragment is running.
 	copying chan struct{}
+	// verifying is held by VerifyIfSmall.
+	verifying sync.Mutex
 	// onStep is a test hook called after each step of a Defragment.
 	onStep func(step string)
 
@@ -62,6 +64,8 @@ type Store struct {
 // Open opens the database at path, creating it if needed. The caller must close it. Open returns
 // ErrInUse, ErrForeign, ErrFormat, ErrCorrupt or an os error, wrapped with the path. On error the
 // database's content is unchanged.
+//
+// A well-formed database that does not match its checksum is opened, and Damage reports it.
 func Open(path string, opts Options) (*Store, error) {
 	opts = opts.withDefaults()
 	// A relative path would break if the working directory changed.
@@ -71,9 +75,7 @@ func Open(path string, opts Options) (*Store, error) {
 	}
 	f, err := openFile(path, opts)
 	if errors.Is(err, fs.ErrNotExist) {
-		if f, err = createFile(path, opts); err == nil {
-			f.removeMarker()
-		}
+		f, err = createFile(path, opts)
 	}
 	if err != nil {
 		return nil, err
@@ -97,11 +99,15 @@ func Open(path string, opts Options) (*Store, error) {
 
 // start makes f the Store's file.
 func (s *Store) start(f *file) error {
+	if f.knownDamage() == nil {
+		if err := removeMarkers(s.path); err != nil {
+			return err
+		}
+	}
 	b, last, err := adopt(f, 1)
 	if err != nil {
 		return err
 	}
-	f.loadMarker()
 	s.use(f, b, last)
 	return nil
 }
@@ -109,9 +115,6 @@ func (s *Store) start(f *file) error {
 // use makes f the Store's current file. b is the read transaction on f, and last its highest stored revision.
 // The caller holds mu or has exclusive access.
 func (s *Store) use(f *file, b *base, last mvcc.Revision) {
-	if s.file != nil {
-		f.removeMarker() // a damage marker refers to the replaced file
-	}
 	s.file, s.base, s.lastRev, s.applied = f, b, last, b.meta.Index
 	s.durable.Store(b.meta.Index)
 	s.generation.Store(b.generation)
@@ -134,7 +137,7 @@ func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) 
 	if b, err = openBase(f, generation); err != nil {
 		return nil, last, err
 	}
-	b.sum = f.opened.sum
+	b.seal = f.opened.seal
 	b.index.Store(f.opened.index)
 	f.opened.index = nil
 	if last, err = b.last(); err != nil {

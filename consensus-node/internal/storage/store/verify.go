@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"os"
 	"runtime/debug"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -22,37 +22,29 @@ type Rows func(bucket string, fn func(key, value []byte) error) error
 // malformed.
 type RowCheck func(Rows) error
 
-// checksum holds sums of CRCs over the revision bucket. bbolt stores no checksums, so this is the only way to
-// notice changed bytes inside a value. It is computed when a file is opened, or taken from the index file,
-// and updated by each commit.
-type checksum struct {
-	Rows uint64 // of keys and values
-	Keys uint64 // of the keys alone, which identifies the set of revisions
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-func rowChecksum(key, value []byte) checksum {
-	ofKey := crc32.Checksum(key, castagnoli)
-	return checksum{Rows: uint64(crc32.Update(ofKey, castagnoli, value)), Keys: uint64(ofKey)}
-}
-
-func (c *checksum) add(key, value []byte) {
-	row := rowChecksum(key, value)
-	c.Rows, c.Keys = c.Rows+row.Rows, c.Keys+row.Keys
-}
-
-func (c *checksum) remove(key, value []byte) {
-	row := rowChecksum(key, value)
-	c.Rows, c.Keys = c.Rows-row.Rows, c.Keys-row.Keys
-}
-
 // Damage returns the damage that was found in the current database file, or nil. The error wraps
 // ErrCorrupt. It is cleared when the file is replaced or passes a later verification.
-func (s *Store) Damage() error {
+//
+// While there is damage, Readers return it instead of any committed key-value, because the checksum does not say which
+// one has changed.
+func (s *Store) Damage() error { return s.currentFile().knownDamage() }
+
+// Verified returns when the last complete check of the database ended without finding damage. It is zero from an Open
+// that skipped the revision bucket until the first such check.
+func (s *Store) Verified() time.Time {
+	if at := s.currentFile().verified.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
+func (s *Store) currentFile() *file {
 	s.mu.Lock()
-	f := s.file
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	return s.file
+}
+
+func (f *file) knownDamage() error {
 	if err := f.damage.Load(); err != nil {
 		return *err
 	}
@@ -60,8 +52,7 @@ func (s *Store) Damage() error {
 }
 
 // Verify reads every page and row of the snapshot from the file. It checks that a node could start
-// from them, and that the stored revisions are unchanged since they were written or the file was
-// opened. It may run concurrently with WriteTo, but not with Close.
+// from them, and that they match the checksum. It may run concurrently with WriteTo, but not with Close.
 //
 // It returns ctx's error, ErrClosed, or an error that wraps ErrCorrupt, which Store.Damage reports
 // from then on.
@@ -70,7 +61,8 @@ func (i *DBSnapshot) Verify(ctx context.Context) error {
 		return ErrClosed
 	}
 	f := i.base.file
-	if known := f.damage.Load(); known != nil && errors.Is(*known, errChangedBefore) {
+	known := f.damage.Load()
+	if known != nil && errors.Is(*known, errChangedBefore) {
 		return *known // the checksum was computed from the already changed bytes, so it would match
 	}
 	file := boltfile.Interruptible{ReaderAt: f.handle, Stopped: func() error {
@@ -79,20 +71,29 @@ func (i *DBSnapshot) Verify(ctx context.Context) error {
 		}
 		return ctx.Err()
 	}}
-	sum, err := verify(file, i.base.tx, i.checkRows)
-	if err == nil && sum != i.base.sum {
-		err = errors.Join(errChanged, f.writeMarker())
+	a, err := verify(file, i.base.tx, i.checkRows)
+	if err == nil {
+		err = i.base.compare(a)
 	}
 	if err == nil {
-		if f.damage.Swap(nil) != nil {
-			f.removeMarker()
-		}
+		f.damage.CompareAndSwap(known, nil) // keep damage that was found meanwhile
+		f.verified.Store(new(time.Now()))
 		return nil
 	}
 	if stopped := file.Stopped(); stopped != nil {
 		return stopped
 	}
 	return f.markDamaged(err)
+}
+
+// compare returns errChanged unless the audit of b's transaction found what the Store has written.
+func (b *base) compare(a *audit) error {
+	if b.sealed || a.malformed {
+		if err := a.check(writerStore, false); err != nil {
+			return err
+		}
+	}
+	return a.found.Sum.compare(b.seal.Sum)
 }
 
 // verifyCurrent commits everything applied so far and checks the database with DBSnapshot.Verify.
@@ -106,8 +107,28 @@ func (s *Store) verifyCurrent(ctx context.Context) error {
 	return dbSnapshot.Verify(ctx)
 }
 
-// VerifyFile checks that a node could start from the database at path, without changing the file,
-// and returns its metadata. checkRows may be nil. Its errors are those of Open.
+// VerifyIfSmall checks the committed state of a database below Options.LargeBytes, with the errors of
+// DBSnapshot.Verify. Concurrent calls share a check.
+func (s *Store) VerifyIfSmall(ctx context.Context) error {
+	if s.Size() >= s.opts.LargeBytes {
+		return nil
+	}
+	asked := time.Now()
+	s.verifying.Lock()
+	defer s.verifying.Unlock()
+	if err := s.Damage(); err != nil || s.Verified().After(asked) {
+		return err
+	}
+	r, err := s.Reader()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	return (&DBSnapshot{base: r.v.base}).Verify(ctx)
+}
+
+// VerifyFile checks that a node could start from the database at path and that it matches its
+// checksum, without changing the file, and returns its metadata. checkRows may be nil. Its errors are those of Open.
 func VerifyFile(path string, checkRows RowCheck) (meta Meta, err error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -115,8 +136,11 @@ func VerifyFile(path string, checkRows RowCheck) (meta Meta, err error) {
 	}
 	defer file.Close()
 	err = inspect(path, Options{}.withDefaults(), func(tx *bbolt.Tx) error {
-		_, err := verify(file, tx, checkRows)
-		return err
+		a, err := verify(file, tx, checkRows)
+		if err != nil {
+			return err
+		}
+		return a.check(lastWriterOf(tx), false)
 	})
 	if err != nil {
 		return Meta{}, err
@@ -126,9 +150,10 @@ func VerifyFile(path string, checkRows RowCheck) (meta Meta, err error) {
 
 // verify checks the pages and rows that tx sees. It reads them from file and not through the memory
 // map, so that damage is an error and never a panic.
-func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (sum checksum, err error) {
-	rows := newRowDecoder()
-	_, err = boltfile.Check(file, tx, func(bucket string, key, value []byte) error {
+func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (*audit, error) {
+	a, rows := newAudit(file, tx), newRowDecoder()
+	_, err := boltfile.Check(file, tx, func(bucket string, key, value []byte) error {
+		a.add(bucket, key, value)
 		if bucket == BucketMeta && string(key) == keyConfState {
 			_, err := parseConfState(value)
 			return err
@@ -136,14 +161,13 @@ func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (sum checksum, e
 		if bucket != BucketKey {
 			return nil
 		}
-		sum.add(key, value)
 		_, _, err := rows.decode(key, value)
 		return err
 	})
 	if err != nil || checkRows == nil {
-		return sum, err
+		return a, err
 	}
-	return sum, checkRows(func(bucket string, fn func(key, value []byte) error) error {
+	return a, checkRows(func(bucket string, fn func(key, value []byte) error) error {
 		return boltfile.VisitBucket(file, tx, bucket, fn)
 	})
 }
@@ -155,7 +179,7 @@ func (b *base) damaged(bucket string, key []byte, cause error) error {
 
 // markDamaged records cause for Store.Damage and returns it as an ErrCorrupt.
 func (f *file) markDamaged(cause error) error {
-	err := damaged(f.path, cause)
+	err := damaged(f.path, withAcceptHint(f.path, cause))
 	f.damage.Store(&err)
 	f.onDamage()
 	return err
