@@ -46,6 +46,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "members", Run: n.trackMembers},
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},
+		{Name: "scrub", Run: func(ctx context.Context) error { return storagehealth.Scrub(ctx, n.disk.Store) }},
 		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
 		{Name: "compaction", Run: compaction.Run},
 		{Name: "growth", Run: n.describe.Run},
@@ -120,7 +121,7 @@ func (n *Node) runApply(ctx context.Context) error {
 func (n *Node) runRaft(ctx context.Context) error {
 	err := n.raft.Run(ctx, n.transport, n.machine)
 	if _, ok := errors.AsType[*raftnode.FatalError](err); ok {
-		return failure.Wrap(failure.Storage, "the node cannot go on", err)
+		return n.markUnusable(failure.Wrap(failure.Storage, "the node cannot go on", err))
 	}
 	return err
 }

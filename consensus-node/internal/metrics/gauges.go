@@ -155,6 +155,8 @@ func (n *Sources) diskMetrics(gauge func(name, help string, value func() float64
 		func() float64 { return truth(n.Raft.WritesRestricted()) })
 	gauge("holdfast_store_damaged", "1 while this member's database is known to be damaged.",
 		func() float64 { return truth(n.Store.Damage() != nil) })
+	gauge("holdfast_store_verified_timestamp_seconds", "Unix time of the last complete check of this member's database; 0 before the first.",
+		func() float64 { return float64(max(0, n.Store.Verified().Unix())) })
 }
 
 // state returns a gauge function that reads the latest state, or 0 once the node has stopped.

@@ -5,14 +5,16 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// row is one instance or process in the JSON output. Every key but warnings is always present.
+// row is one instance or process in the JSON output. Every key but verified and warnings is always present.
 type row struct {
 	Name    string  `json:"name"`
 	Role    string  `json:"role"`
@@ -23,7 +25,8 @@ type row struct {
 	Health  string  `json:"health"`
 	Reason  string  `json:"reason"`
 
-	Warnings []string `json:"warnings,omitempty"`
+	Verified time.Time `json:"verified,omitzero"`
+	Warnings []string  `json:"warnings,omitempty"`
 }
 
 func newRow(i *statusv1.Instance) row {
@@ -34,10 +37,18 @@ func newRow(i *statusv1.Instance) row {
 		Health:   word(statusv1.Health_name[int32(i.GetHealth())]),
 		Lag:      i.Lag, //nolint:protogetter // nil means unknown
 	}
+	if age, ok := verifiedAge(i); ok {
+		r.Verified = time.Now().Add(-age).UTC().Truncate(time.Second)
+	}
 	if i.GetMemberId() != 0 {
 		r.ID = fmt.Sprintf("%x", i.GetMemberId())
 	}
 	return r
+}
+
+// verifiedAge returns the time since a member's database was last checked, if the member reports it.
+func verifiedAge(i *statusv1.Instance) (age time.Duration, ok bool) {
+	return time.Duration(i.GetVerifiedAgeMs()) * time.Millisecond, i.VerifiedAgeMs != nil
 }
 
 const unknown = "unknown"
@@ -89,8 +100,14 @@ func writeTable(w io.Writer, overview *statusv1.OverviewResponse) error {
 			text = append(text, "  next: "+escape(f.GetNextStep())+"\n")
 		}
 	}
-	text = append(text, "\nNAME\tROLE\tID\tADDRESS\tVERSION\tLAG\tHEALTH\n")
-	for _, i := range overview.GetVerdict().GetProcesses() {
+	processes := overview.GetVerdict().GetProcesses()
+	titles := []string{"NAME", "ROLE", "ID", "ADDRESS", "VERSION", "LAG"}
+	withVerified := slices.ContainsFunc(processes, func(i *statusv1.Instance) bool { return i.VerifiedAgeMs != nil })
+	if withVerified { // older releases do not report it
+		titles = append(titles, "VERIFIED")
+	}
+	text = append(text, "\n"+strings.Join(titles, "\t")+"\tHEALTH\n")
+	for _, i := range processes {
 		r, lag := newRow(i), ""
 		if r.Lag != nil {
 			lag = strconv.FormatUint(*r.Lag, 10)
@@ -98,7 +115,13 @@ func writeTable(w io.Writer, overview *statusv1.OverviewResponse) error {
 		if r.Reason != "" {
 			r.Health += " (" + r.Reason + ")"
 		}
-		cells := []string{r.Name, r.Role, r.ID, r.Address, r.Version, lag, r.Health}
+		cells := []string{r.Name, r.Role, r.ID, r.Address, r.Version, lag}
+		if age, ok := verifiedAge(i); ok {
+			cells = append(cells, age.Truncate(time.Second).String()+" ago")
+		} else if withVerified {
+			cells = append(cells, "")
+		}
+		cells = append(cells, r.Health)
 		for c, cell := range cells {
 			cells[c] = cmp.Or(escape(cell), "-")
 		}

@@ -145,6 +145,9 @@ func memberRows(members []member) []verdict.Instance {
 			Name: m.Name, MemberId: m.ID, Address: m.Address, Version: m.description.GetVersion(), Role: m.role(term),
 			Warnings: m.description.GetWarnings(),
 		}
+		if m.description != nil {
+			row.VerifiedAgeMs = m.description.VerifiedAgeMs //nolint:protogetter // nil means unknown
+		}
 		if m.Err != nil {
 			setHealth(row, statusv1.Health_HEALTH_DOWN, m.Err.Error())
 		} else {

@@ -24,6 +24,9 @@ import (
 // History streams past changes. It finds the changes of a few keys through the key index. Others come from
 // the in-memory ring of recent changes while it holds them, and otherwise from the MVCC history.
 func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1.Consensus_HistoryServer) error {
+	if err := s.checkDatabase(stream.Context(), request); err != nil {
+		return s.backend.MapError(stream.Context(), "History", err)
+	}
 	view, err := s.backend.Node.AtRevision(stream.Context(), request.GetUpToRevision())
 	if err != nil {
 		return s.backend.MapError(stream.Context(), "History", err)

@@ -65,6 +65,9 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		Leases: new(uint64(view.Leases.Len())), Importing: migration.Active(view.Import), Growth: s.growth.until(s.sample(view.KV)),
 	}
 	response.Growth.AutoCompaction = s.AutoCompaction
+	if at := s.Backend.Store.Verified(); !at.IsZero() {
+		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))
+	}
 	for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {
 		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
 	}

@@ -72,7 +72,7 @@ func (h *Checker) Check() {
 	}
 	switch {
 	case damage != nil && !h.damaged:
-		h.Log.Error("the database is damaged: this member stops leading and sends no snapshots", "error", damage, "remedy", store.DamageRemedy)
+		h.Log.Error("the database is damaged: this member stops leading and serves no stored values or snapshots", "error", damage, "remedy", store.DamageRemedy)
 	case damage == nil && h.damaged:
 		h.Log.Info("the database is no longer damaged")
 	}

@@ -553,7 +553,9 @@ type Instance struct {
 	// Why the instance is not healthy.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	// See holdfast.consensus.v1.ServiceHealth.warnings. They do not affect the health.
-	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// See DescribeResponse.verified_age_ms. Set for members only.
+	VerifiedAgeMs *uint64 `protobuf:"varint,10,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +653,13 @@ func (x *Instance) GetWarnings() []string {
 	return nil
 }
 
+func (x *Instance) GetVerifiedAgeMs() uint64 {
+	if x != nil && x.VerifiedAgeMs != nil {
+		return *x.VerifiedAgeMs
+	}
+	return 0
+}
+
 type DescribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also return raft_status, which waits for the Raft loop.
@@ -718,6 +727,8 @@ type DescribeResponse struct {
 	Backups []*BackupRecord `protobuf:"bytes,10,rep,name=backups,proto3" json:"backups,omitempty"`
 	// The status of the Raft library in its own JSON encoding, if it was requested.
 	RaftStatus []byte `protobuf:"bytes,11,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
+	// Time since the whole database last matched its checksum. Unset before the first check, and in older releases.
+	VerifiedAgeMs *uint64 `protobuf:"varint,12,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
 	// See holdfast.consensus.v1.Topology.conflict.
 	Conflict string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	// Random at each start of the node, so it tells a member from a copy of it. Older releases send 0.
@@ -831,6 +842,13 @@ func (x *DescribeResponse) GetRaftStatus() []byte {
 		return x.RaftStatus
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetVerifiedAgeMs() uint64 {
+	if x != nil && x.VerifiedAgeMs != nil {
+		return *x.VerifiedAgeMs
+	}
+	return 0
 }
 
 func (x *DescribeResponse) GetConflict() string {
@@ -1206,7 +1224,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\aFinding\x128\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x1c.holdfast.status.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1b\n" +
-	"\tnext_step\x18\x03 \x01(\tR\bnextStep\"\xa4\x02\n" +
+	"\tnext_step\x18\x03 \x01(\tR\bnextStep\"\xe5\x02\n" +
 	"\bInstance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x18.holdfast.status.v1.RoleR\x04role\x12\x1b\n" +
@@ -1216,11 +1234,14 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x03lag\x18\x06 \x01(\x04H\x00R\x03lag\x88\x01\x01\x122\n" +
 	"\x06health\x18\a \x01(\x0e2\x1a.holdfast.status.v1.HealthR\x06health\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x1a\n" +
-	"\bwarnings\x18\t \x03(\tR\bwarningsB\x06\n" +
-	"\x04_lag\"2\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\x12+\n" +
+	"\x0fverified_age_ms\x18\n" +
+	" \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01B\x06\n" +
+	"\x04_lagB\x12\n" +
+	"\x10_verified_age_ms\"2\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
-	"raftStatus\"\xed\x03\n" +
+	"raftStatus\"\xae\x04\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1234,10 +1255,12 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\abackups\x18\n" +
 	" \x03(\v2 .holdfast.status.v1.BackupRecordR\abackups\x12\x1f\n" +
 	"\vraft_status\x18\v \x01(\fR\n" +
-	"raftStatus\x12\x1a\n" +
+	"raftStatus\x12+\n" +
+	"\x0fverified_age_ms\x18\f \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01\x12\x1a\n" +
 	"\bconflict\x18\x0e \x01(\tR\bconflict\x12\x10\n" +
 	"\x03run\x18\x10 \x01(\x04R\x03runB\t\n" +
-	"\a_leases\"\xa2\x01\n" +
+	"\a_leasesB\x12\n" +
+	"\x10_verified_age_ms\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
 	"\tperiod_ms\x18\x01 \x01(\x04R\bperiodMs\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1e\n" +

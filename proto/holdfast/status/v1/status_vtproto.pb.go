@@ -331,6 +331,11 @@ func (m *Instance) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.VerifiedAgeMs != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.VerifiedAgeMs))
+		i--
+		dAtA[i] = 0x50
+	}
 	if len(m.Warnings) > 0 {
 		for iNdEx := len(m.Warnings) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Warnings[iNdEx])
@@ -477,6 +482,11 @@ func (m *DescribeResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Conflict)))
 		i--
 		dAtA[i] = 0x72
+	}
+	if m.VerifiedAgeMs != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.VerifiedAgeMs))
+		i--
+		dAtA[i] = 0x60
 	}
 	if len(m.RaftStatus) > 0 {
 		i -= len(m.RaftStatus)
@@ -1049,6 +1059,9 @@ func (m *Instance) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.VerifiedAgeMs != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.VerifiedAgeMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1128,6 +1141,9 @@ func (m *DescribeResponse) SizeVT() (n int) {
 	l = len(m.RaftStatus)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.VerifiedAgeMs != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.VerifiedAgeMs))
 	}
 	l = len(m.Conflict)
 	if l > 0 {
@@ -2183,6 +2199,26 @@ func (m *Instance) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Warnings = append(m.Warnings, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field VerifiedAgeMs", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.VerifiedAgeMs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2699,6 +2735,26 @@ func (m *DescribeResponse) UnmarshalVT(dAtA []byte) error {
 				m.RaftStatus = []byte{}
 			}
 			iNdEx = postIndex
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field VerifiedAgeMs", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.VerifiedAgeMs = &v
 		case 14:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Conflict", wireType)
@@ -4390,6 +4446,26 @@ func (m *Instance) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.Warnings = append(m.Warnings, stringValue)
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field VerifiedAgeMs", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.VerifiedAgeMs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4915,6 +4991,26 @@ func (m *DescribeResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.RaftStatus = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field VerifiedAgeMs", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.VerifiedAgeMs = &v
 		case 14:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Conflict", wireType)
