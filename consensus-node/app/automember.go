@@ -91,7 +91,10 @@ func (n *Node) markUnusable(err error) error {
 	if !c.auto.Enabled || c.ForceNewCluster || !failure.Is(err, failure.Removed) && !datadir.Damaged(err) {
 		return err
 	}
-	unusable := &bootstrap.UnusableError{Cause: err, Others: slices.Concat(c.discovered.Others, c.listed().PeerURLs(c.Name))}
+	if replaced := n.dir.CheckPins(); replaced != nil { // err is not about the data that is there now
+		return replaced
+	}
+	unusable := &bootstrap.UnusableError{Cause: err, Pins: n.dir.Pins, Others: slices.Concat(c.discovered.Others, c.listed().PeerURLs(c.Name))}
 	for _, m := range n.views.Members().Members() {
 		if m.ID != n.memberID {
 			unusable.Others = append(unusable.Others, m.PeerURLs...)

@@ -33,6 +33,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/slowlog"
@@ -48,6 +49,8 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 		cfg: cfg, deps: deps, failed: make(chan error, 1), durable: make(chan struct{}, 1), damaged: make(chan struct{}, 1),
 		registry: discovery.NewRegistry(), metrics: metrics.New(cfg.slowApply()), events: peers.NewEvents(), views: &node.Views{}, interest: outbox.NewInterest(),
 	}
+	n.dir = cfg.dir()
+	n.dir.Pins = &vfs.Pins{}
 	var err error
 	if n.tokens, err = cfg.Auth.load(deps.Logger); err != nil {
 		return nil, err
@@ -125,7 +128,7 @@ func (n *Node) openDisk() error {
 	if n.cfg.tuneStore != nil {
 		n.cfg.tuneStore(&options.Store)
 	}
-	if n.disk, err = datadir.Open(n.cfg.dir(), options); err != nil {
+	if n.disk, err = datadir.Open(n.dir, options); err != nil {
 		return err
 	}
 	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
@@ -202,7 +205,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
 		Generation:             n.generation,
-		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.volume.ClaimSnapshot,
+		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
@@ -210,6 +213,14 @@ func (n *Node) buildTransport(applied *apply.View) {
 	n.client = peers.Client{
 		Network: n.deps.Network, Hello: &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
 	}
+}
+
+// claimSnapshot runs before a received snapshot is written to the data directory.
+func (n *Node) claimSnapshot(bytes int64) (release func(), _ error) {
+	if err := n.dir.CheckPins(); err != nil {
+		return nil, err
+	}
+	return n.volume.ClaimSnapshot(bytes)
 }
 
 // busyPressure is the fill level of the store's queue, from 0 to 1, at which compaction steps yield to

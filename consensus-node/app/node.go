@@ -76,6 +76,7 @@ type Node struct {
 	memberID, clusterID uint64
 
 	// Storage. The channels carry the database's notifications.
+	dir              datadir.Dir // with the pins of disk
 	disk             *datadir.Disk
 	volume           *space.Monitor
 	storage          *storagehealth.Checker

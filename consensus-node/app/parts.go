@@ -33,6 +33,7 @@ func (n *Node) Parts() []lifecycle.Part {
 	}
 	return slices.Concat([]lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
+		{Name: "data directory paths", Run: n.dir.Watch},
 		{Name: "startup memory", Run: freeStartMemory},
 		{Name: "database check", Run: n.verifySkipped},
 		{Name: "initial corruption check", Start: n.initialCheck},

@@ -1,6 +1,7 @@
 package automember
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"syscall"
@@ -31,6 +32,9 @@ func TestClusterOfARelease(t *testing.T) {
 			all.whole()
 
 			b.stop(syscall.SIGTERM).program, b.flags = released, nil
+			if release.Commit == framework.Releases()[0].Commit { // the documented step of a rollback to it
+				require.NoError(t, os.RemoveAll(filepath.Join(b.dir, "member", "wal")))
+			}
 			b.start(all, "--election-timeout=50000").await("holdfast: ready") // never leads
 			holdfast(t, "resize", all[:2].flag())
 			require.Equal(t, 3, all[2].exitCode())

@@ -33,6 +33,8 @@ type Dir struct {
 	LogFS vfs.FS
 	// SegmentBytes is the size of the log's segments; 0 means the log's default.
 	SegmentBytes int64
+	// Pins, if set, receives the paths that Open opens, and guards the changes of the log and the database.
+	Pins *vfs.Pins
 }
 
 // SnapDir returns the directory of the database and of received snapshots.
@@ -46,9 +48,9 @@ func (d Dir) ForcedPath() string { return filepath.Join(d.Path, "member", "force
 
 func (d Dir) logFS() vfs.FS {
 	if d.LogFS != nil {
-		return d.LogFS
+		return d.Pins.Guard(d.LogFS)
 	}
-	return vfs.OS{}
+	return d.Pins.Guard(vfs.OS{})
 }
 
 // HasLog reports whether the directory holds a Raft log, and so belongs to a member.

@@ -57,13 +57,14 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	if err := dir.Check(opts.Member.Name); err != nil {
 		return nil, err
 	}
-	created := !dir.HasLog()
-	if created {
+	dir.pin()
+	if !dir.HasLog() {
 		if err := dir.Create(opts.Member); err != nil {
 			return nil, err
 		}
 	}
-	opts.Log.SegmentBytes = dir.SegmentBytes
+	dir.pin()
+	opts.Log.SegmentBytes, opts.Store.Pins = dir.SegmentBytes, dir.Pins
 	log, state, err := wal.Open(dir.logFS(), dir.LogDir(), opts.Log)
 	if err != nil {
 		return nil, dir.openError("raft log", err)
@@ -88,7 +89,7 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	dir.keepEtcdOut(created, opts.URLs, opts.Store.Logger)
+	dir.keepEtcdOut(!d.bootstrapped(), opts.URLs, opts.Store.Logger)
 	return d, nil
 }
 
@@ -100,6 +101,7 @@ func (d *Disk) openStore(options store.Options) (err error) {
 		return err
 	}
 	if d.Store, err = store.Open(d.dir.DatabasePath(), options); err == nil {
+		d.dir.pin(d.dir.DatabasePath()) // only now: opening it for writing can give it another identity on an overlay
 		err = d.Store.Damage()
 	}
 	if err == nil {

@@ -40,10 +40,10 @@ func (d Dir) etcdWALDir() string {
 // keepEtcdOut puts a placeholder where etcd would keep its WAL. k3s, RKE2 and Gardener take that directory as the
 // sign that a member has data. The first release refuses it, so it is not added to existing data that may be
 // rolled back to that release: that of a member without TLS.
-func (d Dir) keepEtcdOut(created bool, urls []string, log *slog.Logger) {
+func (d Dir) keepEtcdOut(empty bool, urls []string, log *slog.Logger) {
 	dir := cmp.Or(d.WALDir, d.defaultEtcdWALDir())
 	hasTLS := slices.ContainsFunc(urls, func(url string) bool { return strings.HasPrefix(url, "https://") })
-	if !created && !hasTLS && !exists(dir) {
+	if !empty && !hasTLS && !exists(dir) {
 		return
 	}
 	if err := etcdwal.WritePlaceholder(dir); err != nil { // a member must be able to start on a full disk

@@ -1,7 +1,9 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -35,20 +38,34 @@ type UnusableError struct {
 	// Generation is as in peerv1.ReconcileRequest, and Others are peer URLs from the stored member list.
 	Generation uint64
 	Others     []string
+	// Pins identify the data that is unusable.
+	Pins *vfs.Pins
 }
 
 func (e *UnusableError) Error() string { return e.Cause.Error() }
 func (e *UnusableError) Unwrap() error { return e.Cause }
 
-// automatic gives the directory a Raft log if it has no usable one, and then continues as a restart.
+// automatic is enterAndRestart. It begins again if another data directory takes the place of this one meanwhile.
 func (d discovery) automatic(ctx context.Context) (Result, error) {
+	result, err := d.enterAndRestart(ctx)
+	if !errors.Is(err, vfs.ErrReplaced) {
+		return result, err
+	}
+	d.log.Warn("the data directory has changed: starting again from what is there now", "cause", err)
+	d.Auto.Unusable = nil
+	return Discover(ctx, d.Flags, d.client, d.log)
+}
+
+// enterAndRestart gives the directory a Raft log if it has no usable one, and then continues as a restart.
+func (d discovery) enterAndRestart(ctx context.Context) (Result, error) {
 	var entered Result
-	if d.Auto.Unusable != nil || !d.Dir.HasLog() && !exists(d.Dir.DatabasePath()) {
+	if stamp := d.Dir.Stamp(); d.Auto.Unusable != nil || stamp.Empty() {
 		var err error
-		if entered, err = d.enter(ctx); err != nil {
+		if entered, err = d.enter(ctx, stamp); err != nil {
 			return Result{}, err
 		}
 	}
+	pins := d.Dir.Pin()
 	ticket, err := d.Dir.ReadTicket()
 	if err == nil && ticket.Number != 0 && !ticket.Used {
 		ticket.Used = true
@@ -65,7 +82,7 @@ func (d discovery) automatic(ctx context.Context) (Result, error) {
 	if entered.Joined != nil {
 		result.Joined, result.PeerURLs = entered.Joined, entered.PeerURLs
 	}
-	return result, err
+	return result, cmp.Or(pins.Check(), err)
 }
 
 // entrant is a process on its way into a cluster.
@@ -81,7 +98,7 @@ type entrant struct {
 }
 
 // enter waits until this process may bootstrap or has been admitted, and creates its Raft log.
-func (d discovery) enter(ctx context.Context) (_ Result, err error) {
+func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, err error) {
 	e := &entrant{discovery: d, unusable: d.Auto.Unusable}
 	if e.flagged, err = d.Member(); err != nil {
 		return Result{}, err
@@ -90,6 +107,9 @@ func (d discovery) enter(ctx context.Context) (_ Result, err error) {
 		e.urls = append(e.urls, m.PeerURLs...)
 	}
 	if e.unusable != nil {
+		if err := e.unusable.Pins.Check(); err != nil {
+			return Result{}, err
+		}
 		e.urls = append(e.urls, e.unusable.Others...)
 		d.log.Warn("this member cannot use its data: it sets the data aside and rejoins without manual repair "+
 			"once the others are a healthy quorum", "cause", e.unusable)
@@ -99,7 +119,7 @@ func (d discovery) enter(ctx context.Context) (_ Result, err error) {
 		return Result{}, err
 	}
 	defer stop()
-	e.ticket = &ticketFile{dir: d.Dir, own: d.PeerURLs.Strings(), waiter: e.waiter, log: d.log}
+	e.ticket = &ticketFile{dir: d.Dir, stamp: stamp, own: d.PeerURLs.Strings(), waiter: e.waiter, log: d.log}
 	e.waiter.remember.Store(new(e.ticket.remember))
 	d.log.Info("looking for a cluster to join or to bootstrap", "initial_cluster", d.Cluster)
 	if err = e.takeTicket(0); err == nil {
@@ -134,9 +154,9 @@ func (e *entrant) round(ctx context.Context) (wait string, err error) {
 	if step.OneCluster && (e.unusable == nil || step.Leader == nil) {
 		added, wait = e.findAdded(ctx, reports)
 	}
-	switch {
-	case wait != "":
-		return wait, nil
+	switch err := e.ticket.checkDir(); {
+	case err != nil, wait != "":
+		return wait, err
 	case added != nil:
 		return "", e.takeAdded(added)
 	case step.Founders != nil:
@@ -213,6 +233,9 @@ func (e *entrant) createJoined(joined *datadir.Joined) error {
 }
 
 func (e *entrant) setAside() error {
+	if err := e.ticket.checkDir(); err != nil {
+		return err
+	}
 	path, err := e.Dir.SetAside(time.Now())
 	e.Auto.Audit.Automatic("SetDataAside", "", "", map[string]string{"name": e.Name, "path": path, "reason": e.unusable.Error()}, err)
 	if err != nil {
@@ -220,6 +243,9 @@ func (e *entrant) setAside() error {
 	}
 	e.log.Warn("this member's old data was moved aside: delete it when you no longer need it", "path", path)
 	e.unusable = nil
+	if err := e.ticket.restamp(); err != nil {
+		return err
+	}
 	return e.takeTicket(0)
 }
 

@@ -1,6 +1,8 @@
 package bootstrap
 
 import (
+	"cmp"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 )
@@ -21,6 +24,7 @@ type ticketFile struct {
 	log    *slog.Logger
 
 	mu      sync.Mutex
+	stamp   datadir.Stamp // of the directory that the process waits with
 	number  uint64
 	callers automember.Callers
 	plan    uint64 // as in InspectResponse, while there are no callers
@@ -51,7 +55,32 @@ func (f *ticketFile) take(oldData, replica bool, removed, plan uint64) (number u
 }
 
 func (f *ticketFile) write() error {
-	return f.dir.WriteTicket(datadir.Ticket{Number: f.number, Callers: f.callers})
+	return f.store(datadir.Ticket{Number: f.number, Callers: f.callers})
+}
+
+func (f *ticketFile) store(ticket datadir.Ticket) error {
+	if err := f.stamp.Check(); err != nil {
+		return err
+	}
+	err := f.dir.WriteTicket(ticket)
+	return cmp.Or(f.stamp.Check(), err) // also pins the directories that the first write creates
+}
+
+// checkDir returns an error that wraps vfs.ErrReplaced if the ticket's directory has been replaced or has received data.
+func (f *ticketFile) checkDir() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.stamp.Check()
+}
+
+// restamp continues with a directory whose data has been set aside.
+func (f *ticketFile) restamp() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stamp = f.dir.Stamp(); !f.stamp.Empty() {
+		return fmt.Errorf("%s %w", f.dir.Path, vfs.ErrReplaced)
+	}
+	return nil
 }
 
 func (f *ticketFile) publish() {
@@ -110,5 +139,5 @@ func (f *ticketFile) finish(ticket datadir.Ticket) error {
 	defer f.mu.Unlock()
 	f.writable = false
 	f.waiter.self.Store(nil) // it is no longer empty
-	return f.dir.WriteTicket(ticket)
+	return f.store(ticket)
 }

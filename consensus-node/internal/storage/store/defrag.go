@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -129,7 +128,7 @@ func (s *Store) defragment(ctx context.Context) (err error) {
 // begin creates the empty copy and starts recording the revisions that compaction deletes from the source.
 func (d *defragmentation) begin() error {
 	s := d.store
-	if err := removeStale(d.temp); err != nil {
+	if err := d.removeCopy(); err != nil {
 		return err
 	}
 	s.commitMu.Lock()
@@ -167,7 +166,14 @@ func (d *defragmentation) end(err error) error {
 	if d.dst != nil {
 		d.dst.release()
 	}
-	return errors.Join(err, removeStale(d.temp))
+	return errors.Join(err, d.removeCopy())
+}
+
+func (d *defragmentation) removeCopy() error {
+	if err := d.store.opts.Pins.Check(); err != nil {
+		return err
+	}
+	return removeStale(d.temp)
 }
 
 // copyAhead copies as much as possible without blocking commits: first the revisions, in rounds that each
@@ -257,7 +263,7 @@ func (d *defragmentation) finish() error {
 		b.release()
 		return fmt.Errorf("%w: the copy ends at index %d, not %d", ErrCorrupt, b.meta.Index, s.base.meta.Index)
 	}
-	if err := os.Rename(d.temp, s.path); err != nil {
+	if err := s.opts.Pins.Rename(d.temp, s.path); err != nil {
 		b.release()
 		return err
 	}

@@ -127,12 +127,12 @@ func (s *Store) saveIndex(ctx context.Context, source Index) error {
 			return fmt.Errorf("commit the freelist to %s: %w", s.path, err)
 		}
 	}
-	if err == nil {
+	if err = cmp.Or(err, s.opts.Pins.Check()); err == nil {
 		err = b.file.db.View(func(tx *bbolt.Tx) error { return b.file.writeIndexFile(ctx, tx, b.seal.Sum.Revisions, source) })
 	}
 	if err != nil {
 		s.opts.Logger.Info("the key index was not saved, so the next start reads the whole database", "reason", err)
-		_ = os.Remove(s.path + indexSuffix) // Open ignores a partial file
+		_ = s.opts.Pins.Remove(s.path + indexSuffix) // Open ignores a partial file
 	}
 	return nil
 }

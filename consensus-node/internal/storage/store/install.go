@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 )
@@ -16,6 +15,9 @@ import (
 // ErrCorrupt, ErrInUse, ErrStale if the snapshot is not ahead of the applied index, ErrClosed, or
 // an os error. A failure after the rename is fatal to the Store.
 func (s *Store) Install(path string) error {
+	if err := s.opts.Pins.Check(); err != nil {
+		return fmt.Errorf("install snapshot: %w", err)
+	}
 	f, err := openFile(path, s.opts)
 	if err != nil {
 		return fmt.Errorf("install snapshot: %w", err)
@@ -48,7 +50,7 @@ func (s *Store) install(path string, f *file) error {
 		b.release()
 		return fmt.Errorf("%w: index %d, applied %d", ErrStale, b.meta.Index, s.applied)
 	}
-	if err := os.Rename(path, s.path); err != nil {
+	if err := s.opts.Pins.Rename(path, s.path); err != nil {
 		b.release()
 		return err
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"log/slog"
 	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 )
 
 // Defaults for Options. The map size matches etcd's on Linux. The commit interval is longer than etcd's 100
@@ -42,6 +44,8 @@ type Options struct {
 	NoSync bool
 	// Mlock locks the file's pages in memory.
 	Mlock bool
+	// Pins, if set, is checked before an open Store creates, renames or removes a file.
+	Pins *vfs.Pins
 
 	// CheckRows, if set, is run by DBSnapshot.Verify and Defragment.
 	CheckRows RowCheck
