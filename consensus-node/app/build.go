@@ -282,7 +282,7 @@ func (n *Node) buildAPI() {
 
 func (n *Node) buildLoops() {
 	n.storage = &storagehealth.Checker{
-		Disk: n.volume, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
+		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
 	}
 	n.tracker = &peers.Tracker{
 		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},

@@ -111,7 +111,8 @@ func (a *Auto) execute(ctx context.Context, o *observation, d automember.Decisio
 		return errOutdated
 	}
 	if d.Kind == member.Add {
-		if err := m.limitLearners(o.List, &Change{d.Kind, d.Member}); err != nil {
+		exempt := func(other member.Member) bool { return automember.Replica(other) || o.Stalled(other) }
+		if err := m.limitLearners(o.List, &Change{d.Kind, d.Member}, exempt); err != nil {
 			return err
 		}
 	}

@@ -36,18 +36,18 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 		return rpctypes.ErrGRPCMemberNotFound
 	}
 	if change.kind == member.Add && change.context.GetLearner() {
-		return m.limitLearners(list, change)
+		return m.limitLearners(list, change, automember.Replica)
 	}
 	return nil
 }
 
 // limitLearners writes this member's --max-learners into a change that adds a learner beyond the first, if
 // the limit allows that learner. Otherwise the change carries no limit, and apply rejects it, but only after
-// the other checks, so that errors come in etcd's order.
-func (m *Manager) limitLearners(list *member.List, change *Change) error {
+// the other checks, so that errors come in etcd's order. Learners that are exempt do not count.
+func (m *Manager) limitLearners(list *member.List, change *Change, exempt func(member.Member) bool) error {
 	learners, limit := list.Learners(), m.backend.Limits.LearnersMax
 	for _, other := range list.Members() {
-		if automember.Replica(other) {
+		if exempt(other) {
 			limit = max(limit, limit+1) // the flag may be the highest value
 		}
 	}

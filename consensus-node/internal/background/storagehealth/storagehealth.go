@@ -6,10 +6,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
@@ -27,12 +29,16 @@ type Checker struct {
 	Store *store.Store
 	Raft  *raftnode.Node
 	Log   *slog.Logger
+	// Dir is named in reports of missing space.
+	Dir datadir.Dir
 	// DamageFound triggers a check.
 	DamageFound <-chan struct{}
 	// Changed is called when the member has become unhealthy or healthy.
 	Changed func()
 
-	low, damaged bool // as of the last check
+	// As of the last check.
+	low, short, damaged bool
+	durable             uint64
 }
 
 // Run checks the storage until ctx ends.
@@ -53,11 +59,20 @@ func (h *Checker) Run(ctx context.Context) error {
 
 // Check checks the storage once. It must not be called concurrently with Run.
 func (h *Checker) Check() {
+	if durable := h.Store.Durable(); durable != h.durable { // the member is catching up from the log, so it needs no snapshot
+		if h.durable = durable; h.short {
+			h.Disk.ForgetSnapshot()
+		}
+	}
 	disk, err := h.Disk.Check()
 	if err != nil {
 		h.Log.Debug("free disk space is unknown", "error", err)
 	}
-	fault, damage := disk.Err(), h.Store.Damage()
+	fault, damage := h.spaceFault(disk), h.Store.Damage()
+	short := disk.Shortage != space.Shortage{}
+	if short && !h.short {
+		h.Log.Warn("this member cannot catch up: its disk cannot hold the leader's snapshot", "error", fault)
+	}
 	if damage != nil {
 		fault = fmt.Errorf("%w; %s", damage, store.DamageRemedy)
 	}
@@ -76,11 +91,26 @@ func (h *Checker) Check() {
 	case damage == nil && h.damaged:
 		h.Log.Info("the database is no longer damaged")
 	}
-	wasFaulty := h.low || h.damaged
-	h.low, h.damaged = disk.Low, damage != nil
+	wasFaulty := h.low || h.short || h.damaged
+	h.low, h.short, h.damaged = disk.Low, short, damage != nil
 	if wasFaulty != (fault != nil) {
 		h.Changed()
 	}
+}
+
+// spaceFault adds to disk.Err where to find space.
+func (h *Checker) spaceFault(disk space.State) error {
+	err := disk.Err()
+	if err == nil {
+		return nil
+	}
+	if aside := h.Dir.SetAsidePaths(); len(aside) > 0 {
+		return fmt.Errorf("%w: grow the volume, or move or delete the old data in %s", err, strings.Join(aside, ", "))
+	}
+	if disk.Shortage != (space.Shortage{}) {
+		return fmt.Errorf("%w: grow the volume of %s, or remove other files from it", err, h.Dir.Path)
+	}
+	return err
 }
 
 // MeteredLog reports the growth of the Raft log to the disk monitor.

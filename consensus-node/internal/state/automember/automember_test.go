@@ -67,6 +67,11 @@ func TestReplacement(t *testing.T) {
 			c.List = member.NewList(append(three(), member.Member{ID: id, Name: "e", PeerURLs: []string{"e"}, Learner: true}), nil, member.Version{})
 		}
 	}
+	stalled := func(c *Cluster, r *request) {
+		learner(Ticket(8))(c, r)
+		c.Reports["e"] = running(Ticket(8))
+		c.Reports["e"].Faulty = true
+	}
 	for name, test := range map[string]struct {
 		change func(*Cluster, *request)
 		wait   string // empty if c is removed
@@ -84,6 +89,7 @@ func TestReplacement(t *testing.T) {
 		"b is damaged":        {func(c *Cluster, _ *request) { c.Reports["b"].Faulty = true }, "no quorum"},
 		"b lags":              {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},
 		"another join":        {learner(Ticket(8)), "one at a time"},
+		"a stalled join":      {stalled, ""},
 		"a permanent learner": {learner(8), "--max-learners"},
 		"beside a replica":    {learner(TicketFor(Ticket(8), true)), ""},
 		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = TicketFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "another --name"},

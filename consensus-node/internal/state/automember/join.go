@@ -70,6 +70,9 @@ func (c *Cluster) predecessors(r *peerv1.ReconcileRequest) (replaced []member.Me
 func (c *Cluster) checkRoom(members []member.Member) Decision {
 	var learners uint32
 	for _, m := range members {
+		if c.Stalled(m) {
+			continue
+		}
 		if Joining(m) {
 			return waitf("member %x (%s) is joining, and members join one at a time", m.ID, m.Name)
 		}
@@ -81,6 +84,14 @@ func (c *Cluster) checkRoom(members []member.Member) Decision {
 		return waitf("the cluster has %d learners and no room for another: promote or remove one, or raise --max-learners", learners)
 	}
 	return Decision{}
+}
+
+// Stalled reports whether m cannot finish its join because of its own storage, such as a volume that is too small for
+// the snapshot. It stays, because a removed one would only join again, but holds up no other change and does not count
+// towards LearnersMax.
+func (c *Cluster) Stalled(m member.Member) bool {
+	r := c.Reports.best(m.PeerURLs)
+	return Joining(m) && r.GetMemberId() == m.ID && r.GetFaulty()
 }
 
 // gone reports whether there is evidence that m does not run. Silence is none.

@@ -5,6 +5,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 )
 
 // A copy of the database reserves 1/copyMarginShare of the volume's Reserve on top of its estimated size.
@@ -27,29 +29,58 @@ func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 }
 
 // ClaimSnapshot is ClaimCopy for a received snapshot, whose size is exact. A member that is low on space
-// needs at most twice that size, because the quorum may depend on it catching up.
+// needs at most twice that size, because the quorum may depend on it catching up. State reports a refusal until
+// the snapshot would fit.
 func (m *Monitor) ClaimSnapshot(bytes int64) (release func(), err error) {
-	return m.claim(bytes, 2*bytes)
+	if release, err = m.claim(bytes, 2*bytes); err != nil {
+		m.refusedBytes.Store(bytes)
+		m.makeDue()
+		return nil, err
+	}
+	m.ForgetSnapshot()
+	return release, nil
 }
 
-// claim reserves bytes and a margin. If space is low it reserves no more than lowBytesMax.
+// ForgetSnapshot withdraws the report of a refused snapshot, which the member no longer needs.
+func (m *Monitor) ForgetSnapshot() { m.refusedBytes.Store(0) }
+
+// shortage returns what a refused snapshot still lacks on the volume. The caller holds mu.
+func (m *Monitor) shortage(volume vfs.Usage) Shortage {
+	bytes := m.refusedBytes.Load()
+	if bytes == 0 {
+		return Shortage{}
+	}
+	needed, available := m.room(volume, bytes, 2*bytes)
+	if available >= needed {
+		m.refusedBytes.CompareAndSwap(bytes, 0)
+		return Shortage{}
+	}
+	return Shortage{SnapshotBytes: bytes, FreeBytes: volume.FreeBytes, NeededBytes: volume.FreeBytes + needed - available}
+}
+
+// room returns the space that a copy needs with its margin, at most lowBytesMax if space is low, and the space
+// that it may use. The caller holds mu.
+func (m *Monitor) room(volume vfs.Usage, bytes, lowBytesMax int64) (needed, available int64) {
+	reserve := Reserve(volume)
+	available = volume.FreeBytes - (m.copies.claimed - m.copies.writtenBytes(m.cfg.Database.Path()))
+	needed = bytes + reserve/copyMarginShare
+	switch {
+	case m.state.Low:
+		return min(needed, lowBytesMax), available
+	case needed < m.cfg.Database.Size():
+		return needed, available - reserve/2
+	}
+	return needed, available - reserve
+}
+
+// claim reserves the space that room asks for.
 func (m *Monitor) claim(bytes, lowBytesMax int64) (release func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	needed := bytes
 	if volume, err := m.cfg.Volume(); err == nil { // otherwise let the copy try
-		reserve := Reserve(volume)
-		available := volume.FreeBytes - (m.copies.claimed - m.copies.writtenBytes(m.cfg.Database.Path()))
-		needed += reserve / copyMarginShare
-		switch {
-		case m.state.Low:
-			needed = min(needed, lowBytesMax)
-		case needed < m.cfg.Database.Size():
-			available -= reserve / 2
-		default:
-			available -= reserve
-		}
-		if available < needed {
+		var available int64
+		if needed, available = m.room(volume, bytes, lowBytesMax); available < needed {
 			return nil, fmt.Errorf("the disk has %d bytes available and a copy of the database needs %d", max(available, 0), needed)
 		}
 	}

@@ -77,12 +77,24 @@ type State struct {
 	FreeBytes, ReserveBytes int64
 	// HeadroomBytes is how many bytes of entries the log can safely take.
 	HeadroomBytes int64
+	// Shortage is the zero value unless the member waits for a snapshot that does not fit.
+	Shortage Shortage
 	// ofLog means that FreeBytes and ReserveBytes describe the log's volume, which is low.
 	ofLog bool
 }
 
-// Err returns an error that wraps ErrLow and names the remedy, or nil if space is not low.
+// Shortage describes a snapshot that the data directory's volume cannot hold.
+type Shortage struct {
+	// NeededBytes must be free to receive SnapshotBytes, and only FreeBytes are.
+	SnapshotBytes, FreeBytes, NeededBytes int64
+}
+
+// Err returns an error that wraps ErrLow and names the remedy, or nil if space is neither low nor short.
 func (s State) Err() error {
+	if short := s.Shortage; short != (Shortage{}) {
+		return fmt.Errorf("%w: the data directory's volume has %d bytes free and needs %d to receive the leader's snapshot of %d bytes; "+
+			"the member catches up by itself when space is freed", ErrLow, short.FreeBytes, short.NeededBytes, short.SnapshotBytes)
+	}
 	if !s.Low {
 		return nil
 	}
@@ -101,6 +113,8 @@ type Monitor struct {
 	// untilDue is how many more bytes may be written before a check is due.
 	untilDue atomic.Int64
 	scarce   atomic.Bool // less than ampleBytes were free at the last check
+	// refusedBytes is the size of the last received snapshot if it did not fit.
+	refusedBytes atomic.Int64
 
 	mu     sync.Mutex
 	state  State
@@ -200,7 +214,8 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 		state, unclaimed = m.withLog(state, log), min(unclaimed, log.FreeBytes)
 	}
 	m.state = state
-	return state, unclaimed, nil
+	m.state.Shortage = m.shortage(volume)
+	return m.state, unclaimed, nil
 }
 
 // logVolume measures the log's own volume. ok is false if it has none or the measurement fails.

@@ -159,3 +159,27 @@ func TestLogOnItsOwnVolume(t *testing.T) {
 	disk.volume.FreeBytes = mib
 	require.ErrorContains(t, check(t, m).Err(), "the data directory's volume")
 }
+
+func TestARefusedSnapshotIsReportedUntilItFits(t *testing.T) {
+	f := &fake{volume: usage(100*mib, tib)}
+	m := f.monitor()
+	refuse := func() {
+		_, err := m.ClaimSnapshot(50 * mib)
+		require.Error(t, err)
+		state := check(t, m)
+		require.Equal(t, Shortage{SnapshotBytes: 50 * mib, FreeBytes: 100 * mib, NeededBytes: 130 * mib}, state.Shortage)
+		require.ErrorIs(t, state.Err(), ErrLow)
+		require.False(t, state.Low, "the member still accepts entries")
+	}
+	refuse()
+	m.ForgetSnapshot()
+	require.NoError(t, check(t, m).Err())
+
+	refuse()
+	f.volume.FreeBytes = 130*mib - 1
+	require.Error(t, check(t, m).Err())
+	f.volume.FreeBytes++
+	require.NoError(t, check(t, m).Err())
+	_, err := m.ClaimSnapshot(50 * mib)
+	require.NoError(t, err)
+}
