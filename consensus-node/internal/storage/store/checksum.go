@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"hash/crc32"
+	"unsafe"
 
 	"go.etcd.io/bbolt"
 )
@@ -44,7 +45,8 @@ func (c *revisionSum) remove(key, value []byte) {
 
 // rowChecksum returns the CRC of a row outside the revision bucket.
 func rowChecksum(bucket string, key, value []byte) uint64 {
-	crc := crc32.Update(uint32(len(key)), castagnoli, []byte(bucket)) // the length separates key and value
+	name := unsafe.Slice(unsafe.StringData(bucket), len(bucket)) //nolint:gosec // only read; a conversion would allocate
+	crc := crc32.Update(uint32(len(key)), castagnoli, name)      // the length separates key and value
 	return uint64(crc32.Update(crc32.Update(crc, castagnoli, key), castagnoli, value))
 }
 
