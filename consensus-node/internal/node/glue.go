@@ -90,6 +90,9 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err != nil {
 		return err
 	}
+	if err := n.History.load(n.cfg.Store, machine.View()); err != nil {
+		return err
+	}
 	n.attach(machine) //nolint:contextcheck // its hooks outlive this call
 	n.machine, n.compacting = machine, compaction{}
 	n.Changelog.Reset(machine.View(), time.Now())

@@ -75,6 +75,7 @@ type Node struct {
 	// Changelog holds recent lease and auth changes, for backups. It is updated before a read snapshot is
 	// published, so it is never behind one.
 	Changelog changelog.Log
+	History   History
 
 	cfg Config
 
@@ -119,6 +120,9 @@ func New(cfg Config) (*Node, error) {
 	n.cfg.setDefaults()
 	n.attach(n.machine)
 	n.Changelog.Reset(n.machine.View(), time.Now())
+	if err := n.History.load(cfg.Store, n.machine.View()); err != nil {
+		return nil, err
+	}
 	if err := n.publish(); err != nil {
 		return nil, err
 	}
@@ -235,6 +239,7 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
+	n.History.add(entry.GetData(), n.machine.Revision(), &result)
 	if err := n.cfg.Store.Apply(result.Batch); err != nil {
 		return err
 	}

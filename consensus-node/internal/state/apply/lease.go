@@ -145,10 +145,12 @@ func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (answer, error) {
 }
 
 func (s *step) changeView(cmd *journalv1.ViewChange) (answer, error) {
+	before := &View{Leases: s.m.leases.View(), Members: s.m.members}
 	change, err := s.m.leases.ChangeView(cmd)
 	if err != nil {
 		return refused(err), nil
 	}
+	s.res.Forced = s.res.Forced || change.GetView().GetLineage() != before.Generation() && !before.GenerationPending()
 	return s.done(change.GetView()), s.putView(change)
 }
 

@@ -99,6 +99,9 @@ func (m *Machine) View() *View {
 // index of the last Batch.
 func (m *Machine) Index() uint64 { return m.index }
 
+// Revision returns the revision of the key space.
+func (m *Machine) Revision() int64 { return m.kv.Revision() }
+
 // Result holds the effects of applying an entry.
 type Result struct {
 	// Outcomes holds one element per command, in order.
@@ -116,6 +119,8 @@ type Result struct {
 	Jumped bool
 	// AuthImported is set if an import replaced the users and roles.
 	AuthImported bool
+	// Forced is set if a new generation has replaced an earlier one, which only --force-new-cluster does.
+	Forced bool
 }
 
 // Outcome is the result of one command.
