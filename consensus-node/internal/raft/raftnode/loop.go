@@ -264,7 +264,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 		l.outliers.receive(m)
 		return
 	}
-	if l.succession.ignores(m) || !l.conditions.admits(m) {
+	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) {
 		return
 	}
 	l.delayedCommits.noteEager(m)

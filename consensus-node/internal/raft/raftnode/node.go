@@ -111,7 +111,7 @@ func (n *Node) Run(ctx context.Context, transport Transport, applier Applier) er
 	n.reads.stop()
 	close(n.done)
 	n.status.stop()
-	if fatal := n.fatal(); fatal != nil {
+	if fatal := n.fatal(); fatal != nil && !errors.As(fatal, new(*RolledBackError)) { // its disk works, and the process may go on
 		return fatal
 	}
 	storage.Wait()

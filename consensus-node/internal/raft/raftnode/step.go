@@ -52,6 +52,9 @@ func (s *Stepper) round(f func()) (err error) {
 	defer recoverRaft(&err)
 	f()
 	s.n.loop.iterate()
+	if failed := s.n.fatal(); failed != nil {
+		return failed.Err
+	}
 	return nil
 }
 
