@@ -22,8 +22,8 @@ type State struct {
 	ClusterID uint64
 	// History is that of the first node that knew its own, or that of the node in this process.
 	History lineage.ID
-	// Term is the highest term ever reported. Leader is the member that a reachable node reports as
-	// the leader of that term, or 0.
+	// Term is the highest term ever reported, unless no reachable node has it and a majority follows a leader
+	// in a lower one. Leader is the member that a reachable node reports as the leader of that term, or 0.
 	Term, Leader uint64
 	// Members is the newest member list in order of preference: as configured, then by ID. It is kept
 	// while no node is reachable.
@@ -150,12 +150,40 @@ func (s *State) clone() *State {
 }
 
 func (s *State) findLeader() {
+	var highest uint64
+	for _, report := range s.Reports {
+		highest = max(highest, report.GetTerm())
+	}
+	// A higher term than that of a working leader was a candidate's, or that of a member with another history.
+	if highest < s.Term && s.ledByMajority(highest) {
+		s.Term = highest
+	}
 	s.Leader = 0
 	for _, report := range s.Reports {
 		if report.GetTerm() == s.Term && report.GetLeader() != 0 {
 			s.Leader = report.GetLeader()
 		}
 	}
+}
+
+// ledByMajority reports whether a majority of the voters, including their leader, report a leader in the term.
+func (s *State) ledByMajority(term uint64) bool {
+	leaders := map[uint64]uint64{} // by member
+	for _, report := range s.Reports {
+		if report.GetTerm() == term {
+			leaders[report.GetMemberId()] = report.GetLeader()
+		}
+	}
+	voters, following := 0, 0
+	for _, m := range s.list.GetMembers() {
+		if m.GetLearner() {
+			continue
+		}
+		if voters++; leaders[leaders[m.GetId()]] != 0 {
+			following++
+		}
+	}
+	return following > voters/2
 }
 
 // newer reports whether the report's member list replaces the known one. A lagging node, such as one that has

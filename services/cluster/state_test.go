@@ -131,3 +131,14 @@ func TestErrorsNameTheCause(t *testing.T) {
 	s.joined("a:1", report(1, 1, 2, 2, "a", "b"))
 	require.NoError(t, s.LeaderErr())
 }
+
+// c was left with a higher term when a and b were rolled back, or it was a candidate whose messages were lost.
+func TestATermThatNoMajorityHasIsForgotten(t *testing.T) {
+	s := track(t, "", "a:1")
+	s.joined("a:1", report(1, 1, 3, 3, "a", "b", "c"))
+	s.joined("c:1", report(3, 0, 4, 3, "a", "b", "c"))
+	s.lost("c:1")
+	require.Empty(t, s.leader(), "b and c may have elected another")
+	s.joined("b:1", report(2, 1, 3, 3, "a", "b", "c"))
+	require.Equal(t, "a:1", s.leader())
+}
