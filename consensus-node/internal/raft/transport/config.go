@@ -55,6 +55,18 @@ type Node interface {
 	Silence(ctx context.Context, term uint64) (time.Duration, error)
 }
 
+// Witness compares the members' histories, before a member's streams open and then every identifyEvery. Its methods
+// are called concurrently and must not block.
+type Witness interface {
+	// Ask returns the indexes to send to member id, and Answer the response to those of another member.
+	Ask(id uint64) []uint64
+	Answer(asked []uint64) *peerv1.History
+	// Check takes the response of member id, which is nil for an earlier release. An error disconnects that member.
+	Check(id uint64, theirs *peerv1.History) error
+	// Forget reports that member id does not answer.
+	Forget(id uint64)
+}
+
 // Config is common to the sending and the receiving side of one member.
 type Config struct {
 	ID, ClusterID uint64
@@ -90,6 +102,14 @@ type Config struct {
 	// member returns the generation of its snapshot as predecessor. Either may be nil. Members reject each other
 	// if their generations differ, or if one's is the other's predecessor.
 	Generation func() (own, predecessor *uint64)
+	// StartedEmpty, if set, reports whether this member's history began without data. It then removed no member of
+	// another history, whatever the IDs.
+	StartedEmpty func() bool
+	// Witness may be nil.
+	Witness Witness
+	// OnOtherHistory, if set, is called with the advertised URLs of each caller that belongs to another cluster or
+	// history. It must not block.
+	OnOtherHistory func(peerURLs []string)
 	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
 	// stream is accepted. It must not block.
 	OnHello func(id uint64, peerURLs []string)
@@ -155,13 +175,13 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
 	// history does not: a restore can give it an ID that this history has removed.
 	own := c.hello(h.GetFrom())
-	later := otherHistory(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage())
-	if err := c.checkMember(h.GetFrom()); err != nil && !later {
+	unrelated := otherHistory(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage() || c.StartedEmpty != nil && c.StartedEmpty())
+	if err := c.checkMember(h.GetFrom()); err != nil && !unrelated {
 		return err
 	}
 	if otherHistory(own, h) || otherHistory(h, own) {
 		return refuse("member %x belongs to another history of the cluster than member %x: "+
-			"one of them was left out of a restore, and must be restored from the same snapshot or replaced", h.GetFrom(), c.ID)
+			"keep the data of both until holdfast status has shown which is wanted", h.GetFrom(), c.ID)
 	}
 	return nil
 }

@@ -23,8 +23,8 @@ const (
 	backoffMost  = time.Second
 	// dialTimeout limits a TCP connect, and handshakeTimeout each step that needs the member's CPU.
 	dialTimeout, handshakeTimeout = 2 * time.Second, 10 * time.Second
-	// roundTripEvery is the interval between round-trip measurements.
-	roundTripEvery = 4 * time.Second
+	// identifyEvery is the interval at which the round trip to a connected member is measured, and its history compared.
+	identifyEvery = time.Second
 	// Minimum intervals between logs about an unreachable member, for the same and a different
 	// reason.
 	sameReasonEvery, otherReasonEvery = time.Minute, 10 * time.Second
@@ -80,6 +80,7 @@ func (p *peer) send(m *raftpb.Message) bool {
 // run keeps the member connected until ctx ends.
 func (p *peer) run(ctx context.Context) {
 	defer close(p.ended)
+	defer p.forget()
 	backoff := backoffLeast
 	for ctx.Err() == nil {
 		session, cancel := context.WithCancel(ctx)
@@ -150,7 +151,7 @@ func (p *peer) session(ctx context.Context) error {
 	for _, s := range senders {
 		running.Go(func() { ended <- s.run(cancel) })
 	}
-	running.Go(func() { p.measure(ctx, client) })
+	running.Go(func() { cancel(p.monitor(ctx, client)) })
 	err = reason(ctx, <-ended) // the first error is the cause
 	cancel(nil)
 	running.Wait()
@@ -166,45 +167,6 @@ func (p *peer) noteRefused(refused bool) {
 	if p.refusals++; p.refusals >= len(p.addresses()) {
 		p.gone(p.id)
 	}
-}
-
-// measure periodically records the round-trip time on the message connection.
-func (p *peer) measure(ctx context.Context, client peerv1.PeerClient) {
-	next := time.NewTicker(roundTripEvery)
-	defer next.Stop()
-	for {
-		began := time.Now()
-		if _, err := client.Identify(ctx, &peerv1.IdentifyRequest{}); err == nil {
-			p.counts.roundTrip.Observe(time.Since(began).Seconds())
-		}
-		select {
-		case <-next.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// identify verifies that the address belongs to the member, so that no message is sent to the wrong
-// one.
-func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-	who, err := client.Identify(ctx, &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id)})
-	switch {
-	case err != nil:
-		return err
-	case who.GetClusterId() != p.cfg.ClusterID:
-		return fmt.Errorf("%s is in cluster %016x, not in %016x", to.url, who.GetClusterId(), p.cfg.ClusterID)
-	case who.GetMemberId() != p.id:
-		return fmt.Errorf("%s is member %x, not %x", to.url, who.GetMemberId(), p.id)
-	case who.GetVersion() != Version:
-		return fmt.Errorf("%s uses peer protocol version %d, not %d", to.url, who.GetVersion(), Version)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.level = max(feature.Level(who.GetFeatureLevel()), feature.Base)
-	return nil
 }
 
 func (p *peer) nextTarget() target {

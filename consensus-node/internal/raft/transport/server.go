@@ -35,11 +35,22 @@ var _ peerv1.PeerServer = (*Server)(nil)
 func NewServer(cfg Config, n Node) *Server { return &Server{cfg: cfg.withDefaults(), node: n} }
 
 // Identify implements peerv1.PeerServer.
-func (s *Server) Identify(ctx context.Context, _ *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
+func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
 	offerEncodings(ctx)
-	return &peerv1.IdentifyResponse{
+	response := &peerv1.IdentifyResponse{
 		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name, FeatureLevel: uint32(feature.Supported),
-	}, nil
+	}
+	hello := request.GetHello()
+	if hello == nil {
+		return response, nil
+	}
+	if s.cfg.Witness != nil {
+		response.History = s.cfg.Witness.Answer(request.GetIndexes())
+	}
+	if s.cfg.OnOtherHistory != nil && (hello.GetClusterId() != s.cfg.ClusterID || otherHistory(hello, s.cfg.hello(0))) {
+		s.cfg.OnOtherHistory(hello.GetPeerUrls())
+	}
+	return response, nil
 }
 
 // Silence implements peerv1.PeerServer.

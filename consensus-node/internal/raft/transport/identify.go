@@ -1,0 +1,76 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+// identify verifies that the address belongs to the member, so that no message is sent to the wrong
+// one, and that the member has this one's history.
+func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	who, err := client.Identify(ctx, p.question())
+	switch {
+	case err != nil:
+	case who.GetClusterId() != p.cfg.ClusterID:
+		err = fmt.Errorf("%s is in cluster %016x, not in %016x", to.url, who.GetClusterId(), p.cfg.ClusterID)
+	case who.GetMemberId() != p.id:
+		err = fmt.Errorf("%s is member %x, not %x", to.url, who.GetMemberId(), p.id)
+	case who.GetVersion() != Version:
+		err = fmt.Errorf("%s uses peer protocol version %d, not %d", to.url, who.GetVersion(), Version)
+	}
+	if err != nil {
+		p.forget()
+		return err
+	}
+	p.mu.Lock()
+	p.level = max(feature.Level(who.GetFeatureLevel()), feature.Base)
+	p.mu.Unlock()
+	return p.compare(who)
+}
+
+// monitor measures the round trip on the message connection and compares the histories, until ctx ends or they differ.
+func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
+	next := time.NewTicker(identifyEvery)
+	defer next.Stop()
+	for {
+		began := time.Now()
+		if who, err := client.Identify(ctx, p.question()); err == nil { // the streams notice a failed connection
+			p.counts.roundTrip.Observe(time.Since(began).Seconds())
+			if err := p.compare(who); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-next.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (p *peer) question() *peerv1.IdentifyRequest {
+	request := &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id)}
+	if p.cfg.Witness != nil {
+		request.Indexes = p.cfg.Witness.Ask(p.id)
+	}
+	return request
+}
+
+func (p *peer) compare(who *peerv1.IdentifyResponse) error {
+	if p.cfg.Witness == nil {
+		return nil
+	}
+	return p.cfg.Witness.Check(p.id, who.GetHistory())
+}
+
+func (p *peer) forget() {
+	if p.cfg.Witness != nil {
+		p.cfg.Witness.Forget(p.id)
+	}
+}
