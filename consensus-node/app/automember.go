@@ -57,6 +57,7 @@ func (n *Node) buildAutoMembership() {
 	n.keeper = &peers.Keeper{
 		Tracker: n.tracker, Token: c.InitialToken, Listed: c.listed(), FlagURLs: c.flagURLs(), Replica: c.auto.Replica,
 		Ticket: automember.Ticket(rand.Uint64()), Founders: c.discovered.Ticket.Founders, Readable: n.machine.Readable,
+		History: &n.machine.History,
 	}
 	n.admission = &membership.Auto{
 		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),

@@ -62,6 +62,7 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	if err := n.build(); err != nil {
 		return nil, errors.Join(n.markUnusable(err), n.Close())
 	}
+	cfg.dir().RecordToken(cfg.InitialToken)
 	n.reportAuth()
 	n.storage.Check() // before Raft writes anything
 	n.disk.State.Entries = nil
@@ -78,6 +79,7 @@ func (n *Node) build() error {
 	if err := n.buildRaft(machine.View()); err != nil {
 		return err
 	}
+	n.buildHistory()
 	n.buildTransport(machine.View())
 	if err := n.buildWritePath(machine); err != nil {
 		return err
@@ -86,6 +88,7 @@ func (n *Node) build() error {
 	n.buildLoops()
 	n.buildAutoDefrag()
 	n.buildAutoMembership()
+	n.agreement.Node, n.rivals.Keeper, n.locator.Keeper = n.machine, n.keeper, n.keeper
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
@@ -97,7 +100,7 @@ func (n *Node) build() error {
 	gates := n.cfg.Consistency.Gates
 	return n.metrics.Register(n.deps.Metrics, &metrics.Sources{
 		MemberID: n.memberID, QuotaBytes: n.space.QuotaBytes, Raft: n.raft, Packer: n.packer, Views: n.views, Levels: n.levels,
-		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms,
+		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms, Agreement: n.agreement, Rivals: n.rivals,
 		Gates: map[string]bool{gateCompactHash: gates.Enabled(gateCompactHash), gateInitialCheck: n.cfg.Consistency.checksAtStart()},
 	})
 }
@@ -204,7 +207,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
-		Generation:             n.generation,
+		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
@@ -268,6 +271,7 @@ func (n *Node) buildAPI() {
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
+		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
@@ -283,6 +287,7 @@ func (n *Node) buildAPI() {
 func (n *Node) buildLoops() {
 	n.storage = &storagehealth.Checker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
+		Dispute: n.agreement.Dispute,
 	}
 	n.tracker = &peers.Tracker{
 		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},

@@ -217,7 +217,7 @@ func (c *Config) flags() *bootstrap.Flags {
 	return &bootstrap.Flags{
 		Name: c.Name, Dir: c.dir(), PeerURLs: c.AdvertisePeerURLs, Cluster: c.InitialCluster, Token: c.InitialToken,
 		Existing: c.InitialState.String() == "existing" || c.auto.Replica,
-		Force:    c.ForceNewCluster, Election: c.election(), Discovery: c.discovery, Auto: c.auto,
+		Force:    c.ForceNewCluster, Listed: c.listedCluster != "", Election: c.election(), Discovery: c.discovery, Auto: c.auto,
 	}
 }
 

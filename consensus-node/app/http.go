@@ -21,7 +21,13 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 		const timeout = 2 * time.Second
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		health.Handler(func() error { return n.Healthy(ctx) }).ServeHTTP(w, r)
+		err, warning := n.Healthy(ctx), n.rivals.Conflict().Text
+		if err != nil || warning == "" {
+			health.Handler(func() error { return err }).ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(map[string]string{"health": "true", "reason": warning}) // fails only if the client has gone
 	})
 	return telemetry.WithProfiles(n.cfg.Profiles, mux)
 }

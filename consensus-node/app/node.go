@@ -94,6 +94,9 @@ type Node struct {
 	tracker    *peers.Tracker
 	keeper     *peers.Keeper
 	admission  *membership.Auto
+	agreement  *peers.Agreement
+	rivals     *peers.Rivals
+	locator    *peers.Locator
 	levels     peers.Levels
 	hashes     consistency.Members
 
@@ -122,6 +125,7 @@ func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 	peerv1.RegisterPeerServer(registrar, n.peerServer)
 	peerv1.RegisterStorageServer(registrar, n.defrag)
 	peerv1.RegisterMembershipServer(registrar, n.admission)
+	peerv1.RegisterLocatorServer(registrar, n.locator)
 	n.RegisterConsensus(registrar)
 }
 
@@ -147,11 +151,14 @@ func (n *Node) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *cons
 // Cancel reports that the client of a call started by Take has gone.
 func (n *Node) Cancel(id uint64) { n.server.Cancel(id) }
 
-// Healthy returns nil if the node has joined, its database is not known to be damaged, its disk has space and it can
-// answer a linearizable read within the context. Otherwise the error names the cause.
+// Healthy returns nil if the node has joined, its database is not known to be damaged, its disk has space, no other
+// history outnumbers its own and it can answer a linearizable read within the context. Otherwise the error names the cause.
 func (n *Node) Healthy(ctx context.Context) error {
 	if fault := n.raft.Fault(); fault != nil {
 		return fault
+	}
+	if conflict := n.rivals.Conflict(); conflict.Outnumbered {
+		return errors.New(conflict.Text)
 	}
 	err := n.machine.Readable(ctx) // first, because a join may finish meanwhile
 	return cmp.Or(n.joining(), err)

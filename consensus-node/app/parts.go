@@ -56,7 +56,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "changelog", Run: n.markCurrent},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
-	}, n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
+	}, n.historyParts(), n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
 }
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while
@@ -121,6 +121,9 @@ func (n *Node) runApply(ctx context.Context) error {
 
 func (n *Node) runRaft(ctx context.Context) error {
 	err := n.raft.Run(ctx, n.transport, n.machine)
+	if rollback, ok := errors.AsType[*raftnode.RolledBackError](err); ok {
+		return n.markUnusable(n.cfg.dir().Reject(rollback.Error()))
+	}
 	if _, ok := errors.AsType[*raftnode.FatalError](err); ok {
 		return n.markUnusable(failure.Wrap(failure.Storage, "the node cannot go on", err))
 	}

@@ -74,6 +74,20 @@ groups:
         annotations:
           summary: "The database of {{ $labels.instance }} is damaged"
           description: Remove the member, empty its data directory and add it again.
+      - alert: HoldfastMembersDiverged
+        expr: holdfast_members_diverged > 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has other data than another member"
+          description: Neither side has a majority. Run holdfast status, and keep the data of both sides.
+      - alert: HoldfastTwoHistories
+        expr: holdfast_history_conflict > 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "A listed peer of {{ $labels.instance }} belongs to another cluster or history"
+          description: Clients may write to two clusters. Run holdfast status, and keep the data of both sides.
       - alert: HoldfastPeerBehind
         expr: holdfast_raft_peer_lag_entries > 50000
         for: 5m

@@ -224,6 +224,27 @@ tests:
             exp_annotations:
               summary: a has dropped lines of its audit log
               description: The output is full, broken or too slow. Calls continue without being logged.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_members_diverged{instance="a"}', values: "0 0 1 1 0"}
+      - {series: 'holdfast_history_conflict{instance="b"}', values: "0 0 1 1 0"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HoldfastMembersDiverged, exp_alerts: []}
+      - {eval_time: 4m, alertname: HoldfastTwoHistories, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HoldfastMembersDiverged
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: a has other data than another member
+              description: Neither side has a majority. Run holdfast status, and keep the data of both sides.
+      - eval_time: 3m
+        alertname: HoldfastTwoHistories
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b}
+            exp_annotations:
+              summary: A listed peer of b belongs to another cluster or history
+              description: Clients may write to two clusters. Run holdfast status, and keep the data of both sides.
   # Calls wait for 2 s at a, which later refuses some, and for 10 ms at b.
   - interval: 1m
     input_series:

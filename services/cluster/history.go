@@ -35,11 +35,11 @@ type otherHistoryError struct {
 func (e *otherHistoryError) Error() string {
 	if e.theirs.Cluster == e.ours.Cluster {
 		return fmt.Sprintf("node belongs to another history of the cluster (generation %d, expected %d, has a leader: %t): "+
-			"replace the members that a restore or --force-new-cluster left out", e.theirs.Generation, e.ours.Generation, e.hasLeader)
+			"keep the data of both until holdfast status has shown which is wanted", e.theirs.Generation, e.ours.Generation, e.hasLeader)
 	}
 	remedy := "check --consensus-endpoints"
 	if e.standalone { // it has no such flag
-		remedy = "the new one of these two members must be added with etcdctl member add, and started with an empty --data-dir and --initial-cluster-state existing"
+		remedy = "the member whose data is not wanted must be added with etcdctl member add, and started with another, empty --data-dir and --initial-cluster-state existing"
 	}
 	return fmt.Sprintf("node belongs to cluster %016x, expected %016x: %s", e.theirs.Cluster, e.ours.Cluster, remedy)
 }
@@ -79,7 +79,14 @@ func (s *State) replaced(rejection error, wasOurs bool) bool {
 // service may have chosen the wrong one. A member without a leader that is left of an earlier history of
 // the same cluster does not count. A service with a node in its own process has no choice to
 // make; its conflict is an initial member that has never joined, because it runs in another cluster.
+//
+// In either case, it is also a conflict if a node reports that another history outnumbers its own.
 func (s *State) Conflict() error {
+	for _, m := range s.Members {
+		if report := s.Reports[m.Address]; report.GetOutnumbered() && (s.own == "" || m.Address == s.own) {
+			return errors.New(report.GetConflict())
+		}
+	}
 	if s.own != "" {
 		for _, m := range s.list.GetMembers() {
 			other, ok := errors.AsType[*otherHistoryError](s.Member(m.GetId()).Err)

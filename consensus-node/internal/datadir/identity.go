@@ -119,7 +119,8 @@ func (d *Disk) checkListed(m Member) error {
 	}
 	if !known && (listed || !m.Existing) {
 		return refuse("data directory %s belongs to another cluster (%x) or member: choose another --data-dir, "+
-			"or fix --name, --initial-cluster and --initial-cluster-token", d.dir.Path, d.ClusterID)
+			`or fix --name, --initial-cluster and --initial-cluster-token; to make an independent cluster from a copy, use "holdfast snapshot restore"`,
+			d.dir.Path, d.ClusterID)
 	}
 	return nil
 }

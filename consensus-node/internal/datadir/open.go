@@ -57,6 +57,9 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	if err := dir.Check(opts.Member.Name); err != nil {
 		return nil, err
 	}
+	if err := dir.checkRejected(); err != nil && !opts.Force {
+		return nil, err
+	}
 	dir.pin()
 	if !dir.HasLog() {
 		if err := dir.Create(opts.Member); err != nil {
@@ -84,7 +87,7 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 		err = d.forceNewCluster(opts.Store)
 	}
 	if err == nil {
-		err = dir.recordForce(opts.Force)
+		err = errors.Join(dir.recordForce(opts.Force), dir.clearRejected())
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.Close())

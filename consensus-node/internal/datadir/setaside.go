@@ -20,12 +20,12 @@ const setAsidePrefix = "set-aside-"
 // errNoLog marks a directory that has a database and no log.
 var errNoLog = errors.New("put the log back, set --wal-dir to where it is, or remove this member and add it again with an empty --data-dir")
 
-// Damaged reports whether err says that stored data is invalid or incomplete, and not that the disk, its
+// Damaged reports whether err says that stored data is invalid, incomplete or rejected, and not that the disk, its
 // permissions or the release are at fault.
 func Damaged(err error) bool {
 	_, log := errors.AsType[*wal.DamageError](err)
 	_, mismatch := errors.AsType[*raftnode.StartError](err)
-	return log || mismatch || errors.Is(err, store.ErrCorrupt) || errors.Is(err, errNoLog)
+	return log || mismatch || errors.Is(err, store.ErrCorrupt) || errors.Is(err, errNoLog) || errors.Is(err, errRejected)
 }
 
 // SetAside moves the member's data into a new subdirectory, which is itself a data directory, and returns its path.

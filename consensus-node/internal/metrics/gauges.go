@@ -35,6 +35,9 @@ type Sources struct {
 	Disk   *space.Monitor
 	Defrag *autodefrag.Loop
 	Alarms *autodefrag.Alarms
+
+	Agreement *peers.Agreement
+	Rivals    *peers.Rivals
 }
 
 // Register registers all metrics. It does nothing if registerer is nil.
@@ -57,6 +60,7 @@ func (m *Metrics) Register(registerer prometheus.Registerer, n *Sources) error {
 	}
 	n.raftMetrics(gauge)
 	n.failureMetrics(counter)
+	n.historyMetrics(gauge)
 	n.storeMetrics(gauge)
 	n.diskMetrics(gauge)
 	n.autoDefragMetrics(gauge, counter)
@@ -81,6 +85,13 @@ func (n *Sources) failureMetrics(counter func(name, help string, value func() ui
 		func() uint64 { return n.Raft.Counts().FailedReads })
 	counter("etcd_server_heartbeat_send_failures_total", "Heartbeats that this leader sent late, likely because its disk or CPU is overloaded.",
 		func() uint64 { return n.Raft.Counts().LateHeartbeats })
+}
+
+func (n *Sources) historyMetrics(gauge func(name, help string, value func() float64)) {
+	gauge("holdfast_members_diverged", "Running members that have applied other log entries than this one.",
+		func() float64 { return float64(n.Agreement.Differing()) })
+	gauge("holdfast_history_conflict", "Whether a listed peer belongs to another cluster or history. 1 if one does, 0 otherwise.",
+		func() float64 { return truth(n.Rivals.Conflict().Text != "") })
 }
 
 func truth(is bool) float64 {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -26,6 +27,7 @@ type Keeper struct {
 	// Ticket identifies this run. Founders are as in datadir.Ticket.
 	Ticket   uint64
 	Founders []uint64
+	History  *node.History
 	// Readable waits until the member can serve a linearizable read.
 	Readable func(context.Context) error
 	// Reconcile serves a request when this member is the leader.
@@ -50,8 +52,9 @@ func (k *Keeper) Describe() *peerv1.InspectResponse {
 	status := t.Raft.Status()
 	response := &peerv1.InspectResponse{
 		Ticket: k.Ticket, Founders: k.Founders, ClusterId: t.Disk.ClusterID, MemberId: status.ID,
-		Term: status.Term, Leader: status.Leader, Faulty: t.Raft.Fault() != nil,
+		Term: status.Term, Leader: status.Leader, Faulty: t.Raft.Fault() != nil, Origin: k.History.Origin(),
 	}
+	response.Revision, _ = t.Views.Revisions()
 	if state := t.Views.State(); state != nil && !state.GenerationPending() {
 		if _, listed := state.Members.Get(status.ID); listed { // otherwise it may be replaying an earlier history
 			leader, _ := state.Members.Get(status.Leader)

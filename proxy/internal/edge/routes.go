@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -121,9 +122,13 @@ func classifyTxn(request []byte, table *routing.Table) routing.Class {
 
 // classifyAlarm routes a request to list alarms like a read. Its header then names this proxy's
 // local member, which tools compare with the members named in the alarms.
-func classifyAlarm(request []byte, _ *routing.Table) routing.Class {
+// Members whose data differs may have no leader, and report their own alarms.
+func classifyAlarm(request []byte, table *routing.Table) routing.Class {
 	if wire.AlarmChanges(request) {
 		return routing.Write
+	}
+	if !table.HasLeader() && slices.ContainsFunc(table.Nodes, func(n routing.Node) bool { return n.Unhealthy }) {
+		return routing.Serializable
 	}
 	return routing.Linearizable
 }

@@ -62,6 +62,9 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 		return err.Error()
 	}
 	state, _ := a.config.Topology.State()
+	if conflict := state.Conflict(); !serializable && conflict != nil {
+		return conflict.Error()
+	}
 	if !serializable && state.Leader == 0 {
 		return "RAFT NO LEADER"
 	}
@@ -85,6 +88,11 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 func (a *API) warning() string {
 	table := a.config.Topology.Table()
 	state, _ := a.config.Topology.State()
+	for _, m := range state.Members {
+		if conflict := state.Reports[m.Address].GetConflict(); conflict != "" {
+			return conflict
+		}
+	}
 	if own := state.Reports[table.Own]; own != nil && own.GetLeader() == 0 && table.HasLeader() {
 		return "this member does not hear the leader, and other members serve its clients: check that they can reach its peer URLs"
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -71,6 +72,12 @@ type Backend struct {
 	Tracer   trace.Tracer
 	// Joining returns why the member has not finished joining its cluster, or nil.
 	Joining func() error
+	// Compared, if set, is closed once services may use this member; see peers.Agreement.Compared.
+	Compared <-chan struct{}
+	// Disputed, if set, reports whether this member's data differs from a voter's while neither has a majority.
+	Disputed func() bool
+	// Conflict, if set, returns the Topology fields of these names.
+	Conflict func() (conflict string, outnumbered bool)
 	// Replica and Zone are the flags of those names. Replica has an effect only on a learner.
 	Replica bool
 	Zone    string
@@ -81,6 +88,19 @@ func (b *Backend) Header(revision int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{
 		ClusterId: b.ClusterID, MemberId: b.MemberID, Revision: revision, RaftTerm: b.Raft.Status().Term,
 	}
+}
+
+// IsDisputed is Disputed, or false if that is not set.
+func (b *Backend) IsDisputed() bool { return b.Disputed != nil && b.Disputed() }
+
+// Alarms returns the alarms of a type in view, or all for NONE. A disputed member adds its own CORRUPT alarm, which
+// is not replicated because there is no quorum to do so.
+func (b *Backend) Alarms(view *node.View, of pb.AlarmType) []*pb.AlarmMember {
+	alarms, own := view.Alarms.Get(of), apply.Alarm{Member: b.MemberID, Type: pb.AlarmType_CORRUPT}
+	if b.IsDisputed() && !view.Alarms.Holds(own) {
+		alarms = append(alarms, apply.Alarms{own}.Get(of)...)
+	}
+	return alarms
 }
 
 // Leads reports whether this node is the leader.

@@ -68,7 +68,10 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))
 	}
-	for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {
+	if s.Backend.Conflict != nil {
+		response.Conflict, _ = s.Backend.Conflict()
+	}
+	for _, alarm := range s.Backend.Alarms(view, pb.AlarmType_NONE) {
 		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
 	}
 	// The list of a member that has no leader, or has just joined, may be stale.

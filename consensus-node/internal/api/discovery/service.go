@@ -63,6 +63,15 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 }
 
 func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer, caller *consensusv1.Announcement) error {
+	if compared := s.backend.Compared; compared != nil {
+		select {
+		case <-compared:
+		case <-s.backend.Raft.Stopped():
+			return rpctypes.ErrGRPCStopped
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 	var last *consensusv1.Topology
 	ticker := clock.Boottime{}.NewTicker(topologyInterval)
 	defer ticker.Stop()
@@ -115,6 +124,9 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	}
 	if s.backend.Replica && raft.Learner {
 		topology.ReplicaCurrent = new(s.registry.isCurrent() && !topology.GetUnhealthy())
+	}
+	if s.backend.Conflict != nil {
+		topology.Conflict, topology.Outnumbered = s.backend.Conflict()
 	}
 	s.backend.Network.SawServices(topology.GetServices())
 	// A node that is missing from its own list has just joined and has a stale list, or was removed.

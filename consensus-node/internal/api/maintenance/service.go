@@ -64,7 +64,7 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View)
 	if fault := cmp.Or(s.backend.Raft.Fault(), s.backend.Joining()); fault != nil {
 		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
 	}
-	for _, alarm := range view.Alarms.Get(pb.AlarmType_NONE) {
+	for _, alarm := range s.backend.Alarms(view, pb.AlarmType_NONE) {
 		response.Errors = append(response.Errors, alarm.String())
 	}
 	return response, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -36,7 +37,8 @@ func (a *Auto) observe(ctx context.Context) (*observation, error) {
 	}
 	return &observation{term: term, index: view.Index, Cluster: automember.Cluster{
 		Leader: b.MemberID, Generation: view.Generation(), List: view.Members, Token: a.Token, Names: a.Names, LearnersMax: b.Limits.LearnersMax,
-		ListedURLs: a.ListedURLs,
+		ListedURLs:   a.ListedURLs,
+		StartedEmpty: b.Node.History.Origin() == peerv1.Origin_ORIGIN_EMPTY,
 	}}, nil
 }
 

@@ -50,6 +50,8 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
 		return errRedirect
+	case d.backend.IsDisputed() && (readsKeys(call) || methods.ByID(call.GetMethod()).BarredByCorrupt || call.GetMethod() == consensusv1.Method_METHOD_FENCE):
+		return rpctypes.ErrGRPCCorrupt
 	case call.GetRequireLeader() && d.backend.Raft.Status().Leader == 0:
 		return rpctypes.ErrGRPCNoLeader
 	case serves:

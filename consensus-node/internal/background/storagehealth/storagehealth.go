@@ -3,6 +3,7 @@
 package storagehealth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -31,6 +32,8 @@ type Checker struct {
 	Log   *slog.Logger
 	// Dir is named in reports of missing space.
 	Dir datadir.Dir
+	// Dispute returns why the member's data cannot be trusted, or nil.
+	Dispute func() error
 	// DamageFound triggers a check.
 	DamageFound <-chan struct{}
 	// Changed is called when the member has become unhealthy or healthy.
@@ -76,6 +79,8 @@ func (h *Checker) Check() {
 	if damage != nil {
 		fault = fmt.Errorf("%w; %s", damage, store.DamageRemedy)
 	}
+	wasFaulty := h.Raft.Fault() != nil
+	fault = cmp.Or(fault, h.Dispute())
 	h.Raft.SetCondition(raftnode.Condition{Fault: fault, LowSpace: disk.Low, HeadroomBytes: disk.HeadroomBytes})
 
 	switch {
@@ -91,7 +96,6 @@ func (h *Checker) Check() {
 	case damage == nil && h.damaged:
 		h.Log.Info("the database is no longer damaged")
 	}
-	wasFaulty := h.low || h.short || h.damaged
 	h.low, h.short, h.damaged = disk.Low, short, damage != nil
 	if wasFaulty != (fault != nil) {
 		h.Changed()

@@ -5,7 +5,8 @@
 //     member has run before or was removed.
 //   - Join (--initial-cluster-state existing, nothing applied yet): the cluster is asked, for at most
 //     10 s, for its member list, which must match the flags.
-//   - Restart: the stored member list takes precedence over the flags.
+//   - Restart: the stored member list takes precedence over the flags. A copy of the data is refused while
+//     its member runs, and a process at other peer URLs waits until the member has left its own.
 //
 // With --auto-membership, the first two are replaced by a wait without a limit; see package automember.
 //
@@ -50,6 +51,7 @@ type Flags struct {
 	Token    string       // --initial-cluster-token
 	Existing bool         // --initial-cluster-state existing
 	Force    bool         // --force-new-cluster
+	Listed   bool         // the operator has set --initial-cluster
 	Election time.Duration
 	// Discovery selects a source of the initial members other than Cluster.
 	Discovery initialcluster.Config

@@ -6,25 +6,17 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
 // restart takes all peer URLs from the stored member list. As in etcd, --initial-cluster and
 // --initial-advertise-peer-urls apply to the first start only, and may be missing or stale later.
 func (d discovery) restart(ctx context.Context) (Result, error) {
-	var members []member.Member
-	// Read errors are left to datadir.Open.
-	_ = store.ReadRows(d.Dir.DatabasePath(), member.Bucket, func(key, value []byte) error {
-		m, err := member.ParseRow(key, value)
-		members = append(members, m)
-		return err
-	})
+	s := d.readStored()
+	members := s.members
 	// The only member of a cluster may be renamed. This does not apply while joining, when the only stored
 	// member may be another one.
 	if len(members) == 1 && !d.Existing {
@@ -42,6 +34,9 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 	var self member.Member
 	if len(named) == 1 { // otherwise nothing was applied yet, or the name does not identify one member
 		self = named[0]
+		if err := d.checkPlace(ctx, s, self); err != nil {
+			return Result{}, err
+		}
 		result.PeerURLs, result.FlagURLs = d.listedURLs(ctx, self, result.Others)
 	}
 	if !d.Existing && !d.Force && !slices.ContainsFunc(members, member.Member.HasRun) {
@@ -49,7 +44,7 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 			return Result{}, err
 		}
 	}
-	return result, d.checkForce(ctx, self.ID, result.Others)
+	return result, d.checkForce(ctx, s, self, result.Others)
 }
 
 // checkNeverRan applies checkNoOtherCluster to a member that was bootstrapped or restored, but whose cluster has
@@ -66,9 +61,18 @@ func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []memb
 		}
 		stored, others = flagged.Initial, cluster.PeerURLs(d.Name)
 	}
-	replies := d.client.Topologies(ctx, others)
-	// The stored list may be behind the log. A cluster that lists this member is its own.
-	maps.DeleteFunc(replies, func(_ string, t *consensusv1.Topology) bool { return lists(t, self) })
+	flagged, _ := config.ParseCluster(d.Cluster) // Finish has checked it
+	replies := d.client.Topologies(ctx, append(flagged.PeerURLs(d.Name), others...))
+	for _, url := range slices.Sorted(maps.Keys(replies)) {
+		t := replies[url]
+		if t.GetLeader() != 0 && !slices.ContainsFunc(stored, func(m member.Member) bool { return m.ID == t.GetMemberId() }) && len(stored) == 1 {
+			return refuse("the data in %s was restored as a cluster of one, and the member at %s runs in cluster %x, so this member would "+
+				"start a second one: to replace that cluster, stop all its members first; to join it, move the data directory away", d.Dir.Path, url, t.GetClusterId())
+		}
+		if lists(t, self) { // the stored list may be behind the log, so a cluster that lists this member is its own
+			delete(replies, url)
+		}
+	}
 	return d.checkNoOtherCluster(ctx, stored, d.PeerURLs.Strings(), replies)
 }
 
@@ -84,14 +88,7 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 	if sameURLs(listed, flagged) {
 		return nil, nil
 	}
-	if replies := slices.Collect(maps.Values(d.client.Topologies(ctx, others))); len(replies) > 0 {
-		newest := slices.MaxFunc(replies, func(a, b *consensusv1.Topology) int { return cmp.Compare(a.GetMembersVersion(), b.GetMembersVersion()) })
-		for _, m := range newest.GetMembers() {
-			if m.GetId() == self.ID {
-				listed = m.GetPeerUrls()
-			}
-		}
-	}
+	listed = d.newestURLs(ctx, self.ID, listed, others)
 	if slices.Equal(flagged, []string{DefaultPeerURL}) {
 		flagged = nil
 	}
@@ -106,37 +103,15 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 	return listed, flagged
 }
 
-// --force-new-cluster first polls the other members for forceElections election timeouts, which is enough for
-// them to elect a leader. A leader that has lost its majority still reports itself as leader for one or two
-// timeouts, so such reports count only after claimElections timeouts.
-const (
-	forceElections = 5
-	claimElections = 3
-)
-
-// checkForce refuses --force-new-cluster if the others have or elect a leader: they would be removed
-// permanently, with all their writes. The flag may have been left set after the cluster grew again,
-// or the directory may be a copy.
-func (d discovery) checkForce(ctx context.Context, self uint64, others []string) error {
-	if !d.Force || len(others) == 0 {
-		return nil
-	}
-	for began := time.Now(); ; {
-		elapsed := time.Since(began)
-		replies := slices.Collect(maps.Values(d.client.Topologies(ctx, others)))
-		leader := slices.IndexFunc(replies, func(t *consensusv1.Topology) bool {
-			// A cluster that does not list this member is another one at the same addresses.
-			return lists(t, self) && t.GetLeader() != 0 && t.GetLeader() == t.GetMemberId()
-		})
-		switch {
-		case leader >= 0 && elapsed > claimElections*d.Election:
-			return refuse("--force-new-cluster would remove the other members for good, and they have a leader, %x: "+
-				"remove the flag, or start a copy of the data where it cannot reach them", replies[leader].GetMemberId())
-		case elapsed > forceElections*d.Election:
-			return nil
-		}
-		if err := clock.Pause(ctx, retryInterval); err != nil {
-			return err
+// newestURLs returns a member's peer URLs in the newest list of the others, or else listed.
+func (d discovery) newestURLs(ctx context.Context, id uint64, listed, others []string) []string {
+	if replies := slices.Collect(maps.Values(d.client.Topologies(ctx, others))); len(replies) > 0 {
+		newest := slices.MaxFunc(replies, func(a, b *consensusv1.Topology) int { return cmp.Compare(a.GetMembersVersion(), b.GetMembersVersion()) })
+		for _, m := range newest.GetMembers() {
+			if m.GetId() == id {
+				return m.GetPeerUrls()
+			}
 		}
 	}
+	return listed
 }

@@ -21,6 +21,8 @@ const (
 // Cluster is the leader's observation of its cluster.
 type Cluster struct {
 	Leader, Generation uint64
+	// StartedEmpty is set if the history began without data, and so continues no other.
+	StartedEmpty bool
 	// List is linearizable, and Reports has the URLs of its members and of the caller, inspected afterwards.
 	List    *member.List
 	Reports Reports
@@ -63,13 +65,16 @@ func remove(m member.Member, why string) Decision {
 	return Decision{Kind: member.Remove, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name}, Why: why}
 }
 
-// Refusal returns why the caller has no business with this cluster, or "". It reads only Token and Generation.
+// Refusal returns why the caller has no business with this cluster, or "". It reads only Token, Generation
+// and StartedEmpty.
 func (c *Cluster) Refusal(r *peerv1.ReconcileRequest) string {
 	switch {
 	case r.GetToken() != c.Token:
 		return "the cluster's leader has another --initial-cluster-token"
 	case r.GetGeneration() > c.Generation:
-		return "this member's data is of a later history than the running cluster: stop that cluster, or empty --data-dir to join it"
+		return "this member's data is of a later history than the running cluster: stop that cluster, or move the data directory away to join it"
+	case c.StartedEmpty && r.GetGeneration() != 0 && r.GetGeneration() != c.Generation:
+		return "the running cluster started empty, and this member has the data of an earlier history: keep it until holdfast status has shown which is wanted"
 	}
 	return ""
 }
@@ -99,7 +104,7 @@ func (c *Cluster) serveMember(r *peerv1.ReconcileRequest) Decision {
 	case c.List.IsRemoved(r.GetMemberId()):
 		return Decision{Removed: true}
 	case !listed:
-		return waitf("the running cluster has never had member %x: empty --data-dir to join it", r.GetMemberId())
+		return waitf("the running cluster has never had member %x: to join it, move the data directory away, and keep it if that cluster lacks its data", r.GetMemberId())
 	case goal == Confirm:
 		return Decision{}
 	case goal == Promote:

@@ -13,6 +13,9 @@ import (
 
 // experience returns what does not work for clients, or else one finding that everything does.
 func (c cluster) experience() []*statusv1.Finding {
+	if f := c.otherHistory(); f != nil {
+		return present(f, c.noLeader())
+	}
 	if f := c.noLeader(); f != nil { // the services' problems follow from it
 		return present(f)
 	}
@@ -24,6 +27,16 @@ func (c cluster) experience() []*statusv1.Finding {
 			"The cluster accepts writes, but requests or watches fail at %s", cutOff.names()))
 	}
 	return present(finding(ok, "", "Reads, writes, watches and leases work"))
+}
+
+// otherHistory returns the first member's report of a second cluster, or nil.
+func (c cluster) otherHistory() *statusv1.Finding {
+	for _, m := range c {
+		if conflict := m.Description.GetConflict(); conflict != "" {
+			return finding(failed, "", "Two histories run on the peers of %s: %s", label(m.Instance), conflict)
+		}
+	}
+	return nil
 }
 
 // failsClients reports whether a proxy has a problem that it cannot route around.
@@ -44,6 +57,8 @@ func (c cluster) noLeader() *statusv1.Finding {
 	case len(leaders) == 0 && running < len(voters) && slices.ContainsFunc(voters, confirmed):
 		return finding(failed, "If this lasts longer than an election, check the network between the endpoint and the members.",
 			"Writes fail at this endpoint: it reaches no leader")
+	case len(leaders) == 0 && slices.ContainsFunc(voters, func(m Instance) bool { return m.reports("neither side has a majority") }):
+		return finding(failed, "See the reasons below.", fail+"the members' data differs")
 	case running < c.quorum():
 		return finding(failed, `Start or reconnect the voters that are down. If their data is lost, see "Disaster recovery" in docs/operations.md.`,
 			fail+"there is no quorum")

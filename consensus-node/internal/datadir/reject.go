@@ -1,0 +1,52 @@
+package datadir
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// errRejected marks data that is intact, but that the cluster must not use.
+var errRejected = errors.New("keep the data directory until you no longer need it, remove this member from the cluster and add it again " +
+	"with an empty --data-dir, or start it with --auto-membership, which does that")
+
+func (d Dir) rejectedPath() string { return filepath.Join(d.Path, "member", "rejected") }
+
+// Reject records that the member must not run on this data, and returns the error with which it exits. The record
+// is needed because only some states of the cluster reveal the cause, and a restart could miss them.
+func (d Dir) Reject(cause string) error {
+	err := os.WriteFile(d.rejectedPath(), []byte(cause+"\n"), 0o600)
+	if err == nil {
+		err = vfs.OS{}.SyncDir(filepath.Dir(d.rejectedPath()))
+	}
+	return errors.Join(d.rejection(cause), err)
+}
+
+func (d Dir) rejection(cause string) error {
+	return failure.Wrap(failure.Storage, cause, fmt.Errorf("%w; to continue from the data in %s instead, stop the other members and use --force-new-cluster",
+		errRejected, d.Path))
+}
+
+// checkRejected repeats the error of an earlier Reject.
+func (d Dir) checkRejected() error {
+	cause, err := os.ReadFile(d.rejectedPath())
+	if err != nil {
+		return nil //nolint:nilerr // there is no record, or opening the log reports the same error
+	}
+	return d.rejection(cmp.Or(strings.TrimSpace(string(cause)), "the cluster has rejected this member's data"))
+}
+
+// clearRejected deletes the record, once the data is that of a new history.
+func (d Dir) clearRejected() error {
+	if err := os.Remove(d.rejectedPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
+	}
+	return nil
+}

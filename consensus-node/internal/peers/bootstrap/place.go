@@ -1,0 +1,154 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// vacantElections is for how many election timeouts a member's address must be vacant before a process at another
+// address may take its place. It lets the member restart.
+const vacantElections = 5
+
+// placement decides whether a process with a member's data is that member, or a copy.
+type placement struct {
+	discovery
+	self   peers.Identity
+	others []member.Member // from the stored list
+	// vacant is since when the member's listed address has been vacant, or zero.
+	vacant time.Time
+}
+
+// checkPlace returns once the process may run as the member. No other process may answer as the member at its listed
+// peer URLs. If the flags name other URLs, the process also waits for evidence that it has moved there.
+func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) error {
+	if self.ID == 0 || !slices.ContainsFunc(s.members, member.Member.HasRun) {
+		return nil
+	}
+	p := &placement{discovery: d, self: peers.Identity{
+		MemberID: self.ID, Generation: s.generation, Ticket: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs,
+	}}
+	for _, m := range s.members {
+		if m.ID != self.ID {
+			p.others, p.self.Others = append(p.others, m), append(p.self.Others, m.PeerURLs...)
+		}
+	}
+	// Without a Network, the caller listens by itself, and the flags need not say where.
+	if !d.Force && d.client.Network != nil && len(p.others) > 0 && !config.SameURLs(ctx, self.PeerURLs, d.PeerURLs.Strings()) {
+		return p.await(ctx)
+	}
+	const share = 5 // of an election timeout, which a silent peer adds to the start; peers.Locator repeats the check
+	brief, cancel := context.WithTimeout(ctx, d.Election/share)
+	defer cancel()
+	if found := d.client.Locate(brief, p.self); found.Other {
+		return d.Copied(self.ID, found.PeerURLs)
+	}
+	return nil
+}
+
+// await answers on the peer URLs, which shows whether the listed ones lead here, until decide has a result.
+func (p *placement) await(ctx context.Context) error {
+	w, stop, err := p.listen(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	w.self.Store(&peerv1.InspectResponse{Ticket: p.self.Ticket, MemberId: p.self.MemberID, Generation: p.self.Generation})
+	for waiting := (peers.Waiting{Log: p.log, Message: "waiting: this process may be a copy of a member"}); ; {
+		wait, err := p.decide(ctx)
+		if wait == "" {
+			return err
+		}
+		w.reason.Store(&wait)
+		if err := clock.Pause(ctx, waiting.Note(wait)); err != nil {
+			return err
+		}
+	}
+}
+
+// decide makes one round of queries. It returns a reason to wait, an error for a copy, or neither.
+func (p *placement) decide(ctx context.Context) (wait string, _ error) {
+	p.self.PeerURLs = p.newestURLs(ctx, p.self.MemberID, p.self.PeerURLs, p.self.Others)
+	found := p.client.Locate(ctx, p.self)
+	if !found.Vacant {
+		p.vacant = time.Time{}
+	} else if p.vacant.IsZero() {
+		p.vacant = time.Now()
+	}
+	listed := strings.Join(found.PeerURLs, ",")
+	elsewhere := fmt.Sprintf("the data in %s is that of member %x at %s, which does not lead to this process", p.Dir.Path, p.self.MemberID, listed)
+	advice := fmt.Sprintf(`if the member has moved here, run "holdfast ctl member update %x --peer-urls=URL" and set --initial-advertise-peer-urls; %s`,
+		p.self.MemberID, p.independentHint())
+	switch {
+	case found.Other:
+		return "", p.Copied(p.self.MemberID, found.PeerURLs)
+	case found.Self, config.SameURLs(ctx, found.PeerURLs, p.PeerURLs.Strings()):
+		return "", nil
+	case p.Token != DefaultToken && p.Dir.HasOtherToken(p.Token):
+		return "", refuse("%s, and of a cluster with another --initial-cluster-token: %s", elsewhere, advice)
+	}
+	original, allMoved := p.inspectOthers(ctx)
+	switch foreign := p.foreignList(ctx); {
+	case foreign && original != "":
+		return "", refuse("%s, and its cluster runs at %s, which --initial-cluster does not list: %s", elsewhere, original, advice)
+	case sameURLs(p.PeerURLs.Strings(), []string{DefaultPeerURL}):
+	case original == "" && allMoved:
+		return "", nil
+	case foreign:
+		return elsewhere + ", and --initial-cluster lists none of its peers; with --auto-membership, a cluster moves " +
+			"once all voters run at their new URLs; " + advice, nil
+	case found.Vacant && time.Since(p.vacant) >= vacantElections*p.Election:
+		return "", nil
+	case found.Vacant:
+		return "confirming that member " + fmt.Sprintf("%x", p.self.MemberID) + " has left " + listed, nil
+	}
+	return elsewhere + ", and the member may still be running there: " + advice, nil
+}
+
+// inspectOthers returns a stored URL at which its member still runs, or "", and whether all other voters run at the
+// URLs that --initial-cluster has for them. Only --auto-membership finds them there.
+func (p *placement) inspectOthers(ctx context.Context) (original string, allMoved bool) {
+	flagged, _ := config.ParseCluster(p.Cluster) // Finish has checked it
+	reports := p.client.Inspect(ctx, append(flagged.PeerURLs(p.Name), p.self.Others...))
+	allMoved = true
+	for _, m := range p.others {
+		runs := func(url string) bool { return p.self.Is(reports[url].InspectResponse, m.ID) }
+		if i := slices.IndexFunc(m.PeerURLs, runs); i >= 0 {
+			original = m.PeerURLs[i]
+		}
+		allMoved = allMoved && (m.Learner || p.Auto.Enabled && slices.ContainsFunc(flagged.Strings(m.Name), runs))
+	}
+	return original, allMoved
+}
+
+// foreignList reports whether the operator has given an --initial-cluster that has none of the other members.
+func (p *placement) foreignList(ctx context.Context) bool {
+	flagged, _ := config.ParseCluster(p.Cluster)
+	for name := range flagged {
+		if findByURLs(ctx, p.others, flagged.Strings(name)) != nil {
+			return false
+		}
+	}
+	return p.Listed
+}
+
+// Copied returns the error for a process whose member runs in another process, at peerURLs.
+func (f *Flags) Copied(id uint64, peerURLs []string) error {
+	return refuse("member %x is running at %s, so the data in %s is a copy, and must not serve that cluster's clients: %s",
+		id, strings.Join(peerURLs, ","), f.Dir.Path, f.independentHint())
+}
+
+func (f *Flags) independentHint() string {
+	return fmt.Sprintf(`to make an independent cluster from a copy, run "holdfast snapshot restore %s --skip-hash-check" with this one file `+
+		"for each new member, with a new --data-dir and its own --name, --initial-advertise-peer-urls, --initial-cluster and --initial-cluster-token",
+		f.Dir.DatabasePath())
+}

@@ -1,0 +1,20 @@
+package store
+
+import (
+	"go.etcd.io/bbolt"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+)
+
+// ReadRevision returns the revision of the key space in the database at path, without modifying it. Its errors are
+// those of Open.
+func ReadRevision(path string) (revision int64, err error) {
+	err = peek(path, func(tx *bbolt.Tx) error {
+		meta, err := readMeta(tx)
+		last, _ := tx.Bucket([]byte(BucketKey)).Cursor().Last()
+		rev, _, _ := mvcc.ParseBucketKey(last) // zero if there is no change
+		revision = max(1, rev.Main, meta.CompactRevision())
+		return err
+	})
+	return revision, err
+}

@@ -1,0 +1,79 @@
+package automember
+
+import (
+	"net/http"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCopiesOfAllDisksDoNotServeTheOriginal(t *testing.T) {
+	withAndWithoutFlag(t, func(t *testing.T, _ bool, newCluster func(...string) members) {
+		production := newCluster("a", "b", "c").found()
+		before := production.whole()
+		staging := newCluster("a", "b", "c").useDisks(production.stopAll().diskImages())
+
+		for _, m := range staging { // while production is down
+			m.start(staging, "--initial-cluster-token=staging").exits(1, "another --initial-cluster-token", "snapshot restore")
+		}
+		production[:2].start(production).ready()
+		staging.start(staging) // with the same token, and c's original is down
+		staging[0].exits(1, "is a copy", "snapshot restore "+staging[0].database())
+		staging[1].exits(1, "is a copy")
+		staging[2].exits(1, "which --initial-cluster does not list", "snapshot restore")
+
+		source := staging[0].database()
+		for _, m := range staging { // as the message advises
+			m.dir += ".new"
+			holdfast(t, "snapshot", "restore", source, "--skip-hash-check", "--data-dir", m.dir, "--name", m.name,
+				"--initial-advertise-peer-urls", m.peer, staging.flag(), "--initial-cluster-token=staging")
+		}
+		staging.start(staging).whole()
+		staging[0].put("staged", "value")
+		production[2].start(production)
+		require.Equal(t, before, production.whole())
+		require.Equal(t, []string{"key"}, production[0].keys())
+	})
+}
+
+// A cloned machine has the flags of the original, so it advertises an address that is not its own.
+func TestCloneWithTheSameFlags(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	before, c := all.whole(), all[2]
+	clone := newMembers(t, "c").useDisks(all[2:].stopAll().diskImages())[0]
+	clone.start(all, "--initial-advertise-peer-urls", c.peer).await("starting holdfast")
+	c.start(all)
+	clone.exits(1, "is a copy")
+	clone.start(all, "--initial-advertise-peer-urls", c.peer).exits(1, "is a copy")
+	require.NotContains(t, clone.output(), "starting holdfast")
+	require.Equal(t, before, all.whole())
+}
+
+func TestCopyDoesNotReplaceAPausedMember(t *testing.T) {
+	withAndWithoutFlag(t, func(t *testing.T, _ bool, newCluster func(...string) members) {
+		all := newCluster("a", "b", "c").found()
+		before, c := all.whole(), all[2]
+		twin := newCluster("c").useDisks(all[2:].stopAll().diskImages())[0]
+		c.start(all)
+		all.whole()
+
+		require.NoError(t, c.cmd.Process.Signal(syscall.SIGSTOP))
+		twin.start(members{all[0], all[1], twin}, "--election-timeout=500").await("may still be running")
+		twin.answers("/health", http.StatusServiceUnavailable, "member update")
+		require.NoError(t, c.cmd.Process.Signal(syscall.SIGCONT))
+		twin.exits(1, "is a copy")
+		require.Equal(t, before, all.whole())
+	})
+}
+
+func TestWholeClusterMoves(t *testing.T) {
+	t.Parallel()
+	old := newMembers(t, "a", "b", "c").found()
+	before := old.whole()
+	moved := newMembers(t, "a", "b", "c").useDisks(old.stopAll().diskImages())
+	moved[:2].start(moved)[0].await("once all voters run at their new URLs")
+	moved[2].start(moved)
+	require.Equal(t, before, moved.whole())
+}

@@ -1,0 +1,131 @@
+package automember
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+func TestRolledBackFollower(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	before := all.whole()
+	all = all.followerLast()
+	c := all[2]
+	image := all[2:].stopAll().diskImages()
+	c.start(all)
+	all[0].put("later", "value")
+	all.whole()
+	require.Len(t, c.keys(), 2)
+	all[2:].stopAll().useDisks(image)
+
+	for range 2 {
+		c.start(all, auto+"=false").exits(2, "was rolled back", "add it again")
+	}
+	require.Empty(t, c.setAside())
+	c.start(all)
+	require.NotEqual(t, before[c.name], all.whole()[c.name])
+	require.Len(t, c.setAside(), 1)
+}
+
+// fork leaves the stopped members in two histories with equal terms. The first two have the given number of keys
+// that the third lacks, and it has ten that they lack.
+func fork(all members, keys int) {
+	all.found().whole()
+	images := all.stopAll()[:2].diskImages()
+	all.start(all).ready()
+	for i := range 10 {
+		all[2].put(fmt.Sprint("lost", i), "value")
+	}
+	all[2].keys()
+	all.stopAll()[:2].useDisks(images).start(all).ready()
+	for i := range keys {
+		all[0].put(fmt.Sprint("new", i), "value")
+	}
+}
+
+func TestMemberThatDiffersFromTheMajority(t *testing.T) {
+	for name, keys := range map[string]int{"it is ahead": 0, "it is behind": 30} {
+		t.Run(name, func(t *testing.T) {
+			withAndWithoutFlag(t, func(t *testing.T, automatic bool, newCluster func(...string) members) {
+				all := newCluster("a", "b", "c")
+				fork(all, keys)
+				want, c := all[0].keys(), all[2].start(all)
+				if automatic {
+					c.await("moved aside")
+					all.whole()
+					require.Equal(t, want, c.keys())
+				} else {
+					c.exits(2, "differs from that of the majority", "add it again")
+				}
+				kept, err := os.ReadFile(append(c.setAside(), c.database())[0])
+				require.NoError(t, err)
+				require.Contains(t, string(kept), "lost9")
+				for _, m := range all[:2] {
+					require.Equal(t, want, m.keys())
+					m.put("key", "still writable")
+				}
+			})
+		})
+	}
+}
+
+func TestMembersThatDifferWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c")
+	fork(all, 3)
+	a, b, c := all[0], all[1], all[2]
+	want := a.keys()
+	b.stop(syscall.SIGTERM)
+	c.start(all).await("starting holdfast")
+	for _, m := range (members{a, c}) {
+		m.answers("/health", http.StatusServiceUnavailable, "ALARM CORRUPT")
+		m.answers("/metrics", http.StatusOK, "\nholdfast_members_diverged 1")
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			output, _ := m.run("ctl", "--endpoints", m.client, "alarm", "list")
+			require.Contains(collect, output, "CORRUPT")
+		}, timeout, poll)
+		kv := pb.NewKVClient(framework.Dial(t, framework.HostPort(t, m.client)))
+		_, err := kv.Range(bounded(t), &pb.RangeRequest{Key: []byte("key"), Serializable: true})
+		require.ErrorIs(t, err, rpctypes.ErrGRPCCorrupt)
+		_, err = kv.Put(bounded(t), &pb.PutRequest{Key: []byte("key")})
+		require.Error(t, err)
+		require.Empty(t, m.setAside())
+	}
+	output, code := a.run("status", "--endpoints", a.client)
+	require.Equal(t, 1, code)
+	require.Contains(t, output, "data differs")
+
+	b.start(all) // decides
+	c.await("moved aside")
+	all.whole()
+	require.Equal(t, want, c.keys())
+	a.answers("/health", http.StatusOK)
+}
+
+func TestMemberRestoredFromAnotherSnapshot(t *testing.T) {
+	t.Parallel()
+	source, files := newMembers(t, "source").found()[0], t.TempDir()
+	for _, file := range []string{"older", "newer"} {
+		source.put(file, "value")
+		holdfast(t, "ctl", "--endpoints", source.client, "snapshot", "save", filepath.Join(files, file))
+	}
+	all := newMembers(t, "a", "b", "c")
+	for i, file := range []string{"newer", "newer", "older"} {
+		m := all[i]
+		holdfast(t, "snapshot", "restore", filepath.Join(files, file), "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
+	}
+	all.start(all)[2].await("moved aside")
+	all.whole()
+	require.Equal(t, []string{"key", "newer", "older"}, all[2].keys())
+}

@@ -1,0 +1,126 @@
+package automember
+
+import (
+	"net/http"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+const otherHistory = "belongs to another history"
+
+// reportsConflict waits until the member reports another history everywhere, with the status code of /health.
+func (m *member) reportsConflict(code int, texts ...string) {
+	m.t.Helper()
+	m.await("two histories run on the listed peers")
+	m.answers("/health", code, append(texts, otherHistory)...)
+	m.answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 1")
+	m.answers("/livez", http.StatusOK)
+	output, exit := m.run("status", "--endpoints", m.client)
+	require.Equal(m.t, 1, exit, output)
+	require.Contains(m.t, output, "Two histories")
+}
+
+func TestOneMemberRestoredBesideTheOthers(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
+	all.whole()
+	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
+	all[:1].wipe()
+	all[1].put("later", "value")
+	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
+	a.start(all).exits(1, "would start a second one")
+
+	a.start(all[:1]).reportsConflict(http.StatusServiceUnavailable, "was restored")
+	all[1].reportsConflict(http.StatusOK, "was restored")
+	all[1].put("key", "the larger side stays healthy")
+
+	all[:1].wipe().start(all)
+	all.whole()
+	all[1].answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 0")
+}
+
+func TestTwoSurvivorsForcedInTurn(t *testing.T) {
+	t.Parallel()
+	const force = "--force-new-cluster"
+	all := newMembers(t, "a", "b", "c").found()
+	all.whole()
+	a, b := all.stopAll()[0], all[1]
+	a.start(all, force, "--election-timeout=500").put("a", "value")
+	b.start(all, force, "--election-timeout=500").exits(1, "would start a second cluster", "recreated with --force-new-cluster")
+
+	a.stop(syscall.SIGTERM)
+	b.start(all, force, "--election-timeout=500").put("b", "value")
+	a.start(all)
+	a.reportsConflict(http.StatusServiceUnavailable)
+	b.reportsConflict(http.StatusServiceUnavailable)
+}
+
+func TestWipedFirstMemberBootsAlone(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c")
+	all[:1].found()
+	all[1:].start(all)
+	all.whole()
+	all.stopAll()[:1].wipe().start(all[:1]).ready()
+	all[1:].start(all)
+	all[0].reportsConflict(http.StatusServiceUnavailable, "started empty")
+	all[1].reportsConflict(http.StatusOK, "started empty")
+	require.Equal(t, []string{"key"}, all[2].keys())
+}
+
+func TestHostsThatRanAloneGetASharedList(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c")
+	for i := range all {
+		all[i : i+1].start(all[i : i+1])
+	}
+	all.ready()
+	for _, m := range all.stopAll().start(all) {
+		m.reportsConflict(http.StatusServiceUnavailable)
+	}
+}
+
+// Another cluster dials a healthy member, because an operator has added that member's address to it.
+func TestOutsiderChangesNothing(t *testing.T) {
+	t.Parallel()
+	a, outsider := newMembers(t, "a").found()[0], newMembers(t, "x").found()[0]
+	holdfast(t, "ctl", "--endpoints", outsider.client, "member", "add", "a", "--learner", "--peer-urls", a.peer)
+	outsider.reportsConflict(http.StatusServiceUnavailable)
+	require.Never(t, func() bool {
+		_, body := framework.Get(t, a.metrics+"/health")
+		return strings.Contains(body, otherHistory)
+	}, 3*time.Second, poll)
+	a.answers("/health", http.StatusOK)
+	a.put("key", "value")
+}
+
+func TestRealDataReturnsAfterABootWithoutVolumes(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	all[0].put("second", "value")
+	all.whole()
+	a := all[0]
+	a.keys()
+	volumes := all.stopAll().diskImages()
+	all.wipe().start(all).ready()
+	all[:1].wipe().start(all).ready() // the empty cluster now lists a's ID as removed
+
+	all[:1].stopAll().useDisks(volumes).start(all)
+	a.reportsConflict(http.StatusServiceUnavailable, "there, cluster", "started empty at 20", "is at revision 1; here,", "is at revision 3.",
+		"started without its volumes")
+	require.NotContains(t, a.output(), "left out of a restore")
+	require.Empty(t, a.setAside())
+
+	all[1:].stopAll().useDisks(volumes[1:]).start(all)
+	all.whole()
+	require.Equal(t, []string{"key", "second"}, a.keys())
+	a.answers("/health", http.StatusOK)
+}
