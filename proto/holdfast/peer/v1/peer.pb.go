@@ -361,9 +361,9 @@ func (x *SnapshotReply) GetReason() string {
 type IdentifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set by a member that sends Raft messages to this address. Older members omit it.
-	Hello *Hello `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	Hello *Hello `protobuf:"bytes,7,opt,name=hello,proto3" json:"hello,omitempty"`
 	// The log indexes at which the caller wants to compare the running hash.
-	Indexes       []uint64 `protobuf:"varint,2,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	Indexes       []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -890,8 +890,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\tinstalled\x18\x01 \x01(\bR\tinstalled\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"Z\n" +
 	"\x0fIdentifyRequest\x12-\n" +
-	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
-	"\aindexes\x18\x02 \x03(\x04R\aindexes\"\xd6\x01\n" +
+	"\x05hello\x18\a \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
+	"\aindexes\x18\b \x03(\x04R\aindexes\"\xd6\x01\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
