@@ -62,7 +62,7 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	if err := n.build(); err != nil {
 		return nil, errors.Join(n.markUnusable(err), n.Close())
 	}
-	cfg.dir().RecordToken(cfg.InitialToken)
+	n.dir.RecordToken(cfg.InitialToken)
 	n.reportAuth()
 	n.storage.Check() // before Raft writes anything
 	n.disk.State.Entries = nil

@@ -13,7 +13,7 @@ import (
 // the Keeper once those exist.
 func (n *Node) buildHistory() {
 	n.agreement = peers.NewAgreement(&peers.Agreement{
-		MemberID: n.memberID, Dir: n.cfg.dir(), Settle: n.cfg.election(), Log: n.log, Changed: func() { offer(n.damaged, struct{}{}) },
+		MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: func() { offer(n.damaged, struct{}{}) },
 	})
 	n.rivals = &peers.Rivals{Listed: slices.Concat(n.cfg.listed().PeerURLs(n.cfg.Name), n.cfg.discovered.Others), Changed: n.registry.Changed}
 	n.locator = &peers.Locator{Interval: n.cfg.election(), Copied: n.cfg.flags().Copied}

@@ -122,7 +122,7 @@ func (n *Node) runApply(ctx context.Context) error {
 func (n *Node) runRaft(ctx context.Context) error {
 	err := n.raft.Run(ctx, n.transport, n.machine)
 	if rollback, ok := errors.AsType[*raftnode.RolledBackError](err); ok {
-		return n.markUnusable(n.cfg.dir().Reject(rollback.Error()))
+		return n.markUnusable(n.dir.Reject(rollback.Error()))
 	}
 	if _, ok := errors.AsType[*raftnode.FatalError](err); ok {
 		return n.markUnusable(failure.Wrap(failure.Storage, "the node cannot go on", err))

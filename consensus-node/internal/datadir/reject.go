@@ -22,6 +22,9 @@ func (d Dir) rejectedPath() string { return filepath.Join(d.Path, "member", "rej
 // Reject records that the member must not run on this data, and returns the error with which it exits. The record
 // is needed because only some states of the cluster reveal the cause, and a restart could miss them.
 func (d Dir) Reject(cause string) error {
+	if err := d.CheckPins(); err != nil { // the cause is not about the data that is there now
+		return err
+	}
 	err := os.WriteFile(d.rejectedPath(), []byte(cause+"\n"), 0o600)
 	if err == nil {
 		err = vfs.OS{}.SyncDir(filepath.Dir(d.rejectedPath()))
