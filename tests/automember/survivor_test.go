@@ -43,6 +43,19 @@ func TestRecoveryFromAReplica(t *testing.T) {
 	require.Len(t, r.setAside(), 1)
 }
 
+func TestRecoveryFromAReplicaThatIsDown(t *testing.T) {
+	t.Parallel()
+	voters, r := newMembers(t, "a", "b").found(), newMembers(t, "r")[0]
+	r.start(voters, "--replica").await("ready to serve client requests")
+	r.stop(syscall.SIGKILL)
+	all := append(members{r}, voters...)
+	for _, m := range voters.wipe().start(all) {
+		m.waits("r does not answer and may have data")
+	}
+	r.start(voters, "--replica", "--force-new-cluster", "--election-timeout=500")
+	all.whole()
+}
+
 func TestStartingEmptyBesideALostReplica(t *testing.T) {
 	t.Parallel()
 	voters, r := wipedBesideAReplica(t, "a")
