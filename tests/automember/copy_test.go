@@ -2,6 +2,7 @@ package automember
 
 import (
 	"net/http"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -76,4 +77,18 @@ func TestWholeClusterMoves(t *testing.T) {
 	moved[:2].start(moved)[0].await("once all voters run at their new URLs")
 	moved[2].start(moved)
 	require.Equal(t, before, moved.whole())
+}
+
+// Its old URL neither answers nor refuses connections.
+func TestMemberChangesOnlyItsScheme(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c")
+	for _, m := range all {
+		m.flags = append(m.flags, "--peer-auto-tls")
+	}
+	before := all.found().whole()
+	c := all[2].stop(syscall.SIGTERM)
+	c.peer = strings.Replace(c.peer, "http:", "https:", 1)
+	c.start(all)
+	require.Equal(t, before, all.whole())
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -91,7 +92,7 @@ func (p *placement) decide(ctx context.Context) (wait string, _ error) {
 	switch {
 	case found.Other:
 		return "", p.Copied(p.self.MemberID, found.PeerURLs)
-	case found.Self, config.SameURLs(ctx, found.PeerURLs, p.PeerURLs.Strings()):
+	case found.Self, automember.SameAddresses(found.PeerURLs, p.PeerURLs.Strings()), config.SameURLs(ctx, found.PeerURLs, p.PeerURLs.Strings()):
 		return "", nil
 	case p.Token != DefaultToken && p.Dir.HasOtherToken(p.Token):
 		return "", refuse("%s, and of a cluster with another --initial-cluster-token: %s", elsewhere, advice)

@@ -157,7 +157,16 @@ func (c *Cluster) vacated(m member.Member, r *peerv1.ReconcileRequest) bool {
 		if old := c.Reports[url]; old.InspectResponse != nil {
 			return old.GetMemberId() == m.ID && old.GetTicket() != r.GetTicket()
 		}
-		return !c.Reports[url].Refused
+		return !c.Reports[url].Refused && !SameAddresses([]string{url}, r.GetPeerUrls())
+	})
+}
+
+// SameAddresses reports whether each of the listed URLs differs at most in its scheme from one of a process's own.
+// That process then holds the listed addresses, although it does not answer there.
+func SameAddresses(listed, own []string) bool {
+	address := func(url string) string { _, rest, _ := strings.Cut(url, "://"); return rest }
+	return !slices.ContainsFunc(listed, func(url string) bool {
+		return !slices.ContainsFunc(own, func(other string) bool { return address(other) == address(url) })
 	})
 }
 
