@@ -131,7 +131,8 @@ func (a *Agreement) Forget(id uint64) {
 	}
 }
 
-// Dispute returns an error while a voter differs from this member and neither side has a majority.
+// Dispute returns an error while a voter differs from this member and neither side has a majority, and
+// once the member is outvoted.
 func (a *Agreement) Dispute() error {
 	if err := a.dispute.Load(); err != nil {
 		return *err
@@ -159,8 +160,10 @@ func (a *Agreement) Run(ctx context.Context) error {
 		switch verdict, differing, complete := a.judge(); {
 		case verdict == history.Outvoted:
 			revision, _ := a.Node.Revisions()
-			return a.Dir.Reject(fmt.Sprintf("this member's data, at revision %d, differs from that of the majority (%s), "+
+			err := a.Dir.Reject(fmt.Sprintf("this member's data, at revision %d, differs from that of the majority (%s), "+
 				"as it does after their disks or its own were rolled back; it may have writes that they lack", revision, differing))
+			a.dispute.Store(&err) // the process serves on while it stops
+			return err
 		case verdict == history.Sound && (complete || due):
 			settled, due = nil, false
 			a.setDispute(nil)
