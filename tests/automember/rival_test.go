@@ -124,3 +124,16 @@ func TestRealDataReturnsAfterABootWithoutVolumes(t *testing.T) {
 	require.Equal(t, []string{"key", "second"}, a.keys())
 	a.answers("/health", http.StatusOK)
 }
+
+// A replica never campaigns, so it keeps naming its last leader.
+func TestLeftoverReplicaIsNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "r")
+	a, snapshot := all[:1].found()[0], filepath.Join(t.TempDir(), "saved.db")
+	all[1].start(all[:1], "--replica").await("ready to serve")
+	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
+	all[:1].wipe()
+	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
+	a.start(all[:1]).reportsConflict(http.StatusOK)
+	all[1].reportsConflict(http.StatusServiceUnavailable, "was restored")
+}

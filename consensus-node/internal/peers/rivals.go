@@ -150,7 +150,13 @@ func (r *Rivals) probe(ctx context.Context, url string, listed bool) probe {
 	theirs := client.Inspect(ctx, []string{url})[url].InspectResponse
 	p := probe{url: url, friend: theirs.GetClusterId() == own.GetClusterId() && theirs.GetGeneration() == own.GetGeneration()}
 	if otherHistory(own, theirs) && (listed || r.lists(ctx, url, self)) {
-		p.rival = theirs
+		// A learner keeps naming its last leader, so only that leader's own answer counts.
+		leads := func(r *peerv1.InspectResponse) bool {
+			return r.GetMemberId() == theirs.GetLeader() && r.GetLeader() == theirs.GetLeader() && !otherHistory(theirs, r)
+		}
+		if p.rival = theirs; !leads(theirs) && !slices.ContainsFunc(answers(t.Client.Inspect(ctx, theirs.GetLeaderUrls())), leads) {
+			p.rival.Leader = 0
+		}
 	} else if !listed {
 		r.mu.Lock()
 		defer r.mu.Unlock()
