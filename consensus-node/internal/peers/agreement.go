@@ -104,7 +104,7 @@ func (a *Agreement) Check(id uint64, theirs *peerv1.History) error {
 		a.Forget(id) // the handshake compares generations
 		return nil
 	}
-	result := history.Comparison{DiffersAt: a.Node.History.Differs(state.Index, theirs), AgreesWith: theirs.GetAgreesWith()}
+	result := history.Comparison{DiffersAt: a.Node.History.Differs(state.Index, theirs), AgreesWith: theirs.GetAgreesWith(), Unchecked: theirs == nil}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	before, known := a.results[id]
@@ -169,7 +169,7 @@ func (a *Agreement) Run(ctx context.Context) error {
 			a.setDispute(nil)
 			release()
 		case due:
-			a.setDispute(fmt.Errorf("this member's data differs from that of %s, and neither side has a majority: start the voters that are down "+
+			a.setDispute(fmt.Errorf("this member's data differs from that of %s, and neither side has a majority: start or upgrade the other voters "+
 				"or, to choose a side, stop all members and start one with --force-new-cluster", differing))
 			release()
 		case settled == nil:
@@ -197,7 +197,7 @@ func (a *Agreement) judge() (_ history.Verdict, names string, complete bool) {
 			continue
 		}
 		voters = append(voters, m.ID)
-		if result, ok := a.results[m.ID]; m.ID == a.MemberID || ok && result.DiffersAt == 0 {
+		if result, ok := a.results[m.ID]; m.ID == a.MemberID || ok && result.DiffersAt == 0 && !result.Unchecked {
 			answered++
 		} else if !a.tried[m.ID] {
 			untried++

@@ -161,6 +161,8 @@ func TestJudge(t *testing.T) {
 		"in the majority":              {1, map[uint64]Comparison{2: agrees, 3: differs()}, Sound},
 		"outvoted":                     {1, map[uint64]Comparison{2: differs(3), 3: differs(2)}, Outvoted},
 		"the third is down":            {1, map[uint64]Comparison{2: differs(3)}, Disputed},
+		"the third is unchecked":       {1, map[uint64]Comparison{2: differs(), 3: {Unchecked: true}}, Disputed},
+		"all are unchecked":            {1, map[uint64]Comparison{2: {Unchecked: true}, 3: {Unchecked: true}}, Sound},
 		"all differ":                   {1, map[uint64]Comparison{2: differs(), 3: differs()}, Disputed},
 		"the third is before the fork": {1, map[uint64]Comparison{2: differs(3), 3: agrees}, Sound},
 		"a learner differs":            {1, map[uint64]Comparison{4: differs()}, Sound},

@@ -4,8 +4,10 @@ import "slices"
 
 // Comparison is the latest result for one member that answers.
 type Comparison struct {
-	// DiffersAt is the result of Record.Differs. It is 0 for a member of a release that keeps no record.
+	// DiffersAt is the result of Record.Differs.
 	DiffersAt uint64
+	// Unchecked is set for a member of a release that keeps no record. It is on neither side.
+	Unchecked bool
 	// AgreesWith are the members in which that member has found no difference.
 	AgreesWith []uint64
 }
@@ -31,7 +33,7 @@ func Judge(self uint64, voters []uint64, others map[uint64]Comparison) (_ Verdic
 	for _, id := range voters {
 		if other, answers := others[id]; other.DiffersAt != 0 {
 			differing = append(differing, id)
-		} else if answers || id == self {
+		} else if answers && !other.Unchecked || id == self {
 			agreeing++
 		}
 	}
