@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -80,6 +81,9 @@ func (n *Node) autoMembershipParts() []lifecycle.Part {
 // trackMembers runs the Tracker. A working member that is removed exits, and rejoins only if it is started again.
 func (n *Node) trackMembers(ctx context.Context) error {
 	err := n.tracker.Run(ctx)
+	if failure.Is(err, failure.Removed) && !n.views.Members().IsRemoved(n.memberID) { // a peer has said so
+		err = cmp.Or(n.keeper.ExplainRemoval(ctx), err)
+	}
 	if n.keeper.Settled() && n.disk.Store.Damage() == nil {
 		return err
 	}

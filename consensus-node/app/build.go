@@ -275,7 +275,8 @@ func (n *Node) buildAPI() {
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
-		RunID: rand.Uint64(),
+		Warnings: n.dir.RejectedWarnings,
+		RunID:    rand.Uint64(),
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,

@@ -2,6 +2,7 @@ package automember
 
 import (
 	"net/http"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -90,5 +91,31 @@ func TestMemberChangesOnlyItsScheme(t *testing.T) {
 	c := all[2].stop(syscall.SIGTERM)
 	c.peer = strings.Replace(c.peer, "http:", "https:", 1)
 	c.start(all)
+	require.Equal(t, before, all.whole())
+}
+
+func TestCopyWithoutAListDoesNotReplaceAStoppedMember(t *testing.T) {
+	withAndWithoutFlag(t, func(t *testing.T, _ bool, newCluster func(...string) members) {
+		all := newCluster("a", "b", "c").found()
+		before := all.whole()
+		twin := newCluster("c").useDisks(all[2:].stopAll().diskImages())[0]
+		twin.start(nil, "--election-timeout=500").await("--initial-cluster lists none of its peers")
+		all[2].start(all)
+		twin.exits(1, "is a copy")
+		require.Equal(t, before, all.whole())
+	})
+}
+
+func TestCopyOfDataThatHasNeverRun(t *testing.T) {
+	t.Parallel()
+	source, snapshot := newMembers(t, "source").found()[0], filepath.Join(t.TempDir(), "saved.db")
+	holdfast(t, "ctl", "--endpoints", source.client, "snapshot", "save", snapshot)
+	all := newMembers(t, "a", "b")
+	for _, m := range all {
+		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
+	}
+	twin := newMembers(t, "b").useDisks(all[1:].diskImages())[0]
+	before := all.start(all).whole()
+	twin.start(members{all[0], twin}, "--election-timeout=500").await("may still be running")
 	require.Equal(t, before, all.whole())
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -65,6 +66,8 @@ func TestMemberThatDiffersFromTheMajority(t *testing.T) {
 					c.await("moved aside")
 					all.whole()
 					require.Equal(t, want, c.keys())
+					output, _ := c.run("status", "--endpoints", c.client)
+					require.Contains(t, output, "set-aside-", "a warning names the data")
 				} else {
 					c.exits(2, "differs from that of the majority", "add it again")
 				}
@@ -128,4 +131,17 @@ func TestMemberRestoredFromAnotherSnapshot(t *testing.T) {
 	all.start(all)[2].await("moved aside")
 	all.whole()
 	require.Equal(t, []string{"key", "newer", "older"}, all[2].keys())
+}
+
+// The member of the earlier release takes no part, so it makes neither side a majority.
+func TestDifferenceBesideAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	all, releases := newMembers(t, "a", "b", "c"), framework.Releases()
+	all[1].program = releases[slices.IndexFunc(releases, func(r framework.Release) bool { return r.Commit == "159de185" })].Program(t, "holdfast")
+	fork(all, 3)
+	all[2].start(all)
+	for _, m := range (members{all[0], all[2]}) {
+		m.await("raising the CORRUPT alarm")
+		m.answers("/health", http.StatusServiceUnavailable, "ALARM CORRUPT")
+	}
 }

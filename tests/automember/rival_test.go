@@ -137,3 +137,34 @@ func TestLeftoverReplicaIsNoSecondCluster(t *testing.T) {
 	a.start(all[:1]).reportsConflict(http.StatusOK)
 	all[1].reportsConflict(http.StatusServiceUnavailable, "was restored")
 }
+
+func TestOneMemberRestoredWithTheUsualFlags(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
+	all.whole()
+	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
+	all[:1].wipe()
+	all[1].put("later", "value")
+	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all.flag())
+	a.start(all).exits(1, "would start a second one")
+
+	all[1:].stopAll()
+	a.start(all).await("starting holdfast")
+	all[1:].start(all)
+	a.reportsConflict(http.StatusServiceUnavailable, "was restored")
+	all[1].reportsConflict(http.StatusOK, "was restored")
+}
+
+func TestMemberThatAForceRemovedKeepsItsLaterWrites(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	all.whole()
+	all[:1].stopAll()
+	all[1].put("later", "value")
+	all[1].keys()
+	all.stopAll()[0].start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve")
+	b := all[1].start(all, auto+"=false")
+	b.exits(3, "was removed", "is at revision 2; here,", "is at revision 3", "keep")
+	require.NotContains(t, b.output(), "remove its data directory")
+}

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -52,4 +53,16 @@ func (d Dir) clearRejected() error {
 		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
 	}
 	return nil
+}
+
+// RejectedWarnings returns a warning for each set-aside directory with rejected data, which may have writes that
+// exist nowhere else.
+func (d Dir) RejectedWarnings() (warnings []string) {
+	for _, path := range d.SetAsidePaths() {
+		if cause, err := os.ReadFile(Dir{Path: path}.rejectedPath()); err == nil {
+			text := fmt.Sprintf("delete %s when you no longer need it; it was set aside because %s", path, bytes.TrimSpace(cause))
+			warnings = append(warnings, strings.ToValidUTF8(text, "?"))
+		}
+	}
+	return warnings
 }

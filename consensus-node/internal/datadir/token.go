@@ -22,6 +22,9 @@ func (d Dir) RecordToken(token string) {
 	}
 }
 
+// HasRun reports whether RecordToken has been called, as it is at each start of this release.
+func (d Dir) HasRun() bool { return exists(d.tokenPath()) }
+
 // HasOtherToken reports whether the member is known to have last run with another token.
 func (d Dir) HasOtherToken(token string) bool {
 	stored, _ := os.ReadFile(d.tokenPath())

@@ -55,7 +55,9 @@ func (k *Keeper) Describe() *peerv1.InspectResponse {
 		Term: status.Term, Leader: status.Leader, Faulty: t.Raft.Fault() != nil, Origin: k.History.Origin(),
 	}
 	response.Revision, _ = t.Views.Revisions()
-	if state := t.Views.State(); state != nil && !state.GenerationPending() {
+	if state := t.Views.State(); state != nil && state.GenerationPending() {
+		response.Predecessor = t.Disk.Predecessor
+	} else if state != nil {
 		if _, listed := state.Members.Get(status.ID); listed { // otherwise it may be replaying an earlier history
 			leader, _ := state.Members.Get(status.Leader)
 			response.Generation, response.LeaderUrls = state.Generation(), leader.PeerURLs

@@ -68,7 +68,9 @@ func (p Identity) sighting(own automember.Reports, replies []*peerv1.LocateRespo
 			}
 		}
 	}
-	s.Vacant = !s.Self && !s.Other && !slices.ContainsFunc(s.PeerURLs, func(url string) bool { return !own[url].Refused && own[url].InspectResponse == nil })
+	s.Vacant = !s.Self && !s.Other && !slices.ContainsFunc(s.PeerURLs, func(url string) bool {
+		return !own[url].Refused && own[url].InspectResponse == nil || own[url].GetMemberId() == p.MemberID // data that never ran has no generation
+	})
 	return s
 }
 

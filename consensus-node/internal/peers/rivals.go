@@ -1,9 +1,7 @@
 package peers
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -168,7 +166,11 @@ func (r *Rivals) probe(ctx context.Context, url string, listed bool) probe {
 // otherHistory reports whether two members are known to have different histories. A generation of 0 may be unknown.
 func otherHistory(a, b *peerv1.InspectResponse) bool {
 	known := func(r *peerv1.InspectResponse) bool { return r.GetGeneration() != 0 || len(r.GetLeaderUrls()) > 0 }
-	return b.GetClusterId() != 0 && (a.GetClusterId() != b.GetClusterId() || known(a) && known(b) && a.GetGeneration() != b.GetGeneration())
+	replaces := func(restored, old *peerv1.InspectResponse) bool {
+		return restored.Predecessor != nil && known(old) && restored.GetPredecessor() == old.GetGeneration()
+	}
+	return b.GetClusterId() != 0 &&
+		(a.GetClusterId() != b.GetClusterId() || known(a) && known(b) && a.GetGeneration() != b.GetGeneration() || replaces(a, b) || replaces(b, a))
 }
 
 // lists reports whether the member at url has self's name and address in its list, as a member that has run.
@@ -208,38 +210,4 @@ func (r *Rivals) publish(found map[string]*peerv1.InspectResponse) {
 		t.Log.Error("two histories run on the listed peers", "conflict", now.Text)
 		r.logged = time.Now()
 	}
-}
-
-// DescribeConflict returns what an operator needs to choose between this member's history and that of the member at url.
-func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
-	text := fmt.Sprintf("the member at %s belongs to another history: there, %s; here, %s. ", url, describeHistory(theirs), describeHistory(own))
-	newer := own
-	if theirs.GetGeneration() > own.GetGeneration() {
-		newer = theirs
-	}
-	if newer.GetOrigin() == peerv1.Origin_ORIGIN_EMPTY {
-		text += "If the later side started without its volumes, stop it and start it with them. "
-	}
-	return text + "Keep the data of both sides until you know which is wanted; then stop the other side's members and move their " +
-		"data directories away, so that they can join. If that member is unrelated, correct --initial-cluster"
-}
-
-func describeHistory(r *peerv1.InspectResponse) string {
-	text := fmt.Sprintf("cluster %016x ", r.GetClusterId()) + cmp.Or(map[peerv1.Origin]string{
-		peerv1.Origin_ORIGIN_EMPTY:    "started empty",
-		peerv1.Origin_ORIGIN_RESTORED: "was restored",
-		peerv1.Origin_ORIGIN_FORCED:   "was recreated with --force-new-cluster",
-	}[r.GetOrigin()], "began")
-	if r.GetClusterId() == 0 {
-		text = "the history began"
-	}
-	if r.GetGeneration() == 0 {
-		text += " at an unknown time"
-	} else {
-		text += " at " + time.Unix(0, int64(r.GetGeneration())).UTC().Format(time.RFC3339)
-	}
-	if r.GetRevision() == 0 {
-		return text
-	}
-	return fmt.Sprintf("%s and is at revision %d", text, r.GetRevision())
 }

@@ -29,6 +29,8 @@ type Service struct {
 	// InitialCluster is the value of --initial-cluster, or empty if the flag is not set.
 	InitialCluster string
 	AutoCompaction bool
+	// Warnings, if set, returns those about the data directory.
+	Warnings func() []string
 	// RunID is the value of DescribeResponse.Run.
 	RunID uint64
 
@@ -67,6 +69,9 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	response.Growth.AutoCompaction = s.AutoCompaction
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))
+	}
+	if s.Warnings != nil {
+		response.Warnings = append(response.Warnings, s.Warnings()...)
 	}
 	if s.Backend.Conflict != nil {
 		response.Conflict, _ = s.Backend.Conflict()

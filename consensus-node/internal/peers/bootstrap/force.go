@@ -64,5 +64,5 @@ func (d discovery) checkLeader(ctx context.Context, s stored, self uint64, url s
 	}
 	own := &peerv1.InspectResponse{Generation: s.generation}
 	own.Revision, _ = store.ReadRevision(d.Dir.DatabasePath()) // the text omits an unknown revision
-	return refuse("--force-new-cluster would start a second cluster: %s", peers.DescribeConflict(url, leader, own))
+	return refuse("--force-new-cluster would start a second cluster (the revision here omits writes that are only in the log): %s", peers.DescribeConflict(url, leader, own))
 }

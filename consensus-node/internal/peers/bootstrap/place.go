@@ -32,7 +32,7 @@ type placement struct {
 // checkPlace returns once the process may run as the member. No other process may answer as the member at its listed
 // peer URLs. If the flags name other URLs, the process also waits for evidence that it has moved there.
 func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) error {
-	if self.ID == 0 || !slices.ContainsFunc(s.members, member.Member.HasRun) {
+	if self.ID == 0 {
 		return nil
 	}
 	p := &placement{discovery: d, self: peers.Identity{
@@ -46,6 +46,9 @@ func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member)
 	// Without a Network, the caller listens by itself, and the flags need not say where.
 	if !d.Force && d.client.Network != nil && len(p.others) > 0 && !config.SameURLs(ctx, self.PeerURLs, d.PeerURLs.Strings()) {
 		return p.await(ctx)
+	}
+	if !slices.ContainsFunc(s.members, member.Member.HasRun) { // without a generation, equal IDs prove nothing
+		return nil
 	}
 	const share = 5 // of an election timeout, which a silent peer adds to the start; peers.Locator repeats the check
 	brief, cancel := context.WithTimeout(ctx, d.Election/share)
@@ -99,7 +102,7 @@ func (p *placement) decide(ctx context.Context) (wait string, _ error) {
 	}
 	original, allMoved := p.inspectOthers(ctx)
 	switch foreign := p.foreignList(ctx); {
-	case foreign && original != "":
+	case foreign && p.Listed && original != "":
 		return "", refuse("%s, and its cluster runs at %s, which --initial-cluster does not list: %s", elsewhere, original, advice)
 	case sameURLs(p.PeerURLs.Strings(), []string{DefaultPeerURL}):
 	case original == "" && allMoved:
@@ -107,6 +110,8 @@ func (p *placement) decide(ctx context.Context) (wait string, _ error) {
 	case foreign:
 		return elsewhere + ", and --initial-cluster lists none of its peers; with --auto-membership, a cluster moves " +
 			"once all voters run at their new URLs; " + advice, nil
+	case p.Dir.HasOtherToken(p.Token):
+		return elsewhere + ", and --initial-cluster-token is not set to that cluster's: " + advice, nil
 	case found.Vacant && time.Since(p.vacant) >= vacantElections*p.Election:
 		return "", nil
 	case found.Vacant:
@@ -131,7 +136,8 @@ func (p *placement) inspectOthers(ctx context.Context) (original string, allMove
 	return original, allMoved
 }
 
-// foreignList reports whether the operator has given an --initial-cluster that has none of the other members.
+// foreignList reports whether the flags name none of the other members, so that nothing says that the process is meant
+// for their cluster.
 func (p *placement) foreignList(ctx context.Context) bool {
 	flagged, _ := config.ParseCluster(p.Cluster)
 	for name := range flagged {
@@ -139,7 +145,7 @@ func (p *placement) foreignList(ctx context.Context) bool {
 			return false
 		}
 	}
-	return p.Listed
+	return !p.Discovery.Enabled()
 }
 
 // Copied returns the error for a process whose member runs in another process, at peerURLs.

@@ -65,9 +65,12 @@ func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []memb
 	replies := d.client.Topologies(ctx, append(flagged.PeerURLs(d.Name), others...))
 	for _, url := range slices.Sorted(maps.Keys(replies)) {
 		t := replies[url]
-		if t.GetLeader() != 0 && !slices.ContainsFunc(stored, func(m member.Member) bool { return m.ID == t.GetMemberId() }) && len(stored) == 1 {
-			return refuse("the data in %s was restored as a cluster of one, and the member at %s runs in cluster %x, so this member would "+
-				"start a second one: to replace that cluster, stop all its members first; to join it, move the data directory away", d.Dir.Path, url, t.GetClusterId())
+		outside := len(stored) == 1 && stored[0].ID != t.GetMemberId()
+		ranThere := !d.Dir.HasRun() && slices.ContainsFunc(membersOf(t), func(m member.Member) bool { return m.ID == self && m.HasRun() })
+		if t.GetLeader() != 0 && (outside || ranThere) {
+			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
+				"to replace that cluster, stop all its members first; to join it, move the data directory away and replace this member",
+				d.Dir.Path, url, t.GetClusterId())
 		}
 		if lists(t, self) { // the stored list may be behind the log, so a cluster that lists this member is its own
 			delete(replies, url)

@@ -272,7 +272,9 @@ type InspectResponse struct {
 	Faulty bool   `protobuf:"varint,10,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	Origin Origin `protobuf:"varint,11,opt,name=origin,proto3,enum=holdfast.peer.v1.Origin" json:"origin,omitempty"`
 	// The member's revision. Older members omit it.
-	Revision      int64 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision int64 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`
+	// See Hello.predecessor.
+	Predecessor   *uint64 `protobuf:"varint,13,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +396,13 @@ func (x *InspectResponse) GetOrigin() Origin {
 func (x *InspectResponse) GetRevision() int64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *InspectResponse) GetPredecessor() uint64 {
+	if x != nil && x.Predecessor != nil {
+		return *x.Predecessor
 	}
 	return 0
 }
@@ -580,7 +589,7 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x127\n" +
 	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"-\n" +
 	"\x0eInspectRequest\x12\x1b\n" +
-	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\xfe\x02\n" +
+	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\xb5\x03\n" +
 	"\x0fInspectResponse\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x14\n" +
@@ -599,7 +608,9 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"\x06faulty\x18\n" +
 	" \x01(\bR\x06faulty\x120\n" +
 	"\x06origin\x18\v \x01(\x0e2\x18.holdfast.peer.v1.OriginR\x06origin\x12\x1a\n" +
-	"\brevision\x18\f \x01(\x03R\brevision\"\x9f\x02\n" +
+	"\brevision\x18\f \x01(\x03R\brevision\x12%\n" +
+	"\vpredecessor\x18\r \x01(\x04H\x00R\vpredecessor\x88\x01\x01B\x0e\n" +
+	"\f_predecessor\"\x9f\x02\n" +
 	"\x10ReconcileRequest\x123\n" +
 	"\x04goal\x18\x01 \x01(\x0e2\x1f.holdfast.peer.v1.ReconcileGoalR\x04goal\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x12\n" +
@@ -678,6 +689,7 @@ func file_holdfast_peer_v1_membership_proto_init() {
 		return
 	}
 	file_holdfast_peer_v1_history_proto_init()
+	file_holdfast_peer_v1_membership_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
