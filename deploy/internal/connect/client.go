@@ -18,8 +18,8 @@ import (
 // use.
 //
 // It sends all calls to one endpoint, and moves to the next after a call finds that one unavailable
-// or times out. It does not repeat such a call, because a write may have taken effect; see [Retry].
-// It logs in when needed, and repeats a unary call that was refused for an outdated token.
+// or damaged, or times out. It does not repeat such a call, because a write may have taken effect; see
+// [Retry]. It logs in when needed, and repeats a unary call that was refused for an outdated token.
 type Client struct {
 	dialer *Dialer
 	conns  []*grpc.ClientConn
@@ -130,7 +130,7 @@ func (c *Client) observe(s session, err error) error {
 	case c.current != s: // another call has already reacted
 	case needsLogin(err):
 		c.current = session{endpoint: s.endpoint}
-	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner):
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, needsOtherMember(err):
 		c.current.endpoint = (s.endpoint + 1) % len(c.conns)
 	}
 	return err

@@ -26,8 +26,15 @@ func Transient(err error) bool {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Internal, codes.Unknown, codes.ResourceExhausted:
 		return !errors.Is(err, rpctypes.ErrGRPCNoSpace)
 	default:
-		return needsLogin(err) || errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner)
+		return needsLogin(err) || needsOtherMember(err)
 	}
+}
+
+// needsOtherMember reports whether a member refused a call that another may serve, because it is a learner
+// or its database is damaged. A CORRUPT alarm has the same code as damage, but applies to the whole cluster.
+func needsOtherMember(err error) bool {
+	return errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner) ||
+		status.Code(err) == codes.DataLoss && !errors.Is(err, rpctypes.ErrGRPCCorrupt)
 }
 
 const (
