@@ -19,7 +19,7 @@ func (c cluster) experience() []*statusv1.Finding {
 	if f := c.noLeader(); f != nil { // the services' problems follow from it
 		return present(f)
 	}
-	if findings := present(c.refusedWrites(), c.noWatches(), c.noKeepalives()); len(findings) > 0 {
+	if findings := present(c.damagedLeader(), c.refusedWrites(), c.noWatches(), c.noKeepalives()); len(findings) > 0 {
 		return findings
 	}
 	if cutOff := c.withRole(statusv1.Role_ROLE_PROXY).where(Instance.failsClients); len(cutOff) > 0 {
@@ -67,6 +67,24 @@ func (c cluster) noLeader() *statusv1.Finding {
 			fail+"the leader gets no timely answer from a quorum")
 	}
 	return finding(failed, "If this lasts longer than an election, check the network between the members' peer URLs.", fail+"there is no leader")
+}
+
+// damagedDatabase is part of the reason of a member that has found damage in its database.
+const damagedDatabase = "the database is damaged"
+
+// damagedLeader returns a finding if the leader serves no stored values, or nil. The cluster must have a leader.
+func (c cluster) damagedLeader() *statusv1.Finding {
+	leader := c.withRole(statusv1.Role_ROLE_LEADER)[0]
+	switch {
+	case !leader.reports(damagedDatabase):
+		return nil
+	case slices.ContainsFunc(c.voters(), Instance.replicates):
+		return finding(degraded, "If this lasts longer than an election, run `holdfast ctl move-leader`.",
+			"Reads may fail until the leader, %s, whose database is damaged, has handed over to a healthy voter", label(leader.Instance))
+	}
+	return finding(failed, `Bring back a voter with intact data. If there is none, restore a backup or accept the data as it is: `+
+		`see "Damaged data" in docs/operations.md.`,
+		"Reads fail: the database of the leader, %s, is damaged, and no healthy voter can take over", label(leader.Instance))
 }
 
 // refusedWrites returns why the leader refuses writes, or nil. The cluster must have a leader.

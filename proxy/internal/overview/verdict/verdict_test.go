@@ -86,6 +86,8 @@ func TestFindings(t *testing.T) {
 		lastOne  = works + "DEGRADED 2 of 3 voters; one more failure stops writes\n"
 		noLeader = "etcdserver: no leader"
 		lowDisk  = health.MemberFaultPrefix + health.LowDiskSpace
+		damaged  = health.MemberFaultPrefix + "/data/member/snap/db: the database is damaged: stored data has changed on disk"
+		noReads  = "^FAILED Reads fail: the database of the leader, n1, is damaged"
 	)
 	for _, test := range []struct {
 		name   string
@@ -113,6 +115,15 @@ func TestFindings(t *testing.T) {
 		{"one full disk", func(c cluster) { c.complain(lowDisk, n3) }, lastOne},
 		{"two full disks", func(c cluster) { c.complain(lowDisk, n2, n3) }, "^FAILED Writes are refused: disk space is low on n2, n3"},
 		{"an import under an older leader", func(c cluster) { c[n1].Description, c[n2].Description.Importing = nil, true }, "^FAILED .*live migration"},
+
+		{"a damaged sole voter", func(c cluster) {
+			c[n2].Role, c[n3].Role = statusv1.Role_ROLE_LEARNER, statusv1.Role_ROLE_REPLICA
+			c.complain(damaged, n1)
+		}, noReads},
+		{"only damaged voters", func(c cluster) { c.complain(damaged, n1, n2, n3) }, noReads},
+		{"a damaged leader without a successor", func(c cluster) { c.complain(damaged, n1); c.complain(lowDisk, n2); c.kill(n3) }, noReads},
+		{"a damaged leader that hands over", func(c cluster) { c.complain(damaged, n1) }, "^DEGRADED Reads may fail until .*\nDEGRADED 2 of 3"},
+		{"a damaged follower", func(c cluster) { c.complain(damaged, n3) }, lastOne},
 
 		{"no services", func(c cluster) { c.kill(hub, lease) }, "^FAILED Watches get no events.*\nFAILED Keepalives fail"},
 		{"an unreachable hub", func(c cluster) { c.complain(`watch-hub "hub" at hub:1 is unreachable`, proxy) }, "^DEGRADED Watches are stalled"},
