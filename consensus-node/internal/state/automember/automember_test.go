@@ -122,3 +122,15 @@ func TestAReplicaStays(t *testing.T) {
 	require.Equal(t, Decision{Barrier: true}, c.Decide(&peerv1.ReconcileRequest{Goal: Resize, Names: []string{"a"}}))
 	require.Equal(t, None, Self{Current: true, StaysLearner: true}.Goal())
 }
+
+// The damaged voter cannot leave before the learner has taken its place in the quorum.
+func TestPromotionBesideADamagedVoter(t *testing.T) {
+	up, learner := Link{Connected: true, CaughtUp: true}, Ticket(8)
+	c := &Cluster{
+		Leader: 1, List: member.NewList(append(three()[:2], member.Member{ID: learner, Name: "e", PeerURLs: []string{"e"}, Learner: true}), nil, member.Version{}),
+		Reports: Reports{"a": running(1), "b": running(2), "e": running(learner)}, Links: map[uint64]Link{1: up, 2: up, learner: up},
+	}
+	c.Reports["b"].Faulty = true
+	require.Contains(t, c.Decide(&peerv1.ReconcileRequest{Goal: Leave, MemberId: 2}).Wait, "no quorum")
+	require.Equal(t, member.Promote, c.Decide(&peerv1.ReconcileRequest{Goal: Promote, MemberId: learner}).Kind)
+}

@@ -84,9 +84,14 @@ func (c *Cluster) Decide(r *peerv1.ReconcileRequest) Decision {
 	if refusal := c.Refusal(r); refusal != "" {
 		return Decision{Wait: refusal}
 	}
+	healthy, voters := c.healthyVoters()
+	if m, _ := c.List.Get(r.GetMemberId()); r.GetGoal() == Promote && m.Learner && c.healthy(m) { // it may be what the quorum lacks
+		healthy, voters = healthy+1, voters+1
+	}
 	// Members that have moved do not answer at their listed URLs, and a move changes no quorum.
-	if healthy, voters := c.healthyVoters(); healthy <= voters/2 && r.GetGoal() != Move {
-		return waitf("only %d of %d voters are healthy, which is no quorum", healthy, voters)
+	if healthy <= voters/2 && r.GetGoal() != Move {
+		return waitf("only %d of %d voters are healthy, which is no quorum: if the others are damaged or permanently lost, "+
+			"restart a healthy one with --force-new-cluster", healthy, voters)
 	}
 	switch r.GetGoal() {
 	case Join, Release:
@@ -164,7 +169,7 @@ func (c *Cluster) vacated(m member.Member, r *peerv1.ReconcileRequest) bool {
 // SameAddresses reports whether each of the listed URLs differs at most in its scheme from one of a process's own.
 // That process then holds the listed addresses, although it does not answer there.
 func SameAddresses(listed, own []string) bool {
-	address := func(url string) string { _, rest, _ := strings.Cut(url, "://"); return rest }
+	address := func(url string) string { return url[max(0, strings.Index(url, "://")):] }
 	return !slices.ContainsFunc(listed, func(url string) bool {
 		return !slices.ContainsFunc(own, func(other string) bool { return address(other) == address(url) })
 	})
