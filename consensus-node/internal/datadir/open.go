@@ -74,7 +74,9 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	}
 	debug.FreeOSMemory() // release the segments just read before the database's pages are loaded
 	d := &Disk{ClusterID: state.Metadata.ClusterID, MemberID: state.Metadata.NodeID, Log: log, State: state, dir: dir}
-	err = d.openStore(opts.Store)
+	if err = d.prepareAccept(opts.Force); err == nil {
+		err = d.openStore(opts.Store)
+	}
 	if err == nil {
 		err = d.identify(opts.Member)
 	}

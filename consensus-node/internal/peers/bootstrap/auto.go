@@ -111,6 +111,9 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 			return Result{}, err
 		}
 		e.urls = append(e.urls, e.unusable.Others...)
+		// Its data may be the only real data, so the others must not start empty, nor release it if they have.
+		e.client.PeerURLs = d.PeerURLs.Strings()
+		e.unusable.Generation = cmp.Or(e.unusable.Generation, d.readStored().generation)
 		d.log.Warn("this member cannot use its data: it sets the data aside and rejoins without manual repair "+
 			"once the others are a healthy quorum", "cause", e.unusable)
 	}
@@ -177,7 +180,7 @@ func (e *entrant) takeTicket(removed uint64) (err error) {
 func (e *entrant) joinOnly() string {
 	switch aside := e.Dir.SetAsidePaths(); {
 	case e.unusable != nil:
-		return "it has data"
+		return "it has data that it cannot use (" + e.unusable.Error() + ")"
 	case len(aside) > 0:
 		return "it has data in " + aside[0]
 	case e.Auto.Replica:

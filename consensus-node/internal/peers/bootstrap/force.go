@@ -52,7 +52,8 @@ func (d discovery) checkForce(ctx context.Context, s stored, self member.Member,
 // checkLeader returns an error unless the leader at url is that of an unrelated cluster that has the address now.
 func (d discovery) checkLeader(ctx context.Context, s stored, self uint64, url string, leader *peerv1.InspectResponse) error {
 	t, _ := d.client.Topology(ctx, url) // nil on failure
-	if lists(t, self) && leader.GetGeneration() == s.generation {
+	// A member that was removed is not listed, and generation 0 does not identify a history.
+	if leader.GetGeneration() == s.generation && (s.generation != 0 || lists(t, self)) {
 		return refuse("--force-new-cluster would remove the other members for good, and they have a leader, %x: remove the flag; %s",
 			leader.GetMemberId(), d.independentHint())
 	}

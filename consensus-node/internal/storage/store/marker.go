@@ -48,3 +48,6 @@ func removeMarkers(path string) error {
 	}
 	return errors.Join(removeStale(path+markerSuffix), removeStale(path+acceptSuffix), syncDir(path))
 }
+
+// Accepts reports whether the next Open of the database at path takes its content as it is.
+func Accepts(path string) bool { return exists(path + acceptSuffix) }
