@@ -30,7 +30,7 @@ const (
 	// a proxy that does not serve the call yet.
 	attemptsMax = 8
 	// rechecks is how often rival leaders must be seen again. After a change of leader, the old one may still
-	// claim its term in the first recheck. The read barrier of that recheck then times out or tells it the new term.
+	// claim its term in the first recheck. The read barrier of that recheck then times out or shows it the new term.
 	rechecks = 2
 )
 

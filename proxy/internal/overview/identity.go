@@ -8,7 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/lineage"
 )
 
-// identify sets the fields by which a caller tells whether two overviews describe the same cluster.
+// identify sets the fields by which a caller decides whether two overviews describe the same cluster.
 func identify(overview *statusv1.OverviewResponse, state *cluster.State, members []member) {
 	overview.ClusterId = state.ClusterID
 	if state.History != (lineage.ID{}) {

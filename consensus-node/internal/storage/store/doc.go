@@ -47,7 +47,7 @@
 // those with the stored one.
 //
 // Earlier releases, etcd and etcdutl keep the seal as it is while they change the database. The sequence number of the
-// seal's bucket tells them apart from damage. It is the ID of the last transaction if this package wrote that, an
+// seal's bucket distinguishes them from damage. It is the ID of the last transaction if this package wrote that, an
 // older ID after another program's commit, and 0 in a defragmented copy. In the last two cases, only what the other
 // program cannot have changed is compared (audit.check), and Open writes a new seal.
 //

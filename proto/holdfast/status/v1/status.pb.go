@@ -731,7 +731,7 @@ type DescribeResponse struct {
 	VerifiedAgeMs *uint64 `protobuf:"varint,12,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
 	// See holdfast.consensus.v1.Topology.conflict.
 	Conflict string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
-	// Random at each start of the node, so it tells a member from a copy of it. Older releases send 0.
+	// Random at each start of the node, so it distinguishes a member from a copy of it. Older releases send 0.
 	Run           uint64 `protobuf:"varint,16,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
