@@ -2,6 +2,7 @@ package automember
 
 import (
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -118,4 +119,24 @@ func TestCopyOfDataThatHasNeverRun(t *testing.T) {
 	before := all.start(all).whole()
 	twin.start(members{all[0], twin}, "--election-timeout=500").await("may still be running")
 	require.Equal(t, before, all.whole())
+}
+
+// A member that has applied its own removal stores a list of only the other. It does so only if the entry reaches it
+// in time, so the test gives it the other's database.
+func TestRemovedMemberIsNoCopyOfTheLastOne(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b").found()
+	a, b := all[0], all[1]
+	a.removeMember(all.whole()["b"])
+	require.Equal(t, 3, b.exitCode())
+	data, err := os.ReadFile(a.stop(syscall.SIGTERM).database())
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(b.database(), data, 0o600))
+	a.start(all).await("ready to serve")
+	b.start(all)
+	require.Eventually(t, func() bool {
+		return strings.Contains(b.output(), "moved aside") || strings.Contains(b.output(), "is a copy")
+	}, timeout, poll)
+	require.NotContains(t, b.output(), "is a copy")
+	all.whole()
 }

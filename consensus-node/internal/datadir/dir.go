@@ -56,6 +56,12 @@ func (d Dir) logFS() vfs.FS {
 // HasLog reports whether the directory holds a Raft log, and so belongs to a member.
 func (d Dir) HasLog() bool { return wal.Exists(d.logFS(), d.LogDir()) }
 
+// MemberID returns the ID of the directory's member, or 0 if the log cannot be read. Open reports that.
+func (d Dir) MemberID() uint64 {
+	owner, _ := wal.ReadMetadata(d.logFS(), d.LogDir())
+	return owner.NodeID
+}
+
 // Check returns an error if the named member cannot use the directory. It writes nothing.
 func (d Dir) Check(name string) error {
 	const remedy = " cannot be read: fix its permissions or choose another --data-dir"

@@ -75,7 +75,7 @@ func (d discovery) enterAndRestart(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	if ticket.Joined {
-		d.Existing, d.joinedAs = true, ticket.Number
+		d.Existing = true
 	}
 	result, err := d.restart(ctx)
 	result.Ticket, result.Others = ticket, append(result.Others, entered.Others...)

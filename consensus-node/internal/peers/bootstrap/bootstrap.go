@@ -135,8 +135,6 @@ type discovery struct {
 	*Flags
 	client peers.Client
 	log    *slog.Logger
-	// joinedAs is the member's ID if --auto-membership chose it. The stored list may still have its predecessor.
-	joinedAs uint64
 }
 
 // Discover reads the data directory and queries the other members. It writes only for --auto-membership and to convert a

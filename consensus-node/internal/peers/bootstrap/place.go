@@ -32,9 +32,6 @@ type placement struct {
 // checkPlace returns once the process may run as the member. No other process may answer as the member at its listed
 // peer URLs. If the flags name other URLs, the process also waits for evidence that it has moved there.
 func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) error {
-	if self.ID == 0 {
-		return nil
-	}
 	p := &placement{discovery: d, self: peers.Identity{
 		MemberID: self.ID, Generation: s.generation, Ticket: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs,
 	}}

@@ -16,24 +16,18 @@ import (
 // --initial-advertise-peer-urls apply to the first start only, and may be missing or stale later.
 func (d discovery) restart(ctx context.Context) (Result, error) {
 	s := d.readStored()
-	members := s.members
-	// The only member of a cluster may be renamed. This does not apply while joining, when the only stored
-	// member may be another one.
-	if len(members) == 1 && !d.Existing {
-		members[0].Name = d.Name
-	}
+	members, id := s.members, d.Dir.MemberID()
 	var result Result
-	var named []member.Member
+	var self member.Member
 	for _, m := range members {
-		if m.ID == d.joinedAs || d.joinedAs == 0 && m.Name == d.Name {
-			named = append(named, m)
+		// The only member of a cluster may be renamed. Any other name is left to datadir.Open, which refuses it.
+		if m.ID == id && (m.Name == d.Name || m.Name == "" || len(members) == 1) {
+			self = m
 		} else {
 			result.Others = append(result.Others, m.PeerURLs...)
 		}
 	}
-	var self member.Member
-	if len(named) == 1 { // otherwise nothing was applied yet, or the name does not identify one member
-		self = named[0]
+	if self.ID != 0 { // otherwise the member is removed, or has not applied the entry that adds it
 		if err := d.checkPlace(ctx, s, self); err != nil {
 			return Result{}, err
 		}

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -51,6 +52,20 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, *State, error) {
 		return nil, nil, fmt.Errorf("open the raft log in %s: %w", dir, errors.Join(err, lock.Close()))
 	}
 	return l, s.state(), nil
+}
+
+// ReadMetadata returns the owner of the log in dir from its first header, without a lock. The error matches
+// fs.ErrNotExist if there is no log.
+func ReadMetadata(fsys vfs.FS, dir string) (Metadata, error) {
+	seqs, _, err := listSegments(fsys, dir)
+	if err != nil || len(seqs) == 0 {
+		return Metadata{}, cmp.Or(err, errNoLog(dir))
+	}
+	first, err := (&scan{fs: fsys, dir: dir}).header(seqs[0], nil)
+	if err != nil {
+		return Metadata{}, err
+	}
+	return first.md, nil
 }
 
 func errNoLog(dir string) error { return fmt.Errorf("no raft log in %s: %w", dir, fs.ErrNotExist) }
