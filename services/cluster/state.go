@@ -179,7 +179,8 @@ func (s *State) ledByMajority(term uint64) bool {
 		if m.GetLearner() {
 			continue
 		}
-		if voters++; leaders[leaders[m.GetId()]] != 0 {
+		voters++
+		if leader := leaders[m.GetId()]; leader != 0 && leaders[leader] == leader {
 			following++
 		}
 	}
