@@ -175,6 +175,8 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		for id := uint64(1); id <= 2; id++ {
 			if id != n.world.removed {
 				topology.Members = append(topology.Members, &consensusv1.Member{Id: id, PeerUrls: []string{"http://" + address(id)}})
+			} else {
+				topology.MembersVersion++ // as a real node counts a removal
 			}
 		}
 		n.world.mu.Unlock()
