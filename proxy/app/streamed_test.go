@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -261,7 +263,8 @@ func TestRangeStreamIsRouted(t *testing.T) {
 		require.EqualValues(t, 1, ask(&pb.RangeRequest{Key: []byte("k"), Serializable: true}))
 		require.Eventually(t, func() bool { return ask(&pb.RangeRequest{Key: []byte("k")}) == 2 }, within, 10*time.Millisecond)
 		require.EqualValues(t, 1, ask(&pb.RangeRequest{Key: []byte("k"), Serializable: true}))
-		notes := r.world.notes()
+		// While the leader changes, the proxy has a node validate a call, and does not wait for that once it has a route.
+		notes := slices.DeleteFunc(r.world.notes(), func(note string) bool { return strings.HasSuffix(note, " CHECK") })
 		require.Equal(t, "1 METHOD_RANGE_STREAM from 0", notes[0])
 		require.Equal(t, "1 METHOD_RANGE_STREAM from 41", notes[len(notes)-1])
 	})
