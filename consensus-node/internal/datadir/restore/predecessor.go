@@ -36,3 +36,12 @@ func Predecessor(database *store.Store) (generation *uint64, _ error) {
 	})
 	return generation, err
 }
+
+// Replaces reports whether the database at path, which is not open, was restored from the history of a generation.
+func Replaces(path string, generation uint64) (replaces bool) {
+	_ = store.ReadRows(path, feature.Bucket, func(key, value []byte) error { // opening the database reports an error
+		replaces = replaces || string(key) == predecessorKey && len(value) == 8 && binary.BigEndian.Uint64(value) == generation
+		return nil
+	})
+	return replaces
+}

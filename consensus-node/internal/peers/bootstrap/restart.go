@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -60,7 +61,8 @@ func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []memb
 	for _, url := range slices.Sorted(maps.Keys(replies)) {
 		t := replies[url]
 		outside := len(stored) == 1 && stored[0].ID != t.GetMemberId()
-		ranThere := !d.Dir.HasRun() && slices.ContainsFunc(membersOf(t), func(m member.Member) bool { return m.ID == self && m.HasRun() })
+		ranThere := !d.Dir.HasRun() && slices.ContainsFunc(membersOf(t), func(m member.Member) bool { return m.ID == self && m.HasRun() }) &&
+			restore.Replaces(d.Dir.DatabasePath(), t.GetView().GetLineage()) // a database that lags behind its log has not run either
 		if t.GetLeader() != 0 && (outside || ranThere) {
 			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
 				"to replace that cluster, stop all its members first; to join it, move the data directory away and replace this member",
