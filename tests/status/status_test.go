@@ -168,7 +168,8 @@ func TestSplitMembersFail(t *testing.T) {
 	services := []string{"proxy1", "hub1", "lease1"}
 	for _, name := range services {
 		awaitHealth(t, metricsURL(c, name), http.StatusServiceUnavailable, "^no consensus node reached: (.*; )?"+address+": [^;]*connection refused")
-		awaitLog(t, c, name+`.*consensus node is unreachable.*`+address+`.*connection refused`)
+		// Only the first failure is logged, and a dial that meets the dying process is reset.
+		awaitLog(t, c, name+`.*consensus node is unreachable.*`+address+`.*connection (refused|reset by peer)`)
 	}
 	c.StartAll(t, "n1", "n2", "n3")
 	awaitStatus(t, c, healthySplit(), 0)
