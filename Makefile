@@ -401,7 +401,7 @@ test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(lastword $(
 test-console: build bin/nats-server
 	@command -v chromium >/dev/null && command -v tsc >/dev/null || \
 	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core node-typescript; }
-	tsc --allowJs --checkJs --strict --noEmit --target es2022 --moduleResolution node --lib es2022,dom,dom.iterable proxy/internal/console/static/main.js
+	tsc --allowJs --checkJs --strict --noEmit --target es2022 --moduleResolution node --lib es2022,dom,dom.iterable proxy/internal/web/console/static/main.js
 	cd tests && go test -count=1 -timeout 10m -tags browser ./console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
 
 ## test-packages: Test the packages for this Linux host, make install, and go install of a release; needs dpkg-deb

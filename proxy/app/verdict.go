@@ -2,7 +2,7 @@ package app
 
 import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/overview/verdict"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
 )
 
 // Verdict returns the verdict in a proxy's overview. If the proxy's release sends none, Verdict applies this

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/budget"
-	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/buffers"
 )

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 )
 
 // statusWithUnreachable adds an error for each unreachable member to Status. Clients of the split

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/batch"
-	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/leaks"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/batch"
-	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 )
 
 // Backoff between attempts at one keepalive. Jitter adds up to the same amount again.

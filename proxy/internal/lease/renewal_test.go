@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/batch"
-	"github.com/holdfastdb/holdfast/proxy/internal/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 	"github.com/holdfastdb/holdfast/services/simtime"

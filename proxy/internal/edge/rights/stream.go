@@ -1,0 +1,171 @@
+package rights
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+const (
+	// confirmedFor is how long watch events may be sent after the start of a linearizable read that showed
+	// the proxy's auth version to be current.
+	confirmedFor = time.Second
+	// confirmInterval is the pause between such reads.
+	confirmInterval = confirmedFor / 4
+)
+
+// Stream holds the credentials of one watch stream. It is safe for concurrent use.
+type Stream struct {
+	authorizer  *Authorizer
+	credentials atomic.Pointer[consensusv1.Credentials]
+	changed     func()
+}
+
+// Open registers a watch stream until its Close. changed is called whenever the stream's rights may have
+// changed, and must not block.
+func (a *Authorizer) Open(credentials *consensusv1.Credentials, changed func()) *Stream {
+	s := &Stream{authorizer: a, changed: changed}
+	s.credentials.Store(credentials)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.streams[s] = struct{}{}
+	return s
+}
+
+// Close unregisters the stream.
+func (s *Stream) Close() {
+	s.authorizer.mu.Lock()
+	defer s.authorizer.mu.Unlock()
+	delete(s.authorizer.streams, s)
+}
+
+// Current reports whether rights reflect every auth change that the proxy knows of. Nil rights are
+// unrestricted, and are current only while auth is off.
+func (s *Stream) Current(rights *watch.Rights) bool {
+	version := s.authorizer.version()
+	if rights == nil {
+		return !version.Enabled()
+	}
+	return rights.Version >= version
+}
+
+// Confirmed reports whether the proxy has recently made sure that it missed no auth change, or auth is off.
+func (s *Stream) Confirmed() bool {
+	a := s.authorizer
+	return !a.Enabled() || time.Since(a.started)-time.Duration(a.confirmed.Load()) < confirmedFor
+}
+
+// fetched is the result of one request for rights.
+type fetched struct {
+	rights      *watch.Rights
+	credentials *consensusv1.Credentials
+}
+
+// Fetch returns rights that are at least as new as the auth version known at the call. Concurrent streams
+// with the same credentials share one request. Invalid credentials are not an error here: they yield rights
+// that refuse every watch. An error means that no node answered within the request timeout.
+func (s *Stream) Fetch(ctx context.Context) (*watch.Rights, error) {
+	a, credentials := s.authorizer, s.credentials.Load()
+	version := a.version()
+	if !version.Enabled() {
+		return &watch.Rights{Version: version, Readable: access.Everything()}, nil
+	}
+	encoded, err := credentials.MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	key := fmt.Sprintf("%d %s", version, encoded)
+	select {
+	case result := <-a.fetches.DoChan(key, func() (any, error) { return a.fetch(context.WithoutCancel(ctx), credentials, version) }):
+		f := result.Val.(fetched)
+		if f.credentials != nil {
+			s.credentials.Store(f.credentials)
+		}
+		return f.rights, result.Err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (a *Authorizer) fetch(ctx context.Context, credentials *consensusv1.Credentials, known access.Version) (fetched, error) {
+	response, version, err := a.ask(ctx, Question(&calls.Call{Credentials: credentials}))
+	for _, refusal := range []error{rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision} {
+		if errors.Is(err, refusal) {
+			return fetched{rights: &watch.Rights{Version: known, Refusal: refusal}}, nil
+		}
+	}
+	if err != nil {
+		return fetched{}, err
+	}
+	rights := &watch.Rights{Version: max(version, known)}
+	for _, r := range response.GetReadable() {
+		rights.Readable = append(rights.Readable, access.Range{Key: string(r.GetKey()), End: string(r.GetRangeEnd())})
+	}
+	return fetched{rights, response.GetCredentials()}, nil
+}
+
+// Run notifies the streams of auth changes and regularly checks with a linearizable read that none was
+// missed, until ctx ends.
+func (a *Authorizer) Run(ctx context.Context) {
+	var confirming sync.WaitGroup
+	defer confirming.Wait()
+	confirming.Go(func() { a.confirm(ctx) })
+	for last := access.Version(0); ; {
+		table, changed := a.topology.Changed()
+		if version := table.AuthVersion; version != last {
+			last = version
+			for _, s := range a.open() {
+				s.changed()
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (a *Authorizer) open() []*Stream {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Collect(maps.Keys(a.streams))
+}
+
+func (a *Authorizer) idle() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.streams) == 0
+}
+
+func (a *Authorizer) confirm(ctx context.Context) {
+	for ctx.Err() == nil {
+		if table, changed := a.topology.Changed(); !table.AuthVersion.Enabled() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		if !a.idle() {
+			bounded, cancel := context.WithTimeout(ctx, confirmedFor) // a later answer would already be too old to count
+			_, _ = a.read(bounded, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Credentials: access.Internal()})
+			cancel()
+		}
+		_ = clock.Pause(ctx, confirmInterval) // the loop checks ctx
+	}
+}

@@ -1,0 +1,155 @@
+// Package calls sends client calls to the consensus tier. Each call is batched to the node that
+// routing selects, and retried elsewhere, when that is safe, until it times out.
+//
+// A write is executed at most once: it is retried only if the node guarantees that it was not
+// proposed, or the stream guarantees that it was never sent. Reads are always retried. Every call ends by its
+// own deadline or Config.Timeout, whichever is earlier, with a response or with the error that etcd returns
+// in the same situation. The exceptions are Ask, and NoServerTimeout calls that a node has accepted; only
+// their context limits them.
+//
+// A call with a streamed response is also a read. It is tried at one node after another, within the
+// same timeout, until the first part arrives. After that it has no timeout.
+//
+// The caller must not modify a request's bytes after calling Do, even if Do has returned early,
+// because the stream may still hold them.
+package calls
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+// callOverhead is the size of a call on the wire and in memory, in bytes, excluding its request.
+const callOverhead = 64
+
+// noTimeout is the timeout sent to a node for calls without a server timeout. No call takes that
+// long.
+const noTimeout = 30 * 24 * time.Hour
+
+// Call is one call. Once Do is called, Request and SpanContext are shared with the stream.
+type Call struct {
+	Method        consensusv1.Method
+	Class         routing.Class
+	Request       []byte
+	SpanContext   []byte
+	MinRevision   int64
+	RequireLeader bool
+	// Credentials identify the caller; nil is an anonymous client. They must not be modified.
+	Credentials *consensusv1.Credentials
+	// Large marks a call that may have a large response. Such calls use a separate stream, so that
+	// they do not delay the others.
+	Large bool
+	// NoServerTimeout exempts the call from Config.Timeout once a node has accepted it. Only its context
+	// then limits it.
+	NoServerTimeout bool
+	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
+	Checked consensusv1.Method
+	// Client and ResponseBytesMax are the fields of consensusv1.Call for a read of keys.
+	Client           fair.Client
+	ResponseBytesMax int64
+	// Began, if set, is when the call began to wait in the proxy. Config.Timeout counts from then.
+	Began time.Time
+	// local asks the member to answer from its own state; see DoOrLocal.
+	local bool
+	// only, if set, is the one endpoint that may serve this call of class Spread; see Hedged.
+	only string
+}
+
+// size returns the bytes that the call counts for in queues.
+func (c *Call) size() int { return len(c.Request) + len(c.Credentials.GetToken()) + callOverhead }
+
+// Config configures a Client.
+type Config struct {
+	Name     string
+	Pool     *cluster.Pool
+	Topology *topology.Follower
+	Limits   batch.Limits
+	// Timeout limits each call. etcd's is 5 s plus two election timeouts.
+	Timeout time.Duration
+}
+
+// Client sends calls to consensus nodes. It is safe for concurrent use.
+type Client struct {
+	config  Config
+	waiters sync.Pool
+
+	// nodes maps endpoints to node values. There are few, and every call looks one up.
+	nodes sync.Map
+	lag   lagTracker
+	// waiting is the total size in bytes of the writes in admission queues.
+	waiting atomic.Int64
+}
+
+// New returns a Client. Streams are opened on first use.
+func New(config Config) *Client {
+	return &Client{
+		config:  config,
+		waiters: sync.Pool{New: func() any { return newWaiter() }},
+	}
+}
+
+// Close ends all streams; calls in flight fail.
+func (c *Client) Close() {
+	c.nodes.Range(func(_, n any) bool {
+		n.(node).Close() //nolint:forcetypeassert // the map holds nothing else
+		return true
+	})
+}
+
+type result struct {
+	answer *consensusv1.Answer
+	err    error
+}
+
+// waiter receives the outcome of one attempt. It is reused by later calls.
+type waiter struct {
+	done  chan result
+	timer *time.Timer
+}
+
+func newWaiter() *waiter {
+	w := &waiter{done: make(chan result, 1), timer: time.NewTimer(time.Hour)}
+	w.timer.Stop()
+	return w
+}
+
+func (w *waiter) Done(answer *consensusv1.Answer, err error) {
+	w.done <- result{answer: answer, err: err}
+}
+
+// node returns the node for an endpoint, creating it if necessary.
+func (c *Client) node(endpoint string) node {
+	n, ok := c.nodes.Load(endpoint)
+	if !ok {
+		c.forget()
+		n, _ = c.nodes.LoadOrStore(endpoint, newNode(endpoint, &c.config))
+	}
+	return n.(node) //nolint:forcetypeassert // the map holds nothing else
+}
+
+// forget drops the state of addresses that no longer belong to a member. Otherwise it would grow
+// each time a member is replaced under a new address. Calls still in flight there end when the pool
+// closes the connection.
+func (c *Client) forget() {
+	table := c.config.Topology.Table()
+	deleteUnlisted(&c.nodes, table)
+	c.lag.forgetUnlisted(table)
+}
+
+// deleteUnlisted deletes the endpoints that are not in the table from a map.
+func deleteUnlisted(byEndpoint *sync.Map, table *routing.Table) {
+	byEndpoint.Range(func(endpoint, _ any) bool {
+		if endpoint != table.Own && !table.Lists(endpoint.(string)) { //nolint:forcetypeassert // the keys are endpoints
+			byEndpoint.Delete(endpoint)
+		}
+		return true
+	})
+}

@@ -1,0 +1,196 @@
+// Package overview serves the list of members and service instances, with the verdict on them, for
+// `holdfast status` and the console.
+// The proxy asks every member, so the caller needs only the client port, and no quorum is required.
+package overview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
+	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/cluster"
+)
+
+// askTimeout is how long a member has to answer before it is listed as down.
+const askTimeout = 2 * time.Second
+
+// Server implements statusv1.ClusterServer.
+type Server struct {
+	statusv1.UnimplementedClusterServer
+	Cluster *cluster.Client
+	Calls   *calls.Client
+	// Permit returns an error unless the caller may see the overview.
+	Permit func(context.Context) error
+}
+
+// member is one member with its answers. Err is set if it did not answer.
+type member struct {
+	cluster.Member
+	status *pb.StatusResponse
+	// description is nil for a release that does not serve statusv1.Node.
+	description *statusv1.DescribeResponse
+	// stalled is set if the member knows a leader, but its read barrier timed out.
+	stalled bool
+	// current is nil unless the member is a replica, and says whether it keeps up with the leader.
+	current *bool
+}
+
+// Overview asks all members concurrently. It fails only if the proxy has never seen a member list, or
+// Permit fails.
+func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
+	state, _ := s.Cluster.State()
+	if len(state.Members) == 0 {
+		return nil, status.Errorf(codes.Unavailable, "holdfast: no member list is known: %v",
+			cmp.Or(state.Err(), errStarting))
+	}
+	if err := s.Permit(ctx); err != nil {
+		return nil, err
+	}
+	timeout := askTimeout
+	if deadline, ok := ctx.Deadline(); ok { // leave time to answer
+		timeout = min(timeout, (time.Until(deadline) / 2).Round(time.Millisecond))
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	members := make([]member, len(state.Members))
+	var asking sync.WaitGroup
+	for i, m := range state.Members {
+		members[i].Member = m
+		if report := state.Reports[m.Address]; report != nil {
+			members[i].current = report.ReplicaCurrent
+		}
+		asking.Go(func() {
+			switch err := s.ask(ctx, &members[i]); {
+			case err == nil:
+				members[i].Err = nil
+			case m.Err != nil: // the Join stream's error is the more precise one
+			case status.Code(err) == codes.DeadlineExceeded:
+				members[i].Err = fmt.Errorf("no response for %v", timeout)
+			default:
+				members[i].Err = cluster.Cause(err)
+			}
+		})
+	}
+	asking.Wait()
+	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
+	identify(overview, state, members)
+	return overview, nil
+}
+
+var errStarting = errors.New("the consensus node that this proxy contacts is still joining the cluster")
+
+// ask fills in the member's answers, or none if it fails. For a member that was unreachable it waits
+// for the next connection attempt, so that one that has just started is not listed as down.
+func (s *Server) ask(ctx context.Context, m *member) error {
+	conn, err := s.Cluster.Pool().Get(m.Address)
+	if err != nil {
+		return err
+	}
+	// A member can know a leader that does not hear it, or that has lost its quorum. A barrier tests both.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	barrier := make(chan error, 1)
+	go func() {
+		_, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Credentials: access.Internal()})
+		barrier <- err
+	}()
+	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{}, grpc.WaitForReady(m.Err != nil))
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	answer, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: access.Internal()})
+	if err != nil {
+		return err
+	}
+	response := &pb.StatusResponse{}
+	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
+		return err
+	}
+	if id := response.GetHeader().GetMemberId(); id != m.ID {
+		return fmt.Errorf("a different member (%x) is running at this address", id)
+	}
+	m.status, m.description = response, description
+	m.stalled = response.GetLeader() != 0 && !m.Learner && status.Code(<-barrier) == codes.DeadlineExceeded
+	return nil
+}
+
+// memberRows lists the members. Lag is the distance from the highest commit index that any reported.
+func memberRows(members []member) []verdict.Instance {
+	var commit, term uint64
+	for _, m := range members {
+		commit = max(commit, m.status.GetRaftIndex(), m.status.GetRaftAppliedIndex())
+		if m.status.GetLeader() != 0 {
+			term = max(term, m.status.GetRaftTerm())
+		}
+	}
+	rows := make([]verdict.Instance, len(members))
+	for i, m := range members {
+		row := &statusv1.Instance{
+			Name: m.Name, MemberId: m.ID, Address: m.Address, Version: m.description.GetVersion(), Role: m.role(term),
+			Warnings: m.description.GetWarnings(),
+		}
+		if m.description != nil {
+			row.VerifiedAgeMs = m.description.VerifiedAgeMs //nolint:protogetter // nil means unknown
+		}
+		if m.Err != nil {
+			setHealth(row, statusv1.Health_HEALTH_DOWN, m.Err.Error())
+		} else {
+			row.Lag = new(commit - m.status.GetRaftAppliedIndex())
+			problems := m.status.GetErrors()
+			if m.current != nil && !*m.current {
+				problems = append(problems, "it does not keep up with the leader, so other members serve its reads")
+			}
+			if m.stalled {
+				problems = append(problems, verdict.Stalled)
+			}
+			if m.Degraded != "" {
+				problems = append(problems, verdict.DegradedPrefix+m.Degraded)
+			}
+			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, strings.Join(problems, "; "))
+		}
+		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description}
+	}
+	slices.SortFunc(rows, func(a, b verdict.Instance) int {
+		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetMemberId(), b.GetMemberId()))
+	})
+	return rows
+}
+
+// role returns the member's role. term is the highest in which any member knows a leader.
+func (m member) role(term uint64) statusv1.Role {
+	switch {
+	case m.current != nil:
+		return statusv1.Role_ROLE_REPLICA
+	case m.Learner:
+		return statusv1.Role_ROLE_LEARNER
+	case m.Err != nil:
+		return statusv1.Role_ROLE_VOTER
+	case m.status.GetLeader() == m.ID && m.status.GetRaftTerm() == term:
+		return statusv1.Role_ROLE_LEADER
+	}
+	return statusv1.Role_ROLE_FOLLOWER
+}
+
+// setHealth sets the row's health and reason. If reason is empty, it marks the row healthy instead.
+func setHealth(row *statusv1.Instance, health statusv1.Health, reason string) {
+	row.Health, row.Reason = health, strings.ToValidUTF8(reason, "?")
+	if reason == "" {
+		row.Health = statusv1.Health_HEALTH_HEALTHY
+	}
+}

@@ -1,0 +1,148 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
+	"github.com/holdfastdb/holdfast/services/cluster"
+)
+
+// silenceTimeout is how long a service may announce nothing before it is listed as down. Services
+// announce themselves every second.
+const silenceTimeout = 3 * time.Second
+
+// slot identifies a service instance across restarts of its process. Watch-hubs and lease-services have
+// unique names. Proxies on one host may share their name, so their address counts too.
+type slot struct {
+	kind          consensusv1.ServiceKind
+	name, address string
+}
+
+// process is one start of a service, merged from the registrations at all nodes.
+type process struct {
+	slot slot
+	// latest is the most recent announcement, and age the time since.
+	latest *consensusv1.Announcement
+	age    time.Duration
+	// joined is true if any node still has a stream from it, draining if it announced a shutdown.
+	joined, draining bool
+}
+
+// running reports whether the process responds. Releases that announce no version send no heartbeats.
+func (p *process) running() bool {
+	return p.joined && (p.age < silenceTimeout || p.latest.GetVersion() == "")
+}
+
+// crashed reports whether a process that is not running is known to have ended without shutting down.
+// Of the releases that announce no version, only watch-hubs announce a shutdown.
+func (p *process) crashed() bool {
+	return !p.draining && (p.latest.GetVersion() != "" || p.slot.kind == consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB)
+}
+
+// serviceRows lists the running service instances, and those that crashed and were not replaced.
+func serviceRows(state *cluster.State, members []member) []verdict.Instance {
+	all := processes(state, members)
+	var rows []verdict.Instance
+	for _, p := range all {
+		if !p.running() && (!p.crashed() || replaced(p, all) || memberRemoved(p, all, state)) {
+			continue
+		}
+		a := p.latest
+		row := &statusv1.Instance{Name: a.GetName(), Role: serviceRole(a.GetKind()), Address: a.GetAddress(), Version: a.GetVersion()}
+		switch {
+		case !p.joined:
+			setHealth(row, statusv1.Health_HEALTH_DOWN, "disconnected without shutting down")
+		case !p.running():
+			setHealth(row, statusv1.Health_HEALTH_DOWN, fmt.Sprintf("no response for %v", p.age.Round(time.Second)))
+		case p.draining:
+			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, "shutting down")
+		default:
+			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, a.GetHealth().GetProblem())
+		}
+		if p.running() && a.GetHealth() != nil {
+			row.Lag, row.Warnings = new(a.GetHealth().GetLag()), a.GetHealth().GetWarnings()
+		}
+		rows = append(rows, verdict.Instance{Instance: row, Announcement: a})
+	}
+	slices.SortFunc(rows, func(a, b verdict.Instance) int {
+		return cmp.Or(cmp.Compare(a.GetRole(), b.GetRole()), cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetAddress(), b.GetAddress()))
+	})
+	return rows
+}
+
+// processes merges the members' registrations. A node of a release without Describe reports only which
+// services are joined, not when they last responded, so its list adds only unknown processes.
+func processes(state *cluster.State, members []member) []*process {
+	var all []*process
+	find := func(a *consensusv1.Announcement) (p *process, known bool) {
+		at := slot{kind: a.GetKind(), name: a.GetName()}
+		if at.kind == consensusv1.ServiceKind_SERVICE_KIND_PROXY {
+			at.address = a.GetAddress()
+		}
+		if i := slices.IndexFunc(all, func(p *process) bool { return p.slot == at && p.latest.GetRun() == a.GetRun() }); i >= 0 {
+			return all[i], true
+		}
+		all = append(all, &process{slot: at, latest: a})
+		return all[len(all)-1], false
+	}
+	for _, m := range members {
+		for _, r := range m.description.GetServices() {
+			p, known := find(r.GetAnnouncement())
+			if age := time.Duration(r.GetAgeMs()) * time.Millisecond; !known || age < p.age {
+				p.latest, p.age = r.GetAnnouncement(), age
+			}
+			p.joined, p.draining = p.joined || !r.GetEnded(), p.draining || r.GetAnnouncement().GetDraining()
+		}
+	}
+	for _, m := range members {
+		if m.description != nil || m.Err != nil {
+			continue
+		}
+		for _, a := range state.Reports[m.Address].GetServices() {
+			if p, known := find(a); !known {
+				p.joined, p.draining = true, a.GetDraining()
+			}
+		}
+	}
+	return all
+}
+
+// replaced reports whether another process of the same service instance has succeeded one that is not
+// running.
+func replaced(p *process, all []*process) bool {
+	return slices.ContainsFunc(all, func(other *process) bool {
+		// A proxy of a release that announces no address may be any proxy of its name.
+		same := other.slot.kind == p.slot.kind && other.slot.name == p.slot.name &&
+			(other.slot.address == p.slot.address || other.slot.address == "")
+		return same && (other.running() || other.age < p.age)
+	})
+}
+
+// memberRemoved reports whether the process was part of a standalone member that is no longer in the
+// cluster. Such a member's services share a name, and its proxy announces the member's ID.
+func memberRemoved(p *process, all []*process, state *cluster.State) bool {
+	removed := false
+	for _, other := range all {
+		if id := other.latest.GetMemberId(); id != 0 && other.slot.name == p.slot.name {
+			if state.Member(id).ID == 0 {
+				removed = true
+			} else if p.slot.kind != consensusv1.ServiceKind_SERVICE_KIND_PROXY || other == p {
+				return false // a current member has taken over the name
+			}
+		}
+	}
+	return removed
+}
+
+func serviceRole(kind consensusv1.ServiceKind) statusv1.Role {
+	return map[consensusv1.ServiceKind]statusv1.Role{
+		consensusv1.ServiceKind_SERVICE_KIND_PROXY:         statusv1.Role_ROLE_PROXY,
+		consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB:     statusv1.Role_ROLE_WATCH_HUB,
+		consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE: statusv1.Role_ROLE_LEASE_SERVICE,
+	}[kind]
+}

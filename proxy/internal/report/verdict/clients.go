@@ -1,0 +1,185 @@
+package verdict
+
+import (
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/services/health"
+)
+
+// experience returns what does not work for clients, or else one finding that everything does.
+func (c cluster) experience() []*statusv1.Finding {
+	if f := c.otherHistory(); f != nil {
+		return present(f, c.noLeader())
+	}
+	if f := c.noLeader(); f != nil { // the services' problems follow from it
+		return present(f)
+	}
+	if findings := present(c.damagedLeader(), c.refusedWrites(), c.noWatches(), c.noKeepalives()); len(findings) > 0 {
+		return findings
+	}
+	if cutOff := c.withRole(statusv1.Role_ROLE_PROXY).where(Instance.failsClients); len(cutOff) > 0 {
+		return present(finding(degraded, "Check the connections from there to the leader and the watch-hubs.",
+			"The cluster accepts writes, but requests or watches fail at %s", cutOff.names()))
+	}
+	return present(finding(ok, "", "Reads, writes, watches and leases work"))
+}
+
+// otherHistory returns the first member's report of a second cluster, or nil.
+func (c cluster) otherHistory() *statusv1.Finding {
+	for _, m := range c {
+		if conflict := m.Description.GetConflict(); conflict != "" {
+			return finding(failed, "", "Two histories run on the peers of %s: %s", label(m.Instance), conflict)
+		}
+	}
+	return nil
+}
+
+// failsClients reports whether a proxy has a problem that it cannot route around.
+func (i Instance) failsClients() bool {
+	return i.reports("RAFT NO LEADER", `leader "`, fanout.NoRoute.String(), fanout.NoHub.String(), fanout.NoQuorum.String())
+}
+
+func (c cluster) noLeader() *statusv1.Finding {
+	const fail = "Writes and linearizable reads fail: "
+	voters := c.voters()
+	leaders, running := c.withRole(statusv1.Role_ROLE_LEADER), len(voters.running())
+	// A voter with a Status was also asked for a read barrier, which proves a quorum even if this proxy does
+	// not reach all of it.
+	confirmed := func(m Instance) bool { return m.replicates() && m.Status != nil }
+	switch {
+	case len(leaders) > 0 && !leaders[0].reports(Stalled) && (leaders[0].Status != nil || running >= c.quorum()):
+		return nil
+	case len(leaders) == 0 && running < len(voters) && slices.ContainsFunc(voters, confirmed):
+		return finding(failed, "If this lasts longer than an election, check the network between the endpoint and the members.",
+			"Writes fail at this endpoint: it reaches no leader")
+	case len(leaders) == 0 && slices.ContainsFunc(voters, func(m Instance) bool { return m.reports("neither side has a majority") }):
+		return finding(failed, "See the reasons below.", fail+"the members' data differs")
+	case running < c.quorum():
+		return finding(failed, `Start or reconnect the voters that are down. If their data is lost, see "Disaster recovery" in docs/operations.md.`,
+			fail+"there is no quorum")
+	case len(leaders) > 0:
+		return finding(failed, "Check the members' disks and CPU, and the network between them in both directions.",
+			fail+"the leader gets no timely answer from a quorum")
+	}
+	return finding(failed, "If this lasts longer than an election, check the network between the members' peer URLs.", fail+"there is no leader")
+}
+
+// damagedDatabase is part of the reason of a member that has found damage in its database.
+const damagedDatabase = "the database is damaged"
+
+// damagedLeader returns a finding if the leader serves no stored values, or nil. The cluster must have a leader.
+func (c cluster) damagedLeader() *statusv1.Finding {
+	leader := c.withRole(statusv1.Role_ROLE_LEADER)[0]
+	switch {
+	case !leader.reports(damagedDatabase):
+		return nil
+	case slices.ContainsFunc(c.voters(), Instance.replicates):
+		return finding(degraded, "If this lasts longer than an election, run `holdfast ctl move-leader`.",
+			"Reads may fail until the leader, %s, whose database is damaged, has handed over to a healthy voter", label(leader.Instance))
+	}
+	return finding(failed, `Bring back a voter with intact data. If there is none, restore a backup or accept the data as it is: `+
+		`see "Damaged data" in docs/operations.md.`,
+		"Reads fail: the database of the leader, %s, is damaged, and no healthy voter can take over", label(leader.Instance))
+}
+
+// refusedWrites returns why the leader refuses writes, or nil. The cluster must have a leader.
+func (c cluster) refusedWrites() *statusv1.Finding {
+	const refused = "Writes are refused: "
+	leader, voters := c.withRole(statusv1.Role_ROLE_LEADER)[0], c.voters().running()
+	low := voters.where(func(m Instance) bool { return m.reports(health.LowDiskSpace) })
+	noSpace, fullest := leader.reports("NOSPACE"), c.fullest()
+	switch {
+	case leader.reports("CORRUPT"):
+		return finding(failed, "Find the member with `holdfast ctl alarm list`, replace it, and run `holdfast ctl alarm disarm`.",
+			refused+"a CORRUPT alarm says that the members' data differs")
+	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareFreed:
+		return finding(failed, "Run `holdfast ctl alarm disarm`.",
+			refused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
+	case noSpace || leader.quotaShare() >= 1:
+		return finding(failed, c.freeSpace()+" Then run `holdfast ctl alarm disarm`.", refused+"the quota is full")
+	case len(low) > 0 && len(voters)-len(low) < c.quorum():
+		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", refused+"disk space is low on %s", low.names())
+	case c.current().GetImporting():
+		return finding(failed, "Finish it with `holdfast migrate cutover`.", refused+"a live migration into this cluster is in progress")
+	}
+	return nil
+}
+
+func (c cluster) noWatches() *statusv1.Finding {
+	hubs, proxies := c.withRole(statusv1.Role_ROLE_WATCH_HUB).running(), c.withRole(statusv1.Role_ROLE_PROXY).running()
+	delivers := func(hub Instance) bool {
+		receives := func(proxy Instance) bool {
+			return !proxy.reports(fanout.NoHub.String(), fmt.Sprintf("watch-hub %q at ", hub.GetName()))
+		}
+		return hub.GetHealth() != unhealthy && (len(proxies) == 0 || slices.ContainsFunc(proxies, receives))
+	}
+	switch {
+	case len(hubs) == 0:
+		return finding(failed, "Start a watch-hub.", "Watches get no events: no watch-hub is running")
+	case !slices.ContainsFunc(hubs, delivers):
+		return finding(degraded, "Check the watch-hubs' logs and their --advertise-peer-urls.", "Watches are stalled: every watch-hub lags or is unreachable")
+	}
+	return nil
+}
+
+func (c cluster) noKeepalives() *statusv1.Finding {
+	instances := c.withRole(statusv1.Role_ROLE_LEASE_SERVICE).running()
+	// Keepalives reach an instance that proxies cannot dial through a node.
+	serves := func(i Instance) bool { return i.GetHealth() != unhealthy || i.reports("proxies cannot reach") }
+	switch {
+	case len(instances) == 0:
+		return finding(failed, "Start a lease-service.", "Keepalives fail and leases do not expire: no lease-service is running")
+	case !slices.ContainsFunc(instances, serves):
+		return finding(degraded, "Check the lease-services' connections to the leader.", "Keepalives are stalled: no lease-service is healthy")
+	}
+	return nil
+}
+
+func (c cluster) voters() cluster {
+	return c.withRole(statusv1.Role_ROLE_LEADER, statusv1.Role_ROLE_FOLLOWER, statusv1.Role_ROLE_VOTER)
+}
+
+func (c cluster) quorum() int { return len(c.voters())/2 + 1 }
+
+// replicates reports whether a member can help to commit writes. An alarm does not keep it from that.
+func (i Instance) replicates() bool {
+	return i.GetHealth() != down && !i.reports(rpctypes.ErrNoLeader.Error(), health.MemberFaultPrefix, Stalled)
+}
+
+// margin says how many more voters may fail.
+func (c cluster) margin() *statusv1.Finding {
+	voters := c.voters()
+	if c.noLeader() != nil {
+		return finding(degraded, "", "%d of %d voters reachable; writes need %d", len(voters.running()), len(voters), c.quorum())
+	}
+	lost := voters.where(func(m Instance) bool { return !m.replicates() })
+	working := len(voters) - len(lost)
+	f, more := finding(ok, "", "%d of %d voters; ", working, len(voters)), ""
+	if len(lost) > 0 {
+		f.Severity, f.NextStep, more = degraded, "Repair or replace "+lost.names()+" before you stop another member.", "more "
+	}
+	switch spare := working - c.quorum(); {
+	case spare < 0:
+		f.Text += "this endpoint cannot confirm that the others work"
+	case spare == 0:
+		f.Text += "one " + more + "failure stops writes"
+	default:
+		f.Text += fmt.Sprintf("%d %scan fail without stopping writes", spare, more)
+	}
+	return f
+}
+
+// slowVoters names the degraded voters, or returns nil.
+func (c cluster) slowVoters() *statusv1.Finding {
+	slow := c.voters().where(func(m Instance) bool { return m.reports(DegradedPrefix) })
+	if len(slow) == 0 {
+		return nil
+	}
+	return finding(degraded, "Check the disk, CPU or network that is named below. A member returns by itself once it is fast again.",
+		"Much slower than the other voters, which take over the work: %s", slow.names())
+}

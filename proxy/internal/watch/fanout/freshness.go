@@ -1,0 +1,260 @@
+package fanout
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+const (
+	// lostAfter is how long the source of the watches may go unconfirmed. With the time to learn of a write and
+	// to check, a watch that misses one ends within 5 s.
+	lostAfter = 3750 * time.Millisecond
+	// lostElections replaces lostAfter for read barriers if that many election timeouts are longer.
+	lostElections = 4
+	// recoveryTime is how long confirmations may take once their cause of failure has ended.
+	recoveryTime = time.Second
+)
+
+// Condition is what the clients of a proxy get.
+type Condition uint8
+
+// The conditions, from the best to the worst.
+const (
+	// Current means that reads, writes and watches work.
+	Current Condition = iota
+	// NoRoute means that watches work, but the node that serves linearizable reads does not answer them.
+	NoRoute
+	// NoHub means that the cluster has a quorum, but no hub delivers its changes.
+	NoHub
+	// NoQuorum means that no reachable node confirms the current revision.
+	NoQuorum
+)
+
+func (c Condition) String() string {
+	return [...]string{
+		Current: "current", NoRoute: "linearizable reads time out", NoHub: "no watch-hub delivers the cluster's changes",
+		NoQuorum: "no reachable node has a quorum",
+	}[c]
+}
+
+// evidence records when each part of a Condition last held.
+type evidence struct {
+	// routed is the last read barrier from the node that serves clients' reads, and quorum the last from any.
+	routed, quorum time.Time
+	// hub is when a hub last had every known revision.
+	hub time.Time
+	// leaderless is set if no reachable node has known a leader for longer than etcd waits.
+	leaderless bool
+}
+
+// verdict derives the Condition from evidence. It reads no clock.
+type verdict struct {
+	quorumLimit time.Duration
+	condition   Condition
+	// checked is the last call of update, and quorum its evidence.
+	checked, quorum time.Time
+	// graceUntil is the time before which the condition cannot get worse, and restored the end of the last NoQuorum.
+	graceUntil, restored time.Time
+}
+
+// update must be called at least every checkInterval.
+func (v *verdict) update(now time.Time, e evidence) {
+	if pause := now.Sub(v.checked); pause > recoveryTime { // of this process
+		v.graceUntil = now.Add(min(pause, lostAfter))
+	} else if e.quorum.Sub(v.quorum) > recoveryTime && v.graceUntil.Sub(now) < recoveryTime { // of the nodes
+		v.graceUntil = now.Add(recoveryTime)
+	}
+	v.checked, v.quorum = now, e.quorum
+	next := Current
+	switch {
+	case e.leaderless || now.Sub(e.quorum) >= v.quorumLimit:
+		next = NoQuorum
+	case v.condition == NoQuorum:
+		v.restored = now // hubs and routes get their full time, because they may have failed with the nodes
+	case min(now.Sub(e.hub), now.Sub(v.restored)) >= lostAfter && e.quorum.Sub(e.hub) >= staleAfter:
+		next = NoHub // otherwise the quorum went first, and the hubs have missed nothing
+	case min(now.Sub(e.routed), now.Sub(v.restored)) >= v.quorumLimit:
+		next = NoRoute
+	}
+	// A pause makes all evidence old, so wait for new evidence before giving up.
+	if next < v.condition || !now.Before(v.graceUntil) {
+		v.condition = next
+	}
+}
+
+// FreshnessConfig configures a Freshness.
+type FreshnessConfig struct {
+	Hubs    *Hubs
+	Monitor *topology.Monitor
+	// Routed returns the revision of a read barrier at the node that serves clients' linearizable reads, and
+	// Hedged that of one at any node. Both must enforce the request timeout.
+	Routed, Hedged func(context.Context) (int64, error)
+	// Election is the cluster's election timeout.
+	Election time.Duration
+	Log      *slog.Logger
+}
+
+// Freshness confirms that the proxy's watches follow the cluster. Four times a second it takes a read barrier,
+// whose revision the hubs must then reach. The resulting Condition decides whether watches that require a
+// leader end, and what the health checks report. Its cost does not depend on the number of watches or events.
+//
+// It does nothing while no hub is announced and no client has watched, so a cluster that runs without
+// hubs is healthy. It is safe for concurrent use.
+type Freshness struct {
+	config  FreshnessConfig
+	watched atomic.Bool
+
+	mu       sync.Mutex
+	evidence evidence
+	verdict  verdict
+	changed  chan struct{} // closed and replaced when the condition changes
+	lost     chan struct{} // closed while the condition is NoHub or NoQuorum
+}
+
+// NewFreshness returns a Freshness whose Condition is Current until it runs.
+func NewFreshness(config FreshnessConfig) *Freshness {
+	now := time.Now()
+	return &Freshness{
+		config: config, evidence: evidence{routed: now, quorum: now}, changed: make(chan struct{}), lost: make(chan struct{}),
+		verdict: verdict{quorumLimit: max(lostAfter, lostElections*config.Election), checked: now, quorum: now},
+	}
+}
+
+// Condition returns the condition, and a channel that is closed when it changes.
+func (f *Freshness) Condition() (Condition, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.verdict.condition, f.changed
+}
+
+// Health is Condition for the health checks, which decide where clients go. It returns Current instead of NoHub
+// while the cluster has no hub at all: every proxy would fail, and reads and writes would stop with the watches.
+func (f *Freshness) Health() (Condition, <-chan struct{}) {
+	condition, changed := f.Condition()
+	if condition == NoHub && len(f.config.Hubs.config.Topology.Table().Hubs) == 0 {
+		return Current, changed
+	}
+	return condition, changed
+}
+
+// Lost returns a channel that is closed when watches that require a leader must end, which may be at once. It
+// first waits briefly if the cluster may have just recovered.
+func (f *Freshness) Lost(ctx context.Context) <-chan struct{} {
+	f.await(ctx, recoveryTime, func(c Condition) bool { return c < NoHub })
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.lost
+}
+
+// AwaitHub waits while a new watch would miss writes. It returns etcd's timeout error after the timeout.
+func (f *Freshness) AwaitHub(ctx context.Context, timeout time.Duration) error {
+	if !f.await(ctx, timeout, func(c Condition) bool { return c != NoHub }) {
+		return rpctypes.ErrGRPCTimeout
+	}
+	return nil
+}
+
+// await waits on behalf of a watch, and reports whether the condition became acceptable in time.
+func (f *Freshness) await(ctx context.Context, timeout time.Duration, acceptable func(Condition) bool) bool {
+	if !f.watched.Load() {
+		f.watched.Store(true)
+		f.check()
+	}
+	var expired <-chan time.Time
+	for {
+		condition, changed := f.Condition()
+		if acceptable(condition) {
+			return true
+		}
+		if expired == nil {
+			expired = time.After(timeout)
+		}
+		select {
+		case <-changed:
+		case <-expired:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// Run takes read barriers and updates the condition until ctx is done.
+func (f *Freshness) Run(ctx context.Context) {
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	var routed, hedged atomic.Bool // whether such a read is in progress
+	start := func(running *atomic.Bool, read func(context.Context) (int64, error)) bool {
+		if running.Swap(true) {
+			return false
+		}
+		reading.Go(func() {
+			defer running.Store(false)
+			if revision, err := read(ctx); err == nil {
+				f.confirm(revision, running == &routed)
+			}
+		})
+		return true
+	}
+	ticker := clock.Boottime{}.NewTicker(checkInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C():
+		case <-ctx.Done():
+			return
+		}
+		if f.check() && !start(&routed, f.config.Routed) {
+			start(&hedged, f.config.Hedged)
+		}
+	}
+}
+
+// confirm records a successful read barrier.
+func (f *Freshness) confirm(revision int64, routed bool) {
+	f.config.Hubs.expect(revision)
+	f.mu.Lock()
+	f.evidence.quorum = time.Now()
+	if routed {
+		f.evidence.routed = f.evidence.quorum
+	}
+	f.mu.Unlock()
+	f.check()
+}
+
+// check updates the condition, and reports whether the proxy has watches to confirm.
+func (f *Freshness) check() (used bool) {
+	used = f.watched.Load() || len(f.config.Hubs.config.Topology.Table().Hubs) > 0
+	hub, leaderless := f.config.Hubs.currentAt(), f.config.Monitor.Leaderless()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now, before := time.Now(), f.verdict.condition
+	if used {
+		f.evidence.hub, f.evidence.leaderless = hub, leaderless
+	} else {
+		f.evidence = evidence{routed: now, quorum: now, hub: now}
+	}
+	f.verdict.update(now, f.evidence)
+	after := f.verdict.condition
+	switch {
+	case after == before:
+		return used
+	case after >= NoHub && before < NoHub:
+		close(f.lost)
+		f.config.Log.Warn("watches are stale; ending those that require a leader", "cause", after.String())
+	case after < NoHub && before >= NoHub:
+		f.lost = make(chan struct{})
+		f.config.Log.Info("watches are current again")
+	}
+	close(f.changed)
+	f.changed = make(chan struct{})
+	return used
+}

@@ -1,0 +1,172 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+)
+
+// check is one of the checks of /livez and /readyz.
+type check struct {
+	name string
+	run  func(context.Context) error
+}
+
+// livez returns etcd's liveness checks.
+func (a *API) livez() []check {
+	return []check{{"serializable_read", a.checkMember}}
+}
+
+// readyz returns etcd's readiness checks, plus a failing one while the proxy drains and one while no
+// hub serves its watches. They apply to the local node. A proxy of the split system has none, so there
+// they apply to the member that serves its serializable reads, which is never a learner.
+func (a *API) readyz() []check {
+	checks := []check{
+		{"data_corruption", a.checkCorruption},
+		{"serializable_read", a.checkMember},
+		{"linearizable_read", a.checkLinearizable},
+		{"non_learner", a.checkVotes},
+	}
+	if condition, _ := a.config.Freshness.Health(); condition == fanout.NoHub {
+		checks = append(checks, check{"watch", a.checkWatches})
+	}
+	if a.draining.Load() {
+		checks = append(checks, check{"shutdown", func(context.Context) error { return errors.New("process is shutting down") }})
+	}
+	return checks
+}
+
+func (a *API) checkMember(ctx context.Context) error {
+	_, err := a.member(ctx)
+	return err
+}
+
+func (a *API) checkCorruption(ctx context.Context) error {
+	member, err := a.member(ctx)
+	if err != nil {
+		return err
+	}
+	alarms, err := a.alarms(ctx, member)
+	if slices.Contains(alarms, pb.AlarmType_CORRUPT) {
+		return errors.New("alarm activated: CORRUPT")
+	}
+	if damage := a.ownFault(member, []string{pb.AlarmType_NOSPACE.String()}); damage != "" {
+		return errors.New(damage)
+	}
+	return err
+}
+
+// checkLinearizable fails for a member with a storage fault, although the leader answers its reads.
+func (a *API) checkLinearizable(ctx context.Context) error {
+	if a.config.Topology.Table().Own != "" {
+		member, _ := a.member(ctx) // without a Status the read below fails
+		if fault := a.ownFault(member, nil); fault != "" {
+			return errors.New(fault)
+		}
+	}
+	return a.read(ctx, false)
+}
+
+// checkWatches fails while the cluster has a quorum and hubs, but none delivers its changes to this proxy.
+func (a *API) checkWatches(context.Context) error {
+	condition, _ := a.config.Freshness.Health()
+	if condition != fanout.NoHub {
+		return nil
+	}
+	if problem := a.config.Prober.Problem(); problem != "" {
+		return fmt.Errorf("%v: %s", condition, problem)
+	}
+	return errors.New(condition.String())
+}
+
+func (a *API) checkVotes(ctx context.Context) error {
+	member, err := a.member(ctx)
+	if table := a.config.Topology.Table(); err == nil && member.GetIsLearner() && !table.Replica(table.Own) {
+		err = errors.New("not supported for learner")
+	}
+	return err
+}
+
+// checkMetrics are the metrics of /livez and /readyz.
+type checkMetrics struct {
+	last  *prometheus.GaugeVec
+	total *prometheus.CounterVec
+}
+
+// newCheckMetrics creates and registers the metrics.
+func newCheckMetrics(registerer prometheus.Registerer) *checkMetrics {
+	c := &checkMetrics{
+		last: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
+		}, []string{"type", "name"}),
+		total: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "etcd_server_healthchecks_total", Help: "The total number of each kind of healthcheck.",
+		}, []string{"type", "name", "status"}),
+	}
+	registerer.MustRegister(c.last, c.total)
+	return c
+}
+
+// serve returns a handler that runs checks and reports them in etcd's format. Of the checks that
+// all returns, it runs the one named in the path, or those that the query does not exclude. They
+// run concurrently, because each may take a full request timeout.
+func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		query, named := r.URL.Query(), r.PathValue("check")
+		checks := slices.DeleteFunc(all(), func(one check) bool {
+			if named != "" {
+				return one.name != named
+			}
+			return slices.Contains(query["exclude"], one.name)
+		})
+		if named != "" && len(checks) == 0 {
+			http.NotFound(w, r)
+			return
+		}
+		if !get(w, r) {
+			return
+		}
+		lines, well := c.run(r.Context(), kind, checks)
+		if !well {
+			http.Error(w, lines, http.StatusServiceUnavailable)
+			return
+		}
+		if !query.Has("verbose") {
+			lines = ""
+		}
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		_, _ = w.Write([]byte(lines + "ok\n")) // fails only if the client has gone
+	}
+}
+
+// run returns one line per check, and whether all checks passed.
+func (c *checkMetrics) run(ctx context.Context, kind string, checks []check) (lines string, well bool) {
+	errs := make([]error, len(checks))
+	var running sync.WaitGroup
+	for i, one := range checks {
+		running.Go(func() { errs[i] = one.run(ctx) })
+	}
+	running.Wait()
+	well = true
+	for i, one := range checks {
+		line, result, value := "[+]"+one.name+" ok\n", "success", 1.0
+		if err := errs[i]; err != nil {
+			line, result, value = fmt.Sprintf("[-]%s failed: %s\n", one.name, status.Convert(err).Message()), "error", 0
+			well = false
+		}
+		lines += line
+		c.last.WithLabelValues(kind, one.name).Set(value)
+		c.total.WithLabelValues(kind, one.name, result).Inc()
+	}
+	return lines, well
+}

@@ -1,0 +1,128 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+)
+
+// healthResponse is etcd's: Health is the string "true" or "false".
+type healthResponse struct {
+	Health string `json:"health"`
+	Reason string `json:"reason"`
+}
+
+func (a *API) health(w http.ResponseWriter, r *http.Request) {
+	if !get(w, r) {
+		return
+	}
+	query := r.URL.Query()
+	// Some balancers distinguish a server that wants no new calls from a dead one by 404 (HAProxy's disable-on-404).
+	refusal := http.StatusServiceUnavailable
+	if query.Get("unhealthy") == "404" {
+		refusal = http.StatusNotFound
+	}
+	reason := a.failure(r.Context(), query.Get("serializable") == "true", query["exclude"])
+	answer := healthResponse{Health: "false", Reason: reason}
+	if reason == "" {
+		answer = healthResponse{Health: "true", Reason: a.warning()}
+	}
+	body, err := json.Marshal(answer)
+	switch {
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	case reason != "":
+		a.unhealthy.Inc()
+		http.Error(w, string(body), refusal)
+	default:
+		a.healthy.Inc()
+		_, _ = w.Write(body) // fails only if the client has gone
+	}
+}
+
+// failure returns why /health fails, in etcd's words where etcd has the same failure, or "".
+func (a *API) failure(ctx context.Context, serializable bool, exclude []string) string {
+	if a.Draining() {
+		return "DRAINING"
+	}
+	ctx, stop := a.whileConnected(ctx)
+	defer stop()
+	if reason := a.memberFailure(ctx, exclude); reason != "" {
+		return reason
+	}
+	if err := a.disconnected(); err != nil {
+		return err.Error()
+	}
+	state, _ := a.config.Topology.State()
+	if conflict := state.Conflict(); !serializable && conflict != nil {
+		return conflict.Error()
+	}
+	if !serializable && state.Leader == 0 {
+		return "RAFT NO LEADER"
+	}
+	err := a.read(ctx, serializable)
+	if err == nil && !serializable {
+		if err := a.checkWatches(ctx); err != nil {
+			return err.Error()
+		}
+	}
+	if err == nil {
+		return ""
+	}
+	state, _ = a.config.Topology.State()
+	if cause := cmp.Or(state.Err(), state.Conflict(), state.LeaderErr()); cause != nil {
+		return cause.Error()
+	}
+	return "RANGE ERROR:" + status.Convert(err).Message()
+}
+
+// warning returns a problem that sending its clients elsewhere would not solve, or "".
+func (a *API) warning() string {
+	table := a.config.Topology.Table()
+	state, _ := a.config.Topology.State()
+	for _, m := range state.Members {
+		if conflict := state.Reports[m.Address].GetConflict(); conflict != "" {
+			return conflict
+		}
+	}
+	if own := state.Reports[table.Own]; own != nil && own.GetLeader() == 0 && table.HasLeader() {
+		return "this member does not hear the leader, and other members serve its clients: check that they can reach its peer URLs"
+	}
+	if condition, _ := a.config.Freshness.Condition(); condition == fanout.NoHub {
+		return "no watch-hub is running: reads and writes work, but watches get no events"
+	}
+	return a.config.Prober.Problem()
+}
+
+// memberFailure returns the first alarm that is not excluded, else the local member's storage fault, else "".
+// A member that does not answer counts as having neither: the checks that follow give the better reason.
+func (a *API) memberFailure(ctx context.Context, exclude []string) string {
+	if _, ok := a.config.Topology.Table().Route(routing.Serializable, 0, ""); !ok {
+		return ""
+	}
+	member, err := a.member(ctx)
+	if err != nil {
+		return ""
+	}
+	alarms, _ := a.alarms(ctx, member) // an error counts as no alarms
+	for _, alarm := range alarms {
+		switch {
+		case slices.Contains(exclude, pb.AlarmType_name[int32(alarm)]):
+		case alarm == pb.AlarmType_NOSPACE:
+			return "ALARM NOSPACE"
+		case alarm == pb.AlarmType_CORRUPT:
+			return "ALARM CORRUPT"
+		default:
+			return "ALARM UNKNOWN"
+		}
+	}
+	return a.ownFault(member, exclude)
+}
