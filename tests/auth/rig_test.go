@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
@@ -27,12 +28,7 @@ const (
 	poll    = 20 * time.Millisecond
 )
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // result holds the return values of a call, so that it can be checked in one expression.
 type result[T any] struct {

@@ -30,6 +30,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
@@ -49,11 +50,7 @@ const (
 	accessKey = "test-access-key"
 )
 
-func bounded(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // ok returns a function that fails the test if err is set, as in ok(client.Get(ctx, key))(t).
 func ok[T any](value T, err error) func(*testing.T) T {

@@ -20,6 +20,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
@@ -55,12 +56,7 @@ func split(t *testing.T, flags ...string) *system {
 	return &system{Cluster: framework.Split(t, framework.Options{Extra: extra}), nodes: nodes}
 }
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(waitTimeout)
 
 // ask calls one node, on the port where proxies call it.
 func ask[T any, M interface {

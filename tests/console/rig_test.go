@@ -3,7 +3,6 @@
 package console_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
@@ -25,12 +25,7 @@ const (
 	password = "correct-horse"
 )
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // consoleURL returns a URL with a free port.
 func consoleURL(t *testing.T, scheme string) string {

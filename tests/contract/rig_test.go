@@ -22,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/leaks"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
@@ -34,12 +35,7 @@ const (
 	tick = 5 * time.Millisecond
 )
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(waitTimeout)
 
 // withTimeout returns a context for a stream with many waits, and a timer that cancels it. The
 // caller resets the timer to waitTimeout before each wait and stops it afterwards.

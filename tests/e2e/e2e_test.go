@@ -4,7 +4,6 @@
 package e2e
 
 import (
-	"context"
 	"flag"
 	"os"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 var runtimeFlag = flag.String("runtime", "", "run the suite on this runtime alone: etcd, standalone, standalone-cluster or split")
@@ -68,12 +68,7 @@ func TestSuite(t *testing.T) {
 // timeout bounds each case.
 const timeout = 10 * time.Second
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // key is a key that no other case uses.
 func key(t *testing.T, suffix string) string {

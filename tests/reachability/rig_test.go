@@ -1,7 +1,6 @@
 package reachability
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -25,12 +25,7 @@ const (
 	poll    = 100 * time.Millisecond
 )
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // rig is a cluster whose links can be cut.
 type rig struct {

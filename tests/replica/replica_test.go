@@ -22,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -35,12 +36,7 @@ const (
 	auto    = "--auto-membership"
 )
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // addReplica starts a replica with the voters' --initial-cluster, and returns its ID.
 func addReplica(t *testing.T, c *framework.Cluster, name string, flags ...string) (id uint64) {

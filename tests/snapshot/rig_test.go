@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
@@ -24,12 +24,7 @@ func TestMain(m *testing.M) {
 
 const timeout = 20 * time.Second
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // result is how a program ended.
 type result struct {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
@@ -32,12 +33,7 @@ const (
 
 const timeout = 30 * time.Second
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(timeout)
 
 // traced is ctx with W3C trace context for the server.
 func traced(ctx context.Context, trace, flags string) context.Context {

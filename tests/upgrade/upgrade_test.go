@@ -3,7 +3,6 @@
 package upgrade
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"regexp"
@@ -16,18 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
 func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl")...))
 }
 
-func bounded(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
+var bounded = testctx.Factory(time.Minute)
 
 // run returns the combined output of a program that exits by itself.
 func run(t *testing.T, path string, args ...string) (string, error) {
