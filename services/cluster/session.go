@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,13 +17,14 @@ import (
 )
 
 const (
-	// backoffFirst and backoffMax bound the wait between attempts to join a node.
-	backoffFirst = 50 * time.Millisecond
-	backoffMax   = time.Second
+	// backoffMax is the longest wait between attempts to join a node.
+	backoffMax = time.Second
 	// silenceTimeout is how long a node may send nothing before it counts as unreachable. Nodes report
 	// every second. Dropped packets end no stream, and gRPC's keepalive takes 13 s to notice them.
 	silenceTimeout = 3 * time.Second
 )
+
+var backoff = clock.Backoff{First: 25 * time.Millisecond, Max: backoffMax / 2, Jitter: 1}
 
 var errSilent = fmt.Errorf("no response for %v", silenceTimeout)
 
@@ -62,7 +62,7 @@ func (s *session) disconnect() {
 
 // run rejoins with jittered exponential backoff until ctx ends.
 func (s *session) run(ctx context.Context) {
-	for backoff, first := backoffFirst, true; ; backoff, first = min(2*backoff, backoffMax), false {
+	for retries, first := 0, true; ; retries, first = retries+1, false {
 		started := time.Now()
 		joined, err := s.join(ctx)
 		if ctx.Err() != nil {
@@ -87,9 +87,9 @@ func (s *session) run(ctx context.Context) {
 			s.disconnect()
 		}
 		if joined && time.Since(started) > backoffMax {
-			backoff = backoffFirst
+			retries = 0
 		}
-		if clock.Pause(ctx, backoff/2+rand.N(backoff/2)) != nil {
+		if clock.Pause(ctx, backoff.Delay(retries)) != nil {
 			return
 		}
 	}

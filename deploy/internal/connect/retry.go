@@ -37,17 +37,15 @@ func needsOtherMember(err error) bool {
 		status.Code(err) == codes.DataLoss && !errors.Is(err, rpctypes.ErrGRPCCorrupt)
 }
 
-const (
-	pauseFirst = 20 * time.Millisecond
-	pauseMax   = 500 * time.Millisecond
-	warnEvery  = 10 * time.Second
-)
+const warnEvery = 10 * time.Second
+
+var retryBackoff = clock.Backoff{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // Retry calls attempt until it succeeds, fails with an error that is not [Transient], or ctx ends.
 // It logs failures at most every 10 s, as "cannot ACTION". attempt must be safe to repeat.
 func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func() error) error {
 	var warned time.Time
-	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
+	for retries := 0; ; retries++ {
 		began := time.Now()
 		err := attempt()
 		if err != nil && ctx.Err() != nil {
@@ -61,9 +59,9 @@ func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func
 			warned = time.Now()
 		}
 		if time.Since(began) > warnEvery { // reset the backoff after a stream that worked for a while
-			pause = pauseFirst
+			retries = 0
 		}
-		if err := clock.Pause(ctx, pause); err != nil {
+		if err := clock.Pause(ctx, retryBackoff.Delay(retries)); err != nil {
 			return err
 		}
 	}

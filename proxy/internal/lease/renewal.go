@@ -2,7 +2,6 @@ package lease
 
 import (
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -12,12 +11,13 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// Backoff between attempts at one keepalive. Jitter adds up to the same amount again.
-const (
-	retryShortest = 10 * time.Millisecond
-	retryLongest  = 200 * time.Millisecond
+// The backoff between attempts at one keepalive, and the shorter one for a lease that has probably just moved.
+var (
+	retryBackoff = clock.Backoff{First: 10 * time.Millisecond, Max: 200 * time.Millisecond, Jitter: 1}
+	movedBackoff = clock.Backoff{First: time.Millisecond, Max: time.Millisecond, Jitter: 1}
 )
 
 // keepAliveBytes is the size that a keepalive is charged in a batch.
@@ -104,15 +104,11 @@ func (r *renewal) later() {
 		r.done(outcome{err: timeoutError(r.instances.topology)})
 		return
 	}
-	wait := retryLongest
-	if r.attempts < 5 {
-		wait = retryShortest << (r.attempts - 1)
-	}
+	backoff := retryBackoff
 	if epoch := uint32(r.instances.topology.Table().View.GetEpoch()); r.attempts == 1 || epoch != r.epoch {
-		r.epoch = epoch
-		wait = retryShortest / 10 // usually the lease has just moved
+		r.epoch, backoff = epoch, movedBackoff
 	}
-	r.instances.after(wait+rand.N(wait), r)
+	r.instances.after(backoff.Delay(int(r.attempts)-1), r)
 }
 
 // timeoutError returns etcd's error for a request to a lease's owner that timed out: it names a missing leader as the cause.

@@ -75,6 +75,6 @@ func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
 		require.ErrorIs(t, (<-outcomes).err, rpctypes.ErrGRPCTimeout)
 		took := time.Since(began)
 		require.GreaterOrEqual(t, took, 7*time.Second)
-		require.Less(t, took, 7*time.Second+silenceMax+2*retryLongest, "the last attempt began in time")
+		require.Less(t, took, 7*time.Second+silenceMax+2*retryBackoff.Max, "the last attempt began in time")
 	})
 }

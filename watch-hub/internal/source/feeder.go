@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -157,7 +156,7 @@ var (
 // direct follows nodes directly, one at a time, until the bus recovers or ctx is done.
 func (f *Feeder) direct(ctx context.Context) {
 	var lagged string
-	for wait := roundFirst; ctx.Err() == nil; wait = min(2*wait, roundLongest) {
+	for retries := 0; ctx.Err() == nil; retries++ {
 		for _, node := range f.candidates(lagged) {
 			spoke, err := f.follow(ctx, node)
 			switch {
@@ -172,11 +171,11 @@ func (f *Feeder) direct(ctx context.Context) {
 			}
 			f.config.Log.Log(ctx, level, "stopped following a node's change feed", "endpoint", node, "error", err)
 			if spoke > steadyFor {
-				wait = roundFirst
+				retries = 0
 				break // the stream worked for a while, so start again with the leader
 			}
 		}
-		_ = clock.Pause(ctx, wait/2+rand.N(wait)) // the loop condition checks ctx
+		_ = clock.Pause(ctx, roundBackoff.Delay(retries)) // the loop condition checks ctx
 	}
 }
 

@@ -24,15 +24,12 @@ import (
 // ErrCompacted means that no reachable node has the requested history any more.
 var ErrCompacted = errors.New("source: compacted")
 
-// Initial and maximum values of the per-node timeout and of the backoff between rounds over all
-// nodes. The timeout doubles after a round in which a node timed out, because a revision that
-// deleted a million keys is slow to read on any node.
-const (
-	timeout      = 2 * time.Second
-	timeoutMax   = 20 * time.Second
-	roundFirst   = 20 * time.Millisecond
-	roundLongest = time.Second
-)
+// Initial and maximum values of the per-node timeout. It doubles after a round in which a node timed
+// out, because a revision that deleted a million keys is slow to read on any node.
+const timeout, timeoutMax = 2 * time.Second, 20 * time.Second
+
+// roundBackoff separates the rounds over all nodes.
+var roundBackoff = clock.Backoff{First: 10 * time.Millisecond, Max: 500 * time.Millisecond, Jitter: 2}
 
 // dialer returns the shared connection to the node at host:port.
 type dialer = func(address string) (grpc.ClientConnInterface, error)
@@ -153,7 +150,7 @@ func (n *Nodes) answered(node string) {
 // the others may still have history in memory that a node lost by installing a snapshot.
 func (n *Nodes) rounds(ctx context.Context, revision int64, ask func(node string, timeout time.Duration) error) error {
 	started, roundTimeout := time.Now(), timeout
-	for wait := roundFirst; ; wait = min(2*wait, roundLongest) {
+	for retries := 0; ; retries++ {
 		compacted, failed, silent := false, false, false
 		for node := range n.each(revision) {
 			asked := time.Now()
@@ -178,7 +175,7 @@ func (n *Nodes) rounds(ctx context.Context, revision int64, ask func(node string
 		if compacted && (!failed || time.Since(started) >= timeout) {
 			return ErrCompacted
 		}
-		if err := clock.Pause(ctx, wait/2+rand.N(wait)); err != nil {
+		if err := clock.Pause(ctx, roundBackoff.Delay(retries)); err != nil {
 			return err
 		}
 	}

@@ -32,13 +32,13 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 				return away
 			}
 			return nil
-		}, nil, time.Second + 2*roundLongest},
+		}, nil, time.Second + 4*roundBackoff.Max},
 		{"the other stays away", func(node string, _ time.Duration) error {
 			if node == "a:1" {
 				return gone
 			}
 			return away
-		}, ErrCompacted, timeout + 2*roundLongest},
+		}, ErrCompacted, timeout + 4*roundBackoff.Max},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestTimeoutGrowsWithSilence(t *testing.T) {
 			}
 			return nil
 		}))
-		require.Less(t, time.Since(begun), 2*(2+4)*time.Second+2*roundLongest+takes+time.Second)
+		require.Less(t, time.Since(begun), 2*(2+4)*time.Second+4*roundBackoff.Max+takes+time.Second)
 		asked := 0
 		require.NoError(t, nodes.rounds(t.Context(), 0, func(_ string, now time.Duration) error {
 			require.Equal(t, timeout, now)

@@ -87,8 +87,8 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 // proposeChange retries the proposal until Raft accepts it. Raft rejects a change until the previous
 // change, and every entry from before this node's leadership, has been applied.
 func (m *Manager) proposeChange(ctx context.Context, change *Change) propose.Outcome {
-	const shortest, longest = time.Millisecond, 100 * time.Millisecond
-	for wait := shortest; ; wait = min(2*wait, longest) {
+	backoff := clock.Backoff{First: time.Millisecond, Max: 100 * time.Millisecond}
+	for retries := 0; ; retries++ {
 		outcome := m.backend.Packer.Change(ctx, func(id uint64) (raftpb.ConfChangeI, error) {
 			change.context.Id = id
 			return member.ConfChange(change.kind, change.context)
@@ -96,7 +96,7 @@ func (m *Manager) proposeChange(ctx context.Context, change *Change) propose.Out
 		if !errors.Is(outcome.Err, raftnode.ErrConfChangeRefused) {
 			return outcome
 		}
-		if clock.Pause(ctx, wait) != nil {
+		if clock.Pause(ctx, backoff.Delay(retries)) != nil {
 			outcome.Err = rpctypes.ErrGRPCTimeout
 			return outcome
 		}

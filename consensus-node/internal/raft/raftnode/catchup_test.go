@@ -89,11 +89,11 @@ func TestLostSnapshotsAreSentAgainAfterPauses(t *testing.T) {
 		require.GreaterOrEqual(t, len(at), 5)
 		require.LessOrEqual(t, len(at), 7)
 		for i := 1; i < len(at); i++ {
-			require.GreaterOrEqual(t, at[i].Sub(at[i-1]), snapshotPause(i))
+			require.GreaterOrEqual(t, at[i].Sub(at[i-1]), snapshotBackoff.Delay(i-1))
 		}
 		c.mustPut("y") // the others go on meanwhile
 		c.net.set(func() { c.net.dbSnapshot = nil })
-		time.Sleep(snapshotPauseMost)
+		time.Sleep(snapshotBackoff.Max)
 		c.mustPut("z")
 		require.Len(t, c.agree().Rows, 63)
 	})
@@ -119,21 +119,21 @@ func TestRefusedSnapshotsHoldUpNobodyElse(t *testing.T) {
 		for _, m := range refusing {
 			m.start(nil)
 		}
-		time.Sleep(snapshotPauseMost) // the pauses have become long
+		time.Sleep(snapshotBackoff.Max) // the pauses have become long
 		other.start(nil)
 		time.Sleep(time.Second)
 		require.Equal(t, leader, c.leader())
 		require.Len(t, other.state.snapshot().Rows, 61)
 		c.net.set(func() { c.net.refuses = nil })
-		time.Sleep(snapshotPauseMost)
+		time.Sleep(snapshotBackoff.Max)
 		require.Len(t, c.agree().Rows, 61)
 	})
 }
 
 func TestSnapshotPause(t *testing.T) {
-	require.Equal(t, snapshotPauseLeast, snapshotPause(1))
-	require.Equal(t, 4*snapshotPauseLeast, snapshotPause(3))
-	require.Equal(t, snapshotPauseMost, snapshotPause(1000))
+	require.Equal(t, snapshotBackoff.First, snapshotBackoff.Delay(0))
+	require.Equal(t, 4*snapshotBackoff.First, snapshotBackoff.Delay(2))
+	require.Equal(t, snapshotBackoff.Max, snapshotBackoff.Delay(1000))
 }
 
 // A leader deposed while sending a snapshot aborts it, freeing the receiver for the next leader's.

@@ -12,15 +12,16 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // snapshotSendersMax limits the snapshots open for sending, because each one prevents reuse of
 // database pages.
 const snapshotSendersMax = 2
 
-// Minimum and maximum exponential backoff after a failed snapshot send. A snapshot may be large,
-// and the cause of the failure may persist.
-const snapshotPauseLeast, snapshotPauseMost = 500 * time.Millisecond, 30 * time.Second
+// snapshotBackoff follows a failed snapshot send. A snapshot may be large, and the cause of the
+// failure may persist.
+var snapshotBackoff = clock.Backoff{First: 500 * time.Millisecond, Max: 30 * time.Second}
 
 // nothingHeld is a member's value in snapshotSends.sending during the backoff after a failed send. No log
 // entries are retained for the member then.
@@ -283,7 +284,7 @@ func (s *snapshotSends) noteOpened(to, index uint64) { s.sending[to] = index }
 func (s *snapshotSends) noteFailed(to uint64) time.Duration {
 	s.failures[to]++
 	s.sending[to] = nothingHeld
-	return snapshotPause(s.failures[to])
+	return snapshotBackoff.Delay(s.failures[to] - 1)
 }
 
 // noteSent ends a send and passes its result to Raft.
@@ -296,15 +297,6 @@ func (s *snapshotSends) noteSent(to uint64, err error) {
 	}
 	delete(s.sending, to)
 	s.l.raw.ReportSnapshot(to, outcome)
-}
-
-// snapshotPause returns the backoff after the given number of consecutive failures.
-func snapshotPause(failures int) time.Duration {
-	pause := snapshotPauseLeast
-	for ; failures > 1 && pause < snapshotPauseMost; failures-- {
-		pause *= 2
-	}
-	return min(pause, snapshotPauseMost)
 }
 
 // cancel aborts outgoing snapshots when this node loses leadership. They would be rejected, and

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +28,9 @@ const (
 	// reason.
 	sameReasonEvery, otherReasonEvery = time.Minute, 10 * time.Second
 )
+
+// reconnectBackoff waits at most backoffMost between sessions.
+var reconnectBackoff = clock.Backoff{First: backoffLeast / 2, Max: backoffMost / 2, Jitter: 1}
 
 // peer is a remote member: its addresses, its two send queues and the goroutine that keeps it
 // connected.
@@ -81,8 +83,7 @@ func (p *peer) send(m *raftpb.Message) bool {
 func (p *peer) run(ctx context.Context) {
 	defer close(p.ended)
 	defer p.forget()
-	backoff := backoffLeast
-	for ctx.Err() == nil {
+	for retries := 0; ctx.Err() == nil; retries++ {
 		session, cancel := context.WithCancel(ctx)
 		p.mu.Lock()
 		p.moved = cancel
@@ -99,19 +100,10 @@ func (p *peer) run(ctx context.Context) {
 		}
 		p.note(err)
 		if moved || time.Since(began) > backoffMost {
-			backoff = backoffLeast
+			retries = 0
 		}
-		var pause time.Duration
-		pause, backoff = backOff(backoff)
-		if clock.Pause(ctx, pause) != nil {
-			return
-		}
+		_ = clock.Pause(ctx, reconnectBackoff.Delay(retries)) // the loop checks ctx
 	}
-}
-
-// backOff returns the jittered delay after a failed session, and the next backoff.
-func backOff(backoff time.Duration) (pause, next time.Duration) {
-	return backoff/2 + rand.N(backoff/2), min(2*backoff, backoffMost)
 }
 
 // session connects to one address, verifies the member's identity, and sends from both queues until

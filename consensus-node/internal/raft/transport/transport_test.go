@@ -273,10 +273,8 @@ func TestDeadMemberHoldsNothingAndIsReported(t *testing.T) {
 }
 
 func TestBackoffIsAtMost1s(t *testing.T) {
-	for backoff, n := backoffLeast, 0; n < 20; n++ {
-		var pause time.Duration
-		pause, backoff = backOff(backoff)
-		require.LessOrEqual(t, pause, time.Second)
+	for retries := range 20 {
+		require.LessOrEqual(t, reconnectBackoff.Delay(retries), time.Second)
 	}
 }
 

@@ -132,9 +132,10 @@ func newestOf(snapshots []archive.Snapshot) archive.Snapshot {
 // retry repeats an operation on the bucket until it succeeds or ctx ends. If starting is set, it also gives
 // up on bucket.ErrRefused; after startup a refusal may be temporary, as when credentials are rotated.
 func (e *Exporter) retry(ctx context.Context, action string, starting bool, attempt func(context.Context) error) error {
-	const pauseFirst, pauseMax, warnEvery = 50 * time.Millisecond, time.Second, 10 * time.Second
+	const warnEvery = 10 * time.Second
+	backoff := clock.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 	var warned time.Time
-	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
+	for retries := 0; ; retries++ {
 		err := attempt(ctx)
 		switch {
 		case err == nil, ctx.Err() != nil, starting && errors.Is(err, bucket.ErrRefused),
@@ -145,7 +146,7 @@ func (e *Exporter) retry(ctx context.Context, action string, starting bool, atte
 			warned = time.Now()
 		}
 		e.Metrics.errors.Inc()
-		if err := clock.Pause(ctx, pause); err != nil {
+		if err := clock.Pause(ctx, backoff.Delay(retries)); err != nil {
 			return err
 		}
 	}
