@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 // NATSConfig configures a connection to NATS.
@@ -58,9 +59,6 @@ const (
 	closeWithin     = time.Second
 )
 
-// warnInterval is the minimum interval between warnings about the same problem.
-const warnInterval = time.Minute
-
 // natsBus is a connection to nats-server.
 type natsBus struct {
 	logger  *slog.Logger
@@ -74,12 +72,12 @@ type natsBus struct {
 	written chan struct{} // closed when the write goroutine has exited
 	over    chan struct{} // closed when the connection is no longer needed
 
+	warnings  logging.Limiter
 	inProcess bool        // the server is embedded
 	stopped   atomic.Bool // Close was called
 
 	mu            sync.Mutex // guards subscriptions; serializes Subscribe, Close and connection events
 	subscriptions map[*natsSubscription]bool
-	warnedAt      map[string]time.Time // time of each warning logged in the last minute
 }
 
 // NewNATS returns a Bus backed by NATS. It connects in the background and retries indefinitely, so
@@ -89,7 +87,7 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	b := &natsBus{
 		logger: config.Logger, limits: config.Limits.orDefault(), servers: serverNames(config.URL), inProcess: config.InProcess != nil,
 		written: make(chan struct{}), over: make(chan struct{}),
-		subscriptions: map[*natsSubscription]bool{}, warnedAt: map[string]time.Time{},
+		subscriptions: map[*natsSubscription]bool{}, warnings: logging.Limiter{Interval: time.Minute},
 	}
 	b.carries.Store(PayloadBytesMax)
 	b.queue = newQueue(b.limits.PublishMessagesMax, b.limits.PublishBytesMax)
@@ -285,15 +283,7 @@ func (b *natsBus) asyncError(_ *nats.Conn, sub *nats.Subscription, err error) {
 // warn logs a warning at most once a minute for each value of trouble. Without the limit, a missing
 // permission would be logged for every message.
 func (b *natsBus) warn(trouble, text string, err error) {
-	b.mu.Lock()
-	now := time.Now()
-	maps.DeleteFunc(b.warnedAt, func(_ string, at time.Time) bool { return now.Sub(at) >= warnInterval })
-	_, warnedAt := b.warnedAt[trouble]
-	if !warnedAt {
-		b.warnedAt[trouble] = now
-	}
-	b.mu.Unlock()
-	if !warnedAt {
+	if b.warnings.Allow(trouble) {
 		b.logger.Warn(text, "servers", b.servers, "error", err)
 	}
 }

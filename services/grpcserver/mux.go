@@ -8,6 +8,10 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 // mux accepts connections on one listener and routes each by its protocol to the gRPC server (field http2) or
@@ -20,7 +24,7 @@ type mux struct {
 
 	// grpcOnly leaves every HTTP/2 connection with gRPC, even over TLS.
 	grpcOnly   bool
-	rejections rejectionLog
+	rejections logging.Limiter // warnings about failed TLS handshakes
 
 	open   context.Context // ends when the mux is closed
 	cancel context.CancelFunc
@@ -31,12 +35,13 @@ type mux struct {
 	sniffing *list.List // net.Conn values in protocol detection, oldest first
 	// sniffsMax is the maximum length of sniffing.
 	sniffsMax int
-	warned    time.Time // time of the last warning about silent connections
+	evictions rate.Sometimes // warnings about silent connections
 	pending   sync.WaitGroup
 }
 
 func newMux(logger *slog.Logger, under net.Listener) *mux {
 	m := &mux{logger: logger, under: under, sniffing: list.New(), sniffsMax: sniffsMax}
+	m.rejections, m.evictions = logging.Limiter{Interval: warnEvery, Keys: rejectionsMax}, rate.Sometimes{Interval: warnEvery}
 	m.open, m.cancel = context.WithCancel(context.Background())
 	m.quit = m.open.Done()
 	if secure, ok := under.(interface{ Unwrap() net.Listener }); ok {
@@ -91,10 +96,9 @@ func (m *mux) admit(c net.Conn) {
 	if m.sniffing.Len() >= m.sniffsMax {
 		oldest := m.sniffing.Remove(m.sniffing.Front()).(net.Conn) //nolint:forcetypeassert // the list holds only net.Conn values
 		_ = oldest.Close()
-		if now := time.Now(); now.Sub(m.warned) >= warnEvery {
-			m.warned = now
+		m.evictions.Do(func() {
 			m.logger.Warn("too many connections are waiting for a handshake; closing the oldest", "remote", oldest.RemoteAddr().String())
-		}
+		})
 	}
 	place := m.sniffing.PushBack(transportOf(c))
 	m.mu.Unlock()
@@ -115,7 +119,7 @@ func (m *mux) admit(c net.Conn) {
 // route returns the branch for c, and the connection to give to it.
 func (m *mux) route(c net.Conn) (net.Conn, *branch, error) {
 	if err := handshake(m.open, c); err != nil {
-		m.rejections.log(m.open, m.logger, c, err)
+		m.logRejection(c, err)
 		return nil, nil, err
 	}
 	conn, http2, err := sniff(c)

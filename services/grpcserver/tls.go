@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 	"unicode"
@@ -98,35 +97,15 @@ func withTLSState(next http.Handler) http.Handler {
 // rejectionsMax limits the warnings about failed handshakes that one listener logs in each period of warnEvery.
 const rejectionsMax = 64
 
-// rejectionLog warns about failed handshakes, once per warnEvery for each host and cause.
-type rejectionLog struct {
-	mu     sync.Mutex
-	since  time.Time
-	warned map[string]bool
-}
-
-func (r *rejectionLog) log(ctx context.Context, logger *slog.Logger, c net.Conn, err error) {
+// logRejection logs a failed handshake, as a warning once per warnEvery for each host and cause.
+func (m *mux) logRejection(c net.Conn, err error) {
 	// A TCP health check closes the connection without a handshake.
+	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) || m.open.Err() != nil
+	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 	level := slog.LevelDebug
-	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) || ctx.Err() != nil
-	if !closed && r.isNew(c.RemoteAddr(), err) {
+	// The numbers in an error are ports and times, which differ on each attempt.
+	if !closed && m.rejections.Allow(host+" "+strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")) {
 		level = slog.LevelWarn
 	}
-	logger.Log(ctx, level, "TLS handshake failed", "remote", c.RemoteAddr().String(), "address", c.LocalAddr().String(), "error", err)
-}
-
-func (r *rejectionLog) isNew(remote net.Addr, err error) bool {
-	host, _, _ := net.SplitHostPort(remote.String())
-	// The numbers in an error are ports and times, which differ on each attempt.
-	key := host + " " + strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.since) >= warnEvery {
-		r.since, r.warned = time.Now(), map[string]bool{}
-	}
-	if r.warned[key] || len(r.warned) >= rejectionsMax {
-		return false
-	}
-	r.warned[key] = true
-	return true
+	m.logger.Log(m.open, level, "TLS handshake failed", "remote", c.RemoteAddr().String(), "address", c.LocalAddr().String(), "error", err)
 }

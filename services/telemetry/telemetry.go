@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -15,6 +14,7 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
+	"golang.org/x/time/rate"
 
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/version"
@@ -80,7 +80,10 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 		return &Telemetry{provider: noop.NewTracerProvider()}, nil
 	}
 	if config.Logger != nil {
-		otel.SetErrorHandler(&complaints{logger: config.Logger})
+		complaints := rate.Sometimes{Interval: complaintEvery}
+		otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { // the default writes plain text to stderr
+			complaints.Do(func() { config.Logger.Warn("tracing", "error", err) })
+		}))
 	}
 	t := &Telemetry{exporter: exporter}
 	t.sdk = t.newProvider(config)
@@ -112,24 +115,6 @@ func attributes(config Config) []attribute.KeyValue {
 		list = append(list, attribute.String("service.instance.id", config.InstanceID))
 	}
 	return list
-}
-
-// complaints logs the SDK's errors, which would otherwise go to stderr as plain text.
-type complaints struct {
-	logger *slog.Logger
-
-	mu   sync.Mutex
-	last time.Time
-}
-
-// Handle logs err unless an error was logged within the last complaintEvery.
-func (c *complaints) Handle(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if now := time.Now(); now.Sub(c.last) >= complaintEvery {
-		c.last = now
-		c.logger.Warn("tracing", "error", err)
-	}
 }
 
 // TracerProvider returns the provider of tracers. It is never nil.

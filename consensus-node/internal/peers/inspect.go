@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 // reconcileTimeout limits a request to the leader, which may inspect the members once for each of several changes.
@@ -106,26 +107,23 @@ type Waiting struct {
 	// Message is the text of the log lines.
 	Message string
 
-	began, logged time.Time
-	reason        string
+	began    time.Time
+	warnings *logging.Limiter
 }
 
 // Note records a failed attempt and returns the pause before the next, which grows with the wait. It logs
 // nothing at first, because short waits are normal.
 func (w *Waiting) Note(reason string) time.Duration {
-	const (
-		shortest, longest       = 20 * time.Millisecond, time.Second
-		otherReason, sameReason = 2 * time.Second, 30 * time.Second
-	)
+	const shortest, longest = 20 * time.Millisecond, time.Second
 	if w.began.IsZero() {
-		w.began, w.logged = time.Now(), time.Now()
+		w.began, w.warnings = time.Now(), &logging.Limiter{Interval: 30 * time.Second, Keys: 1, Window: 2 * time.Second}
+		w.warnings.Allow("") // fills the first window
 	}
-	if since := time.Since(w.logged); since >= sameReason || since >= otherReason && reason != w.reason {
+	if w.warnings.Allow(reason) {
 		w.Log.Warn(w.Message, "reason", reason)
-		w.logged, w.reason = time.Now(), reason
 	}
 	return min(shortest+time.Since(w.began)/10, longest)
 }
 
 // Reset begins a new wait.
-func (w *Waiting) Reset() { w.began, w.reason = time.Time{}, "" }
+func (w *Waiting) Reset() { w.began = time.Time{} }

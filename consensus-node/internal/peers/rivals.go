@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
@@ -41,7 +43,7 @@ type Rivals struct {
 	Changed func()
 
 	conflict atomic.Pointer[Conflict]
-	logged   time.Time
+	logged   rate.Sometimes
 
 	mu      sync.Mutex
 	callers map[string]bool
@@ -204,10 +206,12 @@ func (r *Rivals) publish(found map[string]*peerv1.InspectResponse) {
 	}
 	r.conflict.Store(&now)
 	r.Changed()
+	if before.Text == "" {
+		r.logged = rate.Sometimes{Interval: time.Minute} // the text changes with each write
+	}
 	if now.Text == "" {
 		t.Log.Info("no listed peer belongs to another history any more")
-	} else if before.Text == "" || time.Since(r.logged) > time.Minute { // the text changes with each write
-		t.Log.Error("two histories run on the listed peers", "conflict", now.Text)
-		r.logged = time.Now()
+	} else {
+		r.logged.Do(func() { t.Log.Error("two histories run on the listed peers", "conflict", now.Text) })
 	}
 }

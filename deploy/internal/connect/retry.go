@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -44,7 +45,7 @@ var retryBackoff = clock.Backoff{First: 20 * time.Millisecond, Max: 500 * time.M
 // Retry calls attempt until it succeeds, fails with an error that is not [Transient], or ctx ends.
 // It logs failures at most every 10 s, as "cannot ACTION". attempt must be safe to repeat.
 func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func() error) error {
-	var warned time.Time
+	warnings := rate.Sometimes{Interval: warnEvery}
 	for retries := 0; ; retries++ {
 		began := time.Now()
 		err := attempt()
@@ -54,10 +55,7 @@ func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func
 		if !Transient(err) {
 			return err
 		}
-		if time.Since(warned) >= warnEvery {
-			logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", cluster.Cause(err))
-			warned = time.Now()
-		}
+		warnings.Do(func() { logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", cluster.Cause(err)) })
 		if time.Since(began) > warnEvery { // reset the backoff after a stream that worked for a while
 			retries = 0
 		}

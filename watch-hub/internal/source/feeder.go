@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 const (
@@ -25,8 +26,6 @@ const (
 	// steadyFor is how long the bus must work without interruption before a direct stream is
 	// closed.
 	steadyFor = time.Second
-	// logInterval is the minimum interval between info logs about a node that cannot be followed.
-	logInterval = time.Minute
 )
 
 // FeederConfig configures a Feeder.
@@ -51,9 +50,8 @@ type FeederConfig struct {
 type Feeder struct {
 	config FeederConfig
 	nudge  chan struct{}
-	// loggedAt records, per node, when leaving its feed was last logged at info level. Only direct uses
-	// it.
-	loggedAt map[string]time.Time
+	// stops limits, for each node, the info logs about a feed that cannot be followed.
+	stops logging.Limiter
 
 	mu sync.Mutex
 	// busHeard is the time of the last bus message, and busSteady the start of the current
@@ -71,7 +69,7 @@ type Feeder struct {
 
 // NewFeeder returns a Feeder.
 func NewFeeder(config FeederConfig) *Feeder {
-	return &Feeder{config: config, nudge: make(chan struct{}, 1), loggedAt: map[string]time.Time{}, reached: time.Now()}
+	return &Feeder{config: config, nudge: make(chan struct{}, 1), stops: logging.Limiter{Interval: time.Minute}, reached: time.Now()}
 }
 
 // Run follows the feed until ctx is done. It returns an error if it cannot subscribe to the bus.
@@ -166,8 +164,8 @@ func (f *Feeder) direct(ctx context.Context) {
 				lagged = node
 			}
 			level := slog.LevelDebug
-			if spoke > steadyFor || time.Since(f.loggedAt[node]) >= logInterval {
-				level, f.loggedAt[node] = slog.LevelInfo, time.Now()
+			if f.stops.Allow(node) || spoke > steadyFor {
+				level = slog.LevelInfo
 			}
 			f.config.Log.Log(ctx, level, "stopped following a node's change feed", "endpoint", node, "error", err)
 			if spoke > steadyFor {

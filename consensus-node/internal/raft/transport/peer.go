@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 const (
@@ -51,11 +52,10 @@ type peer struct {
 	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
 
-	refusals   int    // consecutive sessions whose connection was refused
-	reason     string // last logged reason for being unreachable
-	reasonAt   time.Time
-	loggedDown bool      // the member has not been logged as reachable since its last logged failure
-	since      time.Time // when the member last connected
+	refusals   int              // consecutive sessions whose connection was refused
+	warnings   *logging.Limiter // by the reason for being unreachable; nil before the first
+	loggedDown bool             // the member has not been logged as reachable since its last logged failure
+	since      time.Time        // when the member last connected
 }
 
 func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
@@ -212,15 +212,12 @@ func (p *peer) note(err error) {
 	if s, ok := status.FromError(err); ok && s.Code() == codes.PermissionDenied && p.cfg.OnRemoved != nil {
 		p.cfg.OnRemoved()
 	}
-	silent := otherReasonEvery
-	if reason == p.reason {
-		silent = sameReasonEvery
+	if lasted := !p.since.IsZero() && time.Since(p.since) >= backoffMost; lasted || p.warnings == nil {
+		p.warnings = &logging.Limiter{Interval: sameReasonEvery, Keys: 1, Window: otherReasonEvery}
 	}
-	lasted := !p.since.IsZero() && time.Since(p.since) >= backoffMost
 	p.since = time.Time{}
-	if !lasted && !p.reasonAt.IsZero() && time.Since(p.reasonAt) < silent {
-		return
+	if p.warnings.Allow(reason) {
+		p.loggedDown = true
+		p.cfg.Logger.Warn("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
 	}
-	p.reason, p.reasonAt, p.loggedDown = reason, time.Now(), true
-	p.cfg.Logger.Warn("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
 }

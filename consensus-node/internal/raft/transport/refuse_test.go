@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"strings"
@@ -130,18 +129,6 @@ func TestRefusalsAreLoggedOnce(t *testing.T) {
 		require.Equal(t, before+1, strings.Count(log.String(), "\n"), log.String())
 	}
 	require.Contains(t, log.String(), "member 9 was removed")
-}
-
-func TestWhatIsSaidIsBounded(t *testing.T) {
-	q := &quiet{}
-	now := time.Unix(1000, 0)
-	for i := range 10 * quietKeysMax {
-		q.may(fmt.Sprint(i), now)
-	}
-	require.Len(t, q.loggedAt, quietKeysMax)
-	require.False(t, q.may("0", now))
-	require.True(t, q.may("0", now.Add(quietFor)))
-	require.True(t, q.may("new", now.Add(quietFor)), "what is old makes room")
 }
 
 // A member that accepts and leaves at once, over and over, costs a line or two and no flood.

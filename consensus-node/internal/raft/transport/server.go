@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 // Server is the receiving side of the transport. Register it on the gRPC server for the peer URLs;
@@ -25,14 +26,16 @@ type Server struct {
 	node Node
 
 	reception reception // admits one snapshot at a time
-	refusals  quiet
+	refusals  logging.Limiter
 	evictions evictions
 }
 
 var _ peerv1.PeerServer = (*Server)(nil)
 
 // NewServer returns a Server that delivers to n.
-func NewServer(cfg Config, n Node) *Server { return &Server{cfg: cfg.withDefaults(), node: n} }
+func NewServer(cfg Config, n Node) *Server {
+	return &Server{cfg: cfg.withDefaults(), node: n, refusals: logging.Limiter{Interval: time.Minute}}
+}
 
 // Identify implements peerv1.PeerServer.
 func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
@@ -128,7 +131,7 @@ func (s *Server) checkHello(h *peerv1.Hello) error {
 	err := s.cfg.checkHello(h)
 	if err != nil {
 		from, reason := fmt.Sprintf("%x", h.GetFrom()), status.Convert(err).Message()
-		if s.refusals.may(from+" "+reason, time.Now()) {
+		if s.refusals.Allow(from + " " + reason) {
 			s.cfg.Logger.Warn("peer stream refused", "member", from, "reason", reason)
 		}
 	}

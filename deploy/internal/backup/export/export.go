@@ -11,6 +11,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
@@ -132,19 +134,15 @@ func newestOf(snapshots []archive.Snapshot) archive.Snapshot {
 // retry repeats an operation on the bucket until it succeeds or ctx ends. If starting is set, it also gives
 // up on bucket.ErrRefused; after startup a refusal may be temporary, as when credentials are rotated.
 func (e *Exporter) retry(ctx context.Context, action string, starting bool, attempt func(context.Context) error) error {
-	const warnEvery = 10 * time.Second
 	backoff := clock.Backoff{First: 50 * time.Millisecond, Max: time.Second}
-	var warned time.Time
+	warnings := rate.Sometimes{Interval: 10 * time.Second}
 	for retries := 0; ; retries++ {
 		err := attempt(ctx)
-		switch {
-		case err == nil, ctx.Err() != nil, starting && errors.Is(err, bucket.ErrRefused),
-			errors.Is(err, archive.ErrTaken), errors.Is(err, segment.ErrKey), errors.Is(err, segment.ErrVersion):
+		if err == nil || ctx.Err() != nil || starting && errors.Is(err, bucket.ErrRefused) ||
+			errors.Is(err, archive.ErrTaken) || errors.Is(err, segment.ErrKey) || errors.Is(err, segment.ErrVersion) {
 			return err
-		case time.Since(warned) >= warnEvery:
-			e.Logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", err)
-			warned = time.Now()
 		}
+		warnings.Do(func() { e.Logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", err) })
 		e.Metrics.errors.Inc()
 		if err := clock.Pause(ctx, backoff.Delay(retries)); err != nil {
 			return err
