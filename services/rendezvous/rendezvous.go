@@ -12,6 +12,13 @@
 // Names should be unique. Among duplicates, the first is returned.
 package rendezvous
 
+import "time"
+
+// RemovalTimeout is the longest that an owner may acknowledge keepalives after it sent its last
+// confirmed heartbeat. The leader waits that long before it reassigns the owner's leases, and a
+// proxy before it revokes a lease whose owner it cannot reach.
+const RemovalTimeout = 2 * time.Second
+
 // Set is a set of names with precomputed hashes, for looking up many leases. It is immutable and
 // safe for concurrent use. The zero value is empty.
 type Set struct {

@@ -10,10 +10,8 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
-
-// RemovalDefault is the removal timeout assumed until a heartbeat response supplies it.
-const RemovalDefault = 2 * time.Second
 
 // Core is the state of one lease-service instance. Create one with New.
 type Core struct {
@@ -43,7 +41,7 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	clocks := expiry.New(checkpoint)
 	return &Core{
-		self: identity, history: assignment.NewHistory(identity, RemovalDefault), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
+		self: identity, history: assignment.NewHistory(identity, rendezvous.RemovalTimeout), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
 		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }

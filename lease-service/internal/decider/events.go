@@ -8,13 +8,14 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
 const (
 	// recentMax limits the remembered events of other owners, and recentFor their age. A dead owner
 	// is detected shortly after the removal timeout.
 	recentMax = 4096
-	recentFor = 2 * RemovalDefault
+	recentFor = 2 * rendezvous.RemovalTimeout
 )
 
 // Event is a lease event for this instance to publish.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
 // Heartbeat timing. With a removal timeout of 2 s, three in a row may be lost.
@@ -15,7 +16,7 @@ const (
 	beatTimeout = time.Second
 	// leaveMax limits the time spent trying to leave the lease-service membership. By then the removal
 	// timeout has passed anyway.
-	leaveMax = 2 * time.Second
+	leaveMax = rendezvous.RemovalTimeout
 )
 
 // runMembership joins the lease-service membership and stays in it until the context ends. The first

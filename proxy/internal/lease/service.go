@@ -17,12 +17,13 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
 // RemovalTimeDefault is how long a lease-service instance may keep acknowledging keepalives without contact
 // with the consensus tier. That tier sets the value. An owner that is in contact learns of any change within
 // the same time.
-const RemovalTimeDefault = 2 * time.Second
+const RemovalTimeDefault = rendezvous.RemovalTimeout
 
 // Caller sends calls to the consensus tier. calls.Client implements it.
 type Caller interface {

@@ -22,11 +22,12 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
 // Removal is the longest that an instance may acknowledge keepalives after sending its last
 // confirmed heartbeat.
-const Removal = 2 * time.Second
+const Removal = rendezvous.RemovalTimeout
 
 // Margin is how long the leader waits beyond Removal to allow for clock drift. A tenth is far more
 // than real clocks need.
