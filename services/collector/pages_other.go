@@ -1,5 +1,0 @@
-//go:build !linux
-
-package collector
-
-func inHugePages([]byte) (end func()) { return func() {} }
