@@ -112,7 +112,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	observed := grpcserver.Config{Logger: p.Logger, HTTP: n.httpHandler(telemetry.MetricsHandler(p.Metrics))}
 	admin, metrics := p.Network.Serve(observed, adminListeners...), p.Network.Serve(observed, metricsListeners...)
 	n.RegisterAdmin(admin)
-	ready := lifecycle.Part{Name: "ready line", Run: func(ctx context.Context) error { n.announceReady(ctx, admin, p.Stdout); return nil }}
+	ready := lifecycle.Part{Name: "ready line", Run: func(ctx context.Context) error { n.announceReady(ctx, admin, p); return nil }}
 	parts := append(n.Parts(), peerServer.Part("peer server"), admin.Part("admin server"), metrics.Part("metrics server"), n.LastPart(), ready)
 	return p.Run(ctx, 0, parts...)
 }
@@ -121,8 +121,8 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 // Node.ServerOptions raises that limit.
 const PeerBytesMax = 64 << 20
 
-// announceReady prints the ready line once the node can serve a linearizable read.
-func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdout io.Writer) {
+// announceReady prints the ready line and notifies systemd once the node can serve a linearizable read.
+func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, p *process.Process) {
 	if n.machine.Readable(ctx) != nil { // waits for a leader; fails only at shutdown
 		return
 	}
@@ -133,5 +133,6 @@ func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, stdo
 		}
 	}
 	n.log.Info("ready to serve client requests")
-	_, _ = fmt.Fprintf(stdout, "%s: ready, name %s\n", Program, n.cfg.Name)
+	_, _ = fmt.Fprintf(p.Stdout, "%s: ready, name %s\n", Program, n.cfg.Name)
+	p.NotifyReady()
 }

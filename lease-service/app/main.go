@@ -58,6 +58,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 			}
 		}
 		_, _ = fmt.Fprintf(p.Stdout, "%s: ready, name %s\n", Program, c.Name)
+		p.NotifyReady()
 		return nil
 	}}
 	return p.Run(ctx, 0, append(parts, ready)...)

@@ -45,5 +45,13 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	metrics := p.Network.Serve(grpcserver.Config{Logger: p.Logger, HTTP: proxy.HTTP(deps.MetricsHandler)}, metricsListeners...)
 	// The metrics server stops last, so that /health reports the drain.
 	parts := append([]lifecycle.Part{metrics.Part("metrics server")}, proxy.Parts()...)
-	return p.Run(ctx, c.DrainDelay+c.DrainTimeout+lifecycle.StopWithinDefault, parts...)
+	ready := lifecycle.Part{Name: "ready notification", Run: func(ctx context.Context) error {
+		select {
+		case <-proxy.Ready():
+			p.NotifyReady()
+		case <-ctx.Done():
+		}
+		return nil
+	}}
+	return p.Run(ctx, c.DrainDelay+c.DrainTimeout+lifecycle.StopWithinDefault, append(parts, ready)...)
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfastdb/holdfast/services/audit"
@@ -110,6 +111,14 @@ func (p *Process) Run(ctx context.Context, stopWithin time.Duration, parts ...li
 	}
 	p.Logger.Info("starting "+p.program.Name, append(attrs, "settings", settings)...)
 	return lifecycle.NewGroup(p.Logger, stopWithin, parts...).Run(ctx)
+}
+
+// NotifyReady tells systemd that the program serves, if a unit of Type=notify started it. It only logs a
+// failure, and may be called from any goroutine.
+func (p *Process) NotifyReady() {
+	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
+		p.Logger.Error("cannot notify systemd of readiness", "error", err)
+	}
 }
 
 // close releases everything and returns err joined with the errors of doing so.

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"time"
 
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -52,5 +54,14 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	metrics := p.Network.Serve(grpcserver.Config{Logger: p.Logger, HTTP: h.HTTP(telemetry.MetricsHandler(p.Metrics))}, metricsListeners...)
 	// The server starts before the hub announces its address, and stops after the hub has drained.
 	parts := append([]lifecycle.Part{peers.Part("peer server")}, h.Parts()...)
-	return p.Run(ctx, 0, append(parts, metrics.Part("metrics server"))...)
+	ready := lifecycle.Part{Name: "ready notification", Run: func(ctx context.Context) error {
+		for !h.Following() {
+			if err := clock.Pause(ctx, 50*time.Millisecond); err != nil {
+				return err
+			}
+		}
+		p.NotifyReady()
+		return nil
+	}}
+	return p.Run(ctx, 0, append(parts, metrics.Part("metrics server"), ready)...)
 }

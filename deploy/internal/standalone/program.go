@@ -54,9 +54,7 @@ func (s *settings) program(ready readyFunc) process.Program {
 }
 
 // announce prints the ready line and notifies systemd.
-func announce(ctx context.Context, p *process.Process, clientURLs *config.URLs) {
+func announce(_ context.Context, p *process.Process, clientURLs *config.URLs) {
 	_, _ = fmt.Fprintf(p.Stdout, "holdfast: ready, clients at %s\n", clientURLs)
-	if err := notifySystemd(ctx); err != nil {
-		p.Logger.Error(err.Error())
-	}
+	p.NotifyReady()
 }
