@@ -18,14 +18,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/node/saturation"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
@@ -235,7 +234,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	const memberShift = 48
 	database, began := n.disk.Store, time.Now()
 	run := uint64(began.UnixNano())
-	n.processors = saturation.NewMeter(saturation.OfAllowed)
+	n.processors = load.NewMeter(load.OfAllowed)
 	n.packer = propose.New(propose.Config{
 		Raft: node.Proposer{Node: n.raft}, FirstID: n.memberID<<memberShift ^ run, Timeout: n.cfg.limits().RequestTimeout,
 		Now:         func() time.Duration { return time.Since(began) },

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autocompact"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"

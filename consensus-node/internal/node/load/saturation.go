@@ -1,9 +1,4 @@
-// Package saturation reports whether the CPUs available to this process are saturated by any process. A node
-// that shares them with proxies and hubs runs short of CPU time long before its own usage is high.
-//
-// It samples only while it is being queried, so it never wakes an idle process. On systems without
-// CPU statistics it never reports saturation.
-package saturation
+package load
 
 import (
 	"context"
@@ -16,19 +11,15 @@ import (
 // checkInterval is the sampling interval. The kernel counts in hundredths of a second.
 const checkInterval = 200 * time.Millisecond
 
-// Saturation starts at a utilization of saturatedFrom and ends after spareChecks consecutive samples
-// below spareBelow. The hysteresis is needed because batching, and clients that pause briefly,
-// leave the CPUs slightly idle.
-const (
-	saturatedFrom = 0.9
-	spareBelow    = 0.75
-	spareChecks   = 3
-)
+// saturation judges a set of CPUs. The hysteresis is needed because batching, and clients that pause
+// briefly, leave them slightly idle.
+var saturation = detector{busyFrom: 0.9, busySamples: 1, spareBelow: 0.75, spareSamples: 3}
 
 // Times holds the cumulative busy and idle time of a set of CPUs, in seconds.
 type Times struct{ BusyS, IdleS float64 }
 
-// Meter tracks the utilization of a set of CPUs.
+// Meter tracks the utilization of a set of CPUs. It samples only while it is being queried, so it never
+// wakes an idle process. On systems without CPU statistics it never reports saturation.
 type Meter struct {
 	times     func() Times
 	asked     chan struct{} // capacity 1
@@ -63,23 +54,19 @@ func (m *Meter) Run(ctx context.Context) error {
 // follow samples until an interval passes without a call to Saturated.
 func (m *Meter) follow(ctx context.Context) {
 	defer m.saturated.Store(false)
-	left := 0 // samples until saturation ends
+	state := saturation
 	for last := m.times(); clock.Pause(ctx, checkInterval) == nil; {
 		select {
 		case <-m.asked:
 		default:
 			return
 		}
-		now, share := m.times(), saturatedFrom
-		if left > 0 {
-			share = spareBelow
+		now, used := m.times(), 0.0
+		if busy, idle := now.BusyS-last.BusyS, now.IdleS-last.IdleS; busy > 0 {
+			used = busy / (busy + max(idle, 0))
 		}
-		busy, idle := now.BusyS-last.BusyS, now.IdleS-last.IdleS
-		left = max(0, left-1)
-		if busy > 0 && busy >= share*(busy+idle) {
-			left = spareChecks
-		}
-		m.saturated.Store(left > 0)
+		state.sample(used)
+		m.saturated.Store(state.busy)
 		last = now
 	}
 }

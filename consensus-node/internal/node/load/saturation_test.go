@@ -1,4 +1,4 @@
-package saturation
+package load
 
 import (
 	"context"
@@ -37,7 +37,7 @@ func TestMeter(t *testing.T) {
 		require.True(t, after(95, 5))
 		for range 2 {
 			require.True(t, after(80, 20), "in between it stays")
-			for range spareChecks - 1 {
+			for range saturation.spareSamples - 1 {
 				require.True(t, after(70, 30), "a moment's rest")
 			}
 		}

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package saturation
+package load
 
 // OfAllowed returns zero, because only Linux is supported.
 func OfAllowed() Times { return Times{} }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestLoad(t *testing.T) {
-	var l load
+	l := ownUsage
 	for _, used := range []float64{0.9, 0.5, 0.9, 0.84} {
 		require.False(t, l.sample(used), "a burst is not a load")
 	}
@@ -16,12 +16,12 @@ func TestLoad(t *testing.T) {
 	require.True(t, l.busy)
 	// Its reads go elsewhere now, and it must not take them back for being idle a moment.
 	for range 3 {
-		for range spareSamples - 1 {
+		for range l.spareSamples - 1 {
 			require.False(t, l.sample(0.2))
 		}
 		require.False(t, l.sample(0.6))
 	}
-	for range spareSamples - 1 {
+	for range l.spareSamples - 1 {
 		require.False(t, l.sample(0.2))
 	}
 	require.True(t, l.sample(0.1))
