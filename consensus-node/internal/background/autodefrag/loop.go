@@ -14,15 +14,15 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-const (
-	// checkInterval is how often the sizes and the alarms are read. Other members are called only
-	// when there is work to do.
-	checkInterval = 500 * time.Millisecond
-	// A member that must wait asks again after checkInterval, doubling up to askIntervalMax.
-	askIntervalMax = 2 * time.Second
-	// After a failure the member waits for failurePauseFirst, doubling up to failurePauseMax. The others do
-	// not wait for it meanwhile.
-	failurePauseFirst, failurePauseMax = 30 * time.Second, time.Hour
+// checkInterval is how often the sizes and the alarms are read. Other members are called only
+// when there is work to do.
+const checkInterval = 500 * time.Millisecond
+
+var (
+	// askBackoff separates the questions of a member that must wait.
+	askBackoff = clock.Backoff{First: checkInterval, Max: 2 * time.Second}
+	// failureBackoff follows a failure. The other members do not wait for this one meanwhile.
+	failureBackoff = clock.Backoff{First: 30 * time.Second, Max: time.Hour}
 )
 
 // Storage describes a member's database at one moment.
@@ -64,7 +64,7 @@ type Loop struct {
 
 	// Only Run uses these.
 	wantedSince, restUntil, askAt time.Time
-	askInterval, failurePause     time.Duration
+	asks, failures                int // consecutive
 	lastObstacle                  string
 }
 
@@ -99,7 +99,7 @@ func (l *Loop) Run(ctx context.Context) error {
 func (l *Loop) step(ctx context.Context, now func() time.Time) {
 	if !l.due(now()) {
 		l.waiting.Store(false)
-		l.askInterval, l.lastObstacle = 0, ""
+		l.asks, l.lastObstacle = 0, ""
 		return
 	}
 	if now().Before(l.askAt) {
@@ -109,8 +109,8 @@ func (l *Loop) step(ctx context.Context, now func() time.Time) {
 	defer l.claimed.Store(false)
 	if reason, err := l.ask(ctx); reason != "" {
 		l.waiting.Store(true)
-		l.askInterval = min(max(2*l.askInterval, checkInterval), askIntervalMax)
-		l.askAt = now().Add(l.askInterval)
+		l.askAt = now().Add(askBackoff.Delay(l.asks))
+		l.asks++
 		if reason != l.lastObstacle && ctx.Err() == nil {
 			l.Log.Info("automatic defragmentation is waiting", "reason", reason, "error", err)
 		}
@@ -118,7 +118,7 @@ func (l *Loop) step(ctx context.Context, now func() time.Time) {
 		return
 	}
 	l.waiting.Store(false)
-	l.askInterval, l.lastObstacle = 0, ""
+	l.asks, l.lastObstacle = 0, ""
 	l.restUntil = l.defragment(ctx, now)
 	l.wanted.Store(false)
 }
@@ -168,18 +168,20 @@ func (l *Loop) defragment(ctx context.Context, now func() time.Time) time.Time {
 	before, began := l.Member.Storage(), now()
 	l.Log.Info("automatic defragmentation started", "bytes", before.Size, "bytes_in_use", before.InUse)
 	err := l.Member.Defragment(ctx)
+	var pause time.Duration
 	switch {
 	case err == nil:
 		l.succeeded.Add(1)
-		l.failurePause = 0
+		l.failures = 0
 		l.Log.Info("automatic defragmentation finished",
 			"bytes_before", before.Size, "bytes_after", l.Member.Storage().Size, "took", now().Sub(began).String())
 		// If the file is still above the threshold, spend at most half of the time defragmenting.
 		return now().Add(now().Sub(began))
 	case ctx.Err() == nil:
 		l.failed.Add(1)
-		l.failurePause = min(max(2*l.failurePause, failurePauseFirst), failurePauseMax)
-		l.Log.Warn("automatic defragmentation failed", "error", err, "retry_in", l.failurePause.String())
+		pause = failureBackoff.Delay(l.failures)
+		l.failures++
+		l.Log.Warn("automatic defragmentation failed", "error", err, "retry_in", pause.String())
 	}
-	return now().Add(l.failurePause)
+	return now().Add(pause)
 }
