@@ -79,6 +79,9 @@
 //   - Otherwise, as after a crash, the page check also collects the changes and the free pages, so that each
 //     page is read once.
 //
+// The index file matters most after a reboot, when the page cache is empty. The second way must then read the
+// whole database from the disk, while the index file holds no values.
+//
 // # Online defragmentation
 //
 // The copy proceeds in rounds. Each round reads one transaction of the old file and writes small transactions
