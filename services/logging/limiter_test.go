@@ -17,10 +17,10 @@ func TestLimiterIsBounded(t *testing.T) {
 			require.Equal(t, i < 256, l.Allow(strconv.Itoa(i)), i)
 		}
 		require.Len(t, l.loggedAt, 256)
-		time.Sleep(time.Minute - 1)
+		time.Sleep(time.Minute - time.Second)
 		require.False(t, l.Allow("0"))
 		require.False(t, l.Allow("new"))
-		time.Sleep(1)
+		time.Sleep(time.Second)
 		require.True(t, l.Allow("0"))
 		require.True(t, l.Allow("new"), "old keys make room")
 		require.False(t, l.Allow("0"))
