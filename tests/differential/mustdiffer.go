@@ -142,7 +142,7 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"Event.prev_kv at or below the compact revision"}, watch: noCompactedPrev,
-			Reason: "etcd can no longer read it, while Holdfast may still have it",
+			Reason: "etcd can no longer read it, while Holdfast sends it unless the watch starts at the compact revision",
 		},
 		{
 			What: []string{"WatchResponse.canceled, said again"}, watch: endOnce,

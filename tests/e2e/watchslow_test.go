@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
@@ -64,4 +66,44 @@ func TestAStoppedReaderMissesNothing(t *testing.T) {
 		}
 	}
 	stopped.goesOn(s, prefix+"last", 0)
+}
+
+// A watch with prev_kv that a compaction overtakes gets no event without its previous value. The hubs lose their
+// windows, so only the nodes have the watch's next revision, which is the compact revision or lies below it.
+func TestAWatchBehindACompactionKeepsPreviousValues(t *testing.T) {
+	t.Parallel()
+	c := framework.Split(t, framework.Options{})
+	s := &system{Cluster: c, client: c.Client(t)}
+	conn, hubs := s.client.ActiveConnection(), []string{"hub1", "hub2"}
+	keys := []string{"put before", "deleted before", "put", "deleted"}
+	watches := map[string]watchStream{}
+	for _, k := range keys {
+		put(t, s, k, "old")
+	}
+	for _, k := range keys {
+		stream, err := pb.NewWatchClient(conn).Watch(t.Context())
+		require.NoError(t, err)
+		watches[k] = watchStream{stream, t, conn}
+		watches[k].created(&pb.WatchCreateRequest{Key: []byte(k), PrevKv: true})
+	}
+	for _, hub := range hubs {
+		c.Kill(t, hub, syscall.SIGKILL)
+		c.Wait(t, hub)
+	}
+	var compact int64
+	for pair := range slices.Chunk(keys, 2) {
+		r, err := s.client.Txn(bounded(t)).Then(clientv3.OpPut(pair[0], "new"), clientv3.OpDelete(pair[1])).Commit()
+		require.NoError(t, err)
+		compact = r.Header.Revision
+	}
+	_, err := s.client.Compact(bounded(t), compact, clientv3.WithCompactPhysical())
+	require.NoError(t, err)
+	c.Start(t, hubs[0])
+	for k, w := range watches {
+		if r := w.next(); r.Canceled {
+			require.Equal(t, compact, r.CompactRevision, k)
+		} else { // from a node that has not removed it yet
+			require.Equal(t, "old", string(r.Events[0].PrevKv.GetValue()), k)
+		}
+	}
 }

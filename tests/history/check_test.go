@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -227,6 +228,13 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 			s.AddCompaction(Compaction{Revision: 9})
 			s.past.Finish(fmt.Errorf("compacted"), 5)
 		}, "watch: past ended as compacted at 5, but it stood at 10"},
+		"a previous value that was compacted": {func(s *sample) {
+			s.AddCompaction(Compaction{Revision: 3, Call: 30 * ms})
+			event(s.all, 1).Prev = nil
+			first, second := &s.all.deliveries[0], s.all.deliveries[1]
+			first.At, first.Revision, first.Events = second.At, second.Revision, append(first.Events, second.Events...)
+			s.all.deliveries = slices.Delete(s.all.deliveries, 1, 2)
+		}, "lacks its previous value"},
 		"compacted by nobody": {func(s *sample) { s.past.Finish(fmt.Errorf("compacted"), 11) }, "nobody asked for more than 0"},
 		"early end of a lease": {func(s *sample) {
 			for i := range s.all.deliveries {
@@ -269,7 +277,7 @@ func TestChecksAllow(t *testing.T) {
 			s.kept.Revoke(200 * ms)
 			s.kept.Went(Gone{201 * ms, "keepalive"})
 		},
-		"a previous value that was compacted": func(s *sample) {
+		"no previous value where a watch resumes at the compact revision": func(s *sample) {
 			s.AddCompaction(Compaction{Revision: 3, Call: 30 * ms})
 			event(s.all, 1).Prev = nil
 		},

@@ -41,7 +41,8 @@ func (c *watchCheck) run() {
 	if c.w.compacted == 0 {
 		return
 	}
-	if c.next >= c.w.compacted {
+	// The previous values of the events at the compact revision are compacted too.
+	if c.next > c.w.compacted || c.next == c.w.compacted && !c.w.WantsPrev {
 		c.f.add("%s ended as compacted at %d, but it stood at %d", c.w.Name, c.w.compacted, c.next)
 	}
 	if most := c.r.compacted(1 << 62); c.w.compacted > most {
@@ -51,6 +52,7 @@ func (c *watchCheck) run() {
 
 // events checks one response with events.
 func (c *watchCheck) events(d Delivery, number int) {
+	resumable := c.next
 	for rest := d.Events; len(rest) > 0; {
 		revision := rest[0].Mod
 		end := slices.IndexFunc(rest, func(e Event) bool { return e.Mod != revision })
@@ -64,7 +66,7 @@ func (c *watchCheck) events(d Delivery, number int) {
 		}
 	}
 	for _, e := range d.Events {
-		c.previous(e, d, number)
+		c.previous(e, d, number, resumable)
 	}
 }
 
@@ -120,9 +122,9 @@ func (c *watchCheck) covered(revision int64, number int) {
 	c.next = max(c.next, revision+1)
 }
 
-// previous checks an event's previous value, which may be missing only if a compaction could have
-// removed it.
-func (c *watchCheck) previous(e Event, d Delivery, number int) {
+// previous checks an event's previous value, which may be missing only if the watch could have
+// started at the compact revision. resumable is where the client starts a watch after a broken stream.
+func (c *watchCheck) previous(e Event, d Delivery, number int, resumable int64) {
 	if !c.w.WantsPrev {
 		if e.Prev != nil {
 			c.f.add("%s, response %d: %v has a previous value that nobody asked for", c.w.Name, number, e)
@@ -135,7 +137,7 @@ func (c *watchCheck) previous(e Event, d Delivery, number int) {
 	}
 	kv, there := before.Get(e.Key)
 	switch {
-	case e.Prev == nil && there && c.r.compacted(d.At) < e.Mod:
+	case e.Prev == nil && there && (e.Mod != resumable || c.r.compacted(d.At) < e.Mod):
 		c.f.add("%s, response %d: %v lacks its previous value %v", c.w.Name, number, e, kv)
 	case e.Prev != nil && (!there || kv != *e.Prev):
 		c.f.add("%s, response %d: %v has the previous value %v instead of %v", c.w.Name, number, e, *e.Prev, kv)

@@ -26,6 +26,7 @@ type watch struct {
 	// What follows is of the present stream.
 
 	asked      int64 // the head when it was asked for
+	start      int64
 	id         int64
 	header     int64
 	cancelling bool
@@ -120,7 +121,7 @@ func (w *watch) revision(world *world, revision int64, events []*mvccpb.Event) e
 			return fmt.Errorf("%d: %v came for %s", revision, e, c.key)
 		}
 		switch previous := e.GetPrevKv(); {
-		case previous == nil && w.previous && c.prev != nil && revision > world.compact:
+		case previous == nil && w.previous && c.prev != nil && (revision != w.start || revision > world.compact):
 			return fmt.Errorf("%d: the previous value of %s is missing", revision, c.key)
 		case previous != nil && (!w.previous || !bytes.Equal(encode(previous), c.prev)):
 			return fmt.Errorf("%d: %v came as the previous value of %s", revision, previous, c.key)
@@ -154,7 +155,7 @@ func (w *watch) notified(world *world, revision int64, common bool) error {
 // ended takes in that the watch was cancelled as compacted.
 func (w *watch) ended(world *world, compact int64) error {
 	most := world.compacted()
-	if w.next >= compact || compact > most {
+	if w.next > compact || w.next == compact && !w.previous || compact > most { // previous values go one revision sooner
 		return fmt.Errorf("ended as compacted at %d (the most is %d) while at %d", compact, most, w.next)
 	}
 	w.next = compact

@@ -321,7 +321,7 @@ func (s *session) created(r *pb.WatchResponse) (*watch, error) {
 	if w.next == 0 {
 		w.next = w.header + 1
 	}
-	s.byID[w.id] = w
+	w.start, s.byID[w.id] = w.next, w
 	return w, nil
 }
 

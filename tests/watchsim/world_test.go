@@ -178,6 +178,9 @@ func (w *world) revisions(from, to int64, ranges []*consensusv1.KeyRange) []*fee
 			if c.prev != nil && w.rng.IntN(3) > 0 && r > w.compact {
 				event.PreviousKv = c.prev
 			}
+			if r == w.compact && len(ranges) > 0 { // as read from a node's database
+				event.PreviousModRevision = 0
+			}
 			revision.Events = append(revision.Events, event)
 		}
 		if len(revision.Events) > 0 {

@@ -90,7 +90,7 @@ type Core struct {
 	nextID  int64
 	// live is the number of watches that have not ended.
 	live    int
-	pending []*pb.WatchRequest
+	pending []waiting
 	ready   []entry
 	// answers is the number of entries in ready that respond to a client request. The others are
 	// events and periodic notifications.
@@ -122,6 +122,14 @@ type Core struct {
 	wanted  bool
 	effects Effects
 }
+
+// waiting is a client request or a withheld revision that waits for a read barrier, or a request behind one.
+type waiting struct {
+	request  *pb.WatchRequest
+	withheld *withheld
+}
+
+func (w waiting) needsBarrier() bool { return w.withheld != nil || w.request.GetCreateRequest() != nil }
 
 // entry is an item in the response queue: a prepared response, a watch's events, or a progress
 // notification that is computed when it reaches the front.

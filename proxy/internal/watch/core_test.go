@@ -174,7 +174,9 @@ func (tr *transcript) feed(a args) *Position {
 	return tr.feeds[name]
 }
 
-// events reads lines of "revision key[:bytes]..." into events whose values have so many bytes. A key with ~ before it held something.
+// events reads lines of "revision key[:bytes]..." into events whose values have so many bytes. A key's prefix
+// describes its past: ~ has a previous value, ? has only a previous revision, ^ has only an earlier create
+// revision, and - is a deletion with none of these.
 func events(t *testing.T, input string) *wire.Events {
 	t.Helper()
 	var revisions []*feedv1.Revision
@@ -184,7 +186,8 @@ func events(t *testing.T, input string) *wire.Events {
 		_, err := fmt.Sscan(f[0], &r.Revision)
 		require.NoError(t, err)
 		for _, key := range f[1:] {
-			key, held := strings.CutPrefix(key, "~")
+			past := key[0]
+			key = strings.TrimLeft(key, "~?^-")
 			kv := &mvccpb.KeyValue{Key: []byte(key), ModRevision: r.Revision}
 			if name, size, ok := strings.Cut(key, ":"); ok {
 				var n int
@@ -192,11 +195,17 @@ func events(t *testing.T, input string) *wire.Events {
 				require.NoError(t, err)
 				kv.Key, kv.Value = []byte(name), bytes.Repeat([]byte("v"), n)
 			}
+			if past == '^' {
+				kv.CreateRevision = r.Revision - 1
+			}
 			b, err := proto.Marshal(kv)
 			require.NoError(t, err)
-			event := &feedv1.Event{Key: kv.Key, Kv: b}
-			if held {
+			event := &feedv1.Event{Key: kv.Key, Kv: b, Deleted: past == '-'}
+			switch past {
+			case '~':
 				event.PreviousKv = b
+			case '?':
+				event.PreviousModRevision = r.Revision - 1
 			}
 			r.Events = append(r.Events, event)
 		}

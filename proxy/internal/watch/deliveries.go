@@ -64,25 +64,25 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 			c.suspend(w)
 			return
 		}
-		c.bytes += c.take(w, events, first)
-		c.enqueue(w)
+		if rest := c.take(w, events, first); rest.Index < events.Len() {
+			c.withhold(w, events, rest)
+			return
+		}
 		c.served(w)
 	}
 	w.covered = to
 }
 
-// take buffers the revisions from index first on and returns their size.
-func (c *Core) take(w *Watch, events *wire.Events, first int) (size int) {
+// take buffers the revisions from index first on. It stops at the first that lacks a previous value, and
+// returns it.
+func (c *Core) take(w *Watch, events *wire.Events, first int) wire.Incomplete {
 	if w.compacted && w.PreviousKV && events.Revision(first) == w.start {
-		bare := events.WithoutPrevious(first)
-		c.push(w, bare, 0)
-		size = bare.Size(0, 1)
+		c.push(w, events.WithoutPrevious(first), 0, 1)
 		first++
 	}
-	if first < events.Len() {
-		c.push(w, events, first)
-	}
-	return size + events.Size(first, events.Len())
+	rest := events.FirstIncomplete(first)
+	c.push(w, events, first, rest.Index)
+	return rest
 }
 
 // Joined records that registration reg has caught up with its hub at revision liveTo. From then on the watch

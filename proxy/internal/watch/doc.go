@@ -18,6 +18,10 @@
 // means R+1. Several create requests can share a barrier. Requests that follow a create request
 // wait with it, so responses keep the order of the requests.
 //
+// A watch with prev_kv also waits for a barrier at a revision that lacks a previous value, and then ends with
+// the barrier's compact revision. Only the first revision of a watch that starts at the compact revision is
+// sent without previous values.
+//
 // # Progress
 //
 // A progress request stays pending (Asked) while the caller determines the target revision and

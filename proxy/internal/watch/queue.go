@@ -17,13 +17,19 @@ func (w *Watch) first() *run {
 	return w.last.next
 }
 
-// push appends the revisions of events from index from on to w's queue.
-func (c *Core) push(w *Watch, events *wire.Events, from int) {
+// push appends the revisions of events at indexes [from, to), if any, to w's queue and schedules
+// their response.
+func (c *Core) push(w *Watch, events *wire.Events, from, to int) {
+	if from == to {
+		return
+	}
+	c.bytes += events.Size(from, to)
+	c.enqueue(w)
 	r := c.spare
 	if c.spare = nil; r == nil {
 		r = &run{}
 	}
-	*r = run{events: events, from: from, to: events.Len(), next: r}
+	*r = run{events: events, from: from, to: to, next: r}
 	if w.last != nil {
 		r.next, w.last.next = w.last.next, r
 	}

@@ -22,30 +22,34 @@ const (
 
 // Request processes a client request and takes ownership of it.
 func (c *Core) Request(request *pb.WatchRequest) {
-	if len(c.pending) > 0 || request.GetCreateRequest() != nil {
-		c.pending = append(c.pending, request)
+	if w := (waiting{request: request}); len(c.pending) > 0 || w.needsBarrier() {
+		c.pending = append(c.pending, w)
 		return
 	}
 	c.handle(request, nil)
 }
 
-// AwaitingBarrier returns the number of requests waiting for a read barrier. A barrier started after this
-// call is valid for all of them.
+// AwaitingBarrier returns the number of requests and watches waiting for a read barrier. A barrier started
+// after this call is valid for all of them.
 func (c *Core) AwaitingBarrier() int { return len(c.pending) }
 
-// BarrierDone processes the first n waiting requests with the result of a read barrier.
+// BarrierDone processes the first n of them with the result of a read barrier.
 func (c *Core) BarrierDone(n int, barrier Barrier) {
 	c.header = barrier.Header
 	served := c.pending[:min(n, len(c.pending))]
-	for _, request := range served {
-		c.handle(request, &barrier)
+	for _, w := range served {
+		if w.withheld != nil {
+			c.resolve(w.withheld, barrier.CompactRevision)
+		} else {
+			c.handle(w.request, &barrier)
+		}
 	}
 	clear(served)
 	c.pending = dropFirst(c.pending, len(served))
-	// Requests up to the next create request need no barrier, so process them now.
-	for len(c.pending) > 0 && c.pending[0].GetCreateRequest() == nil {
-		c.handle(c.pending[0], nil)
-		c.pending[0] = nil
+	// Process the requests that only waited for their turn.
+	for len(c.pending) > 0 && !c.pending[0].needsBarrier() {
+		c.handle(c.pending[0].request, nil)
+		c.pending[0] = waiting{}
 		c.pending = dropFirst(c.pending, 1)
 	}
 }

@@ -30,6 +30,8 @@ type Events struct {
 	eventEnds []int
 	// spans holds the span contexts of sampled writes. Most batches have none.
 	spans []revisionSpan
+	// incomplete lists the revisions that lack a previous value. Most batches have none.
+	incomplete []Incomplete
 	// whole caches a response containing all the events. It is nil unless ForMany was called.
 	whole *atomic.Pointer[whole]
 }
@@ -73,6 +75,11 @@ func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
 		for _, event := range revision.GetEvents() {
 			e.data = appendEvent(e.data, event, previous)
 			e.eventEnds = append(e.eventEnds, len(e.data))
+		}
+		if previous {
+			if found, certain := incomplete(revision); found {
+				e.incomplete = append(e.incomplete, Incomplete{len(e.revisions), certain})
+			}
 		}
 		e.revisions = append(e.revisions, revisionEnd{revision.GetRevision(), len(e.data)})
 		if span := revision.GetSpanContext(); len(span) > 0 {

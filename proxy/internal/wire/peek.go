@@ -91,25 +91,25 @@ func eachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
 	return true
 }
 
-// peekBool reports whether a top-level varint field is nonzero. The last occurrence wins, as in
-// protobuf. It returns false if b is malformed.
-func peekBool(b []byte, field protowire.Number) bool {
-	value := false
+// peekBool reports whether a top-level varint field is nonzero.
+func peekBool(b []byte, field protowire.Number) bool { return peekVarint(b, field) != 0 }
+
+// peekVarint returns a top-level varint field. The last occurrence wins, as in protobuf. It returns 0
+// if b is malformed.
+func peekVarint(b []byte, field protowire.Number) (value uint64) {
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeTag(b)
 		if n < 0 {
-			return false
+			return 0
 		}
 		b = b[n:]
 		if num == field && typ == protowire.VarintType {
-			var v uint64
-			v, n = protowire.ConsumeVarint(b)
-			value = v != 0
+			value, n = protowire.ConsumeVarint(b)
 		} else {
 			n = protowire.ConsumeFieldValue(num, typ, b)
 		}
 		if n < 0 {
-			return false
+			return 0
 		}
 		b = b[n:]
 	}

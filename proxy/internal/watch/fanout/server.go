@@ -200,7 +200,6 @@ func (cs *clientStream) request() (asked bool, err error) {
 func (cs *clientStream) admit(request *pb.WatchRequest) {
 	cs.core.Request(request)
 	cs.settle(false)
-	cs.requestBarrier()
 	if cs.ticker == nil && request.GetCreateRequest().GetProgressNotify() {
 		interval := cs.server.config.NotifyInterval
 		cs.interval = interval + rand.N(interval/10+1)
@@ -211,10 +210,14 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// requestBarrier gets a start revision by a linearizable read if watch creations wait. The caller holds cs.mu.
+// requestBarrier starts a read barrier if the Core waits for one. The caller holds cs.mu.
 func (cs *clientStream) requestBarrier() {
-	n, ctx := cs.core.AwaitingBarrier(), cs.grpc.Context()
-	if n == 0 || cs.awaitingBarrier || ctx.Err() != nil {
+	n := cs.core.AwaitingBarrier()
+	if n == 0 || cs.awaitingBarrier {
+		return
+	}
+	ctx := cs.grpc.Context()
+	if ctx.Err() != nil {
 		return
 	}
 	cs.awaitingBarrier = true
@@ -242,7 +245,6 @@ func (cs *clientStream) create(n int, barrier watch.Barrier) {
 	cs.with(false, func(c *watch.Core) {
 		c.BarrierDone(n, barrier)
 		cs.awaitingBarrier = false
-		cs.requestBarrier()
 	})
 }
 
@@ -285,7 +287,7 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 }
 
 // settle carries out what the Core has requested: hub registrations and cancellations, audit entries for
-// denied watches, and progress requests. The caller holds cs.mu.
+// denied watches, read barriers and progress requests. The caller holds cs.mu.
 func (cs *clientStream) settle(later bool) {
 	effects := cs.core.Take()
 	cs.server.config.Hubs.apply(cs, effects, later)
@@ -295,6 +297,7 @@ func (cs *clientStream) settle(later bool) {
 		}
 	}
 	cs.count()
+	cs.requestBarrier()
 	if cs.core.Asked() > 0 && !cs.progressing {
 		cs.progressing = true
 		go cs.progress(cs.grpc.Context())

@@ -1,0 +1,41 @@
+package watch
+
+import "github.com/holdfastdb/holdfast/proxy/internal/wire"
+
+// withheld is a revision that a watch was not sent because it lacks a previous value. It waits for a read
+// barrier, which tells whether and where the history was compacted.
+type withheld struct {
+	wire.Incomplete
+
+	events *wire.Events
+	watch  *Watch
+	reg    uint64 // differs from watch.reg once the watch is cancelled
+}
+
+// withhold stops w before an incomplete revision of events, until the next read barrier.
+func (c *Core) withhold(w *Watch, events *wire.Events, at wire.Incomplete) {
+	c.unregister(w)
+	w.covered = events.Revision(at.Index) - 1
+	w.reg = c.newID() // no hub knows it, but a watch without one counts as suspended
+	c.pending = append(c.pending, waiting{withheld: &withheld{at, events, w, w.reg}})
+	c.served(w)
+}
+
+// resolve ends a stopped watch as compacted, or continues it if no previous value existed.
+func (c *Core) resolve(h *withheld, compactRevision int64) {
+	w, revision := h.watch, h.events.Revision(h.Index)
+	if w.reg != h.reg {
+		return
+	}
+	w.reg = 0
+	switch {
+	case revision <= compactRevision:
+		c.compacted(w, compactRevision)
+	case h.Certain: // it did not fit into a message, or the barrier is that of a member without a quorum
+		c.compacted(w, revision+1)
+	default:
+		c.push(w, h.events, h.Index, h.Index+1)
+		w.covered = revision
+		c.register(w)
+	}
+}
