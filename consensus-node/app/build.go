@@ -250,7 +250,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	}}
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(database), Raft: n.raft, Ring: n.ring, Waiting: n.packer, Views: n.views, Observer: n.metrics,
-		Slow:         n.slow,
+		Slow: n.slow, Log: n.log,
 		Changed:      func() { n.registry.Changed(); n.events.Changed(); n.reportAuth() },
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep,
 		Busy: func() bool { return database.Pressure() >= busyPressure },

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"log/slog"
 	"time"
 )
 
@@ -33,6 +34,7 @@ func (c *Config) setDefaults() {
 		c.CompactBatch = DefaultCompactBatch
 	}
 	c.CompactSleep = cmp.Or(c.CompactSleep, DefaultCompactSleep)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Observer == nil {
 		c.Observer = unobserved{}
 	}

@@ -95,6 +95,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	}
 	n.attach(machine) //nolint:contextcheck // its hooks outlive this call
 	n.machine, n.compacting = machine, compaction{}
+	n.logAlarms()
 	n.Changelog.Reset(machine.View(), time.Now())
 	if err := n.publish(); err != nil {
 		return err

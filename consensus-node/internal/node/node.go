@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,6 +58,8 @@ type Config struct {
 	// Observer, if set, records metrics. Slow, if also set, logs commands that take long to apply.
 	Observer Observer
 	Slow     *slowlog.Log
+	// Log, if set, receives a line for each alarm that is raised or cleared.
+	Log *slog.Logger
 	// CompactBatch limits the keys and revisions of one compaction step, and CompactSleep is the pause
 	// between steps. 0 means the default; a negative CompactSleep means no pause.
 	CompactBatch int
@@ -85,6 +88,8 @@ type Node struct {
 	// broken is set once Apply or InstallSnapshot has failed. The machine may hold part of an entry,
 	// which must not reach the store or readers before the process exits.
 	broken bool
+	// loggedAlarms are the alarms that the log shows as raised; mu guards them.
+	loggedAlarms apply.Alarms
 
 	applied progress
 	// revisions and leases track the KV revision and the lease sequence for waiting readers.
@@ -119,6 +124,7 @@ func New(cfg Config) (*Node, error) {
 	n.cfg.Machine = nil // so that it is freed when a snapshot replaces it
 	n.cfg.setDefaults()
 	n.attach(n.machine)
+	n.logAlarms()
 	n.Changelog.Reset(n.machine.View(), time.Now())
 	if err := n.History.load(cfg.Store, n.machine.View()); err != nil {
 		return nil, err
@@ -243,6 +249,7 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	if err := n.cfg.Store.Apply(result.Batch); err != nil {
 		return err
 	}
+	n.logAlarms()
 	n.behind += workPerRevision * len(result.Batch.Writes)
 	n.written += len(result.Batch.Writes)
 	r.revisions = append(r.revisions, result.Revisions...)
