@@ -22,7 +22,7 @@ import (
 // Parts returns the node's goroutines in start order. Servers go after them, and LastPart after the
 // servers.
 func (n *Node) Parts() []lifecycle.Part {
-	quotaAlarm := storagehealth.QuotaAlarm{MemberID: n.memberID, Full: n.space.Full, Views: n.views, Raft: n.raft, Client: n.client, Log: n.log}
+	quotaAlarm := storagehealth.QuotaAlarm{MemberID: n.memberID, Full: n.space.Full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log}
 	compaction := autocompact.Loop{
 		Mode: autocompact.Mode(n.cfg.Space.CompactMode.String()), Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
 		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,

@@ -25,6 +25,8 @@ const (
 	DefaultBytes = 2 << 30
 	// SuggestedMaxBytes is the quota above which etcd logs a warning, 8 GiB.
 	SuggestedMaxBytes = 8 << 30
+	// None is the quota that leaves only the limit of the file.
+	None = -1
 )
 
 // etcd's estimates, in bytes, for the metadata of a key and for a lease.

@@ -48,12 +48,13 @@ type Dispatcher struct {
 	// LongReads schedules the reads of many keys.
 	LongReads *longread.Scheduler
 
-	backend    *backend.Backend
-	guard      *writeguard.Guard
-	membership *membership.Manager
-	checker    authorize.Checker
-	forward    func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
-	handlers   []handler // indexed by consensusv1.Method
+	backend     *backend.Backend
+	guard       *writeguard.Guard
+	maintenance *maintenance.Service
+	membership  *membership.Manager
+	checker     authorize.Checker
+	forward     func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	handlers    []handler // indexed by consensusv1.Method
 
 	encoders sync.Pool // of *mvcc.Encoder
 	round    readRound
@@ -71,7 +72,7 @@ type Dispatcher struct {
 // New returns a Dispatcher.
 func New(cfg Config) *Dispatcher {
 	d := &Dispatcher{
-		backend: cfg.Backend, guard: cfg.Guard, membership: cfg.Membership, forward: cfg.Forward,
+		backend: cfg.Backend, guard: cfg.Guard, maintenance: cfg.Maintenance, membership: cfg.Membership, forward: cfg.Forward,
 		checker:  authorize.Checker{Tokens: cfg.Auth.Tokens},
 		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{} }},
 		lag:      lag{backend: cfg.Backend},
@@ -203,8 +204,8 @@ func (a *arrival) start(call *consensusv1.Call) read {
 	if err == nil {
 		work, err = d.parse(call)
 	}
-	if errors.Is(err, writeguard.ErrFull) { // only a permitted write may raise the alarm
-		work.full, err = true, nil
+	if errors.Is(err, writeguard.ErrFull) || errors.Is(err, writeguard.ErrCompacting) {
+		work.full, err = err, nil // only a permitted write may raise the alarm or wait
 	}
 	switch {
 	case errors.Is(err, errRedirect):
@@ -232,8 +233,8 @@ func (a *arrival) start(call *consensusv1.Call) read {
 func (a *arrival) execute(call *consensusv1.Call, w work, id authorize.Identity) {
 	d := a.dispatcher
 	switch change, serve := w.change, w.serve; {
-	case w.full: // as in etcd, the alarm is raised before the client gets the error
-		d.guard.RaiseNoSpace(func(error) { a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCNoSpace)) })
+	case w.full != nil:
+		a.overQuota(call, w.full)
 	case w.read != nil:
 		go d.readSerializable(a.long.begin(call.GetId(), read{arrival: a, call: call, run: w.read, allowed: true}))
 	case w.write != nil:

@@ -145,7 +145,7 @@ func revisionOf(response proto.Message) int64 {
 type work struct {
 	write     *journalv1.Command
 	exclusive bool
-	full      bool // the write exceeds the quota
+	full      error // why the write exceeds the quota; see overQuota
 	// after, if set, runs after apply with the write's error, and returns the error for the client.
 	after func(ctx context.Context, outcome error) error
 

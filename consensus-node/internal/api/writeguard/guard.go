@@ -37,8 +37,21 @@ type Guard struct {
 
 func (g *Guard) isLeader() bool { return g.Raft.Status().Leader == g.MemberID }
 
-// Full reports whether even the smallest write would exceed the quota.
-func (g *Guard) Full() bool { return g.Usage().Full(g.QuotaBytes) }
+// Full reports whether even the smallest write would exceed the quota, for longer than a compaction takes.
+func (g *Guard) Full() bool { return g.Usage().Full(g.QuotaBytes) && g.staysFull(1) }
+
+// staysFull reports whether a lack of space for cost bytes justifies the NOSPACE alarm. It does not while a
+// compaction is still freeing pages: the alarm would outlast its cause, just after an operator has compacted
+// and disarmed it. A compaction does not shrink the file, so the file's limit always counts.
+func (g *Guard) staysFull(cost int64) bool {
+	_, compact := g.Node.Revisions()
+	limit := g.QuotaBytes
+	// Read the last commit before the sizes, which then include everything that it freed.
+	if committed, err := g.Store.Meta(); err == nil && max(0, committed.FinishedCompact) < compact {
+		limit = quota.None
+	}
+	return !g.Usage().Fits(limit, cost)
+}
 
 // Usage returns the database's sizes, including the changes that are not committed yet.
 func (g *Guard) Usage() quota.Usage {
@@ -50,9 +63,13 @@ func (g *Guard) Usage() quota.Usage {
 // returns etcd's error to the client.
 var ErrFull = errors.New("the write exceeds the quota")
 
+// ErrCompacting means that a write exceeds this member's quota while a compaction is freeing space. The caller
+// raises no alarm, and may check again after the compaction.
+var ErrCompacting = errors.New("the write exceeds the quota until a compaction has finished")
+
 // CheckSpace rejects a write whose cost in bytes does not fit on the disk or in the quota. As in etcd,
-// it comes before the request is validated. Only the leader returns ErrFull, since a follower redirects
-// the write anyway. Low disk space raises no alarm, because that condition clears automatically.
+// it comes before the request is validated. Only the leader returns ErrFull or ErrCompacting, since a
+// follower redirects the write anyway. Low disk space raises no alarm, because it clears automatically.
 func (g *Guard) CheckSpace(cost int64) error {
 	if cost > 0 && g.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
@@ -62,6 +79,9 @@ func (g *Guard) CheckSpace(cost int64) error {
 	}
 	if g.Usage().Fits(g.QuotaBytes, cost) || !g.isLeader() {
 		return nil
+	}
+	if !g.staysFull(cost) {
+		return ErrCompacting
 	}
 	return ErrFull
 }

@@ -20,7 +20,7 @@ type QuotaAlarm struct {
 	MemberID uint64
 	// Full reports whether the database has reached the quota.
 	Full   func() bool
-	Views  *node.Views
+	Node   *node.Node
 	Raft   *raftnode.Node
 	Client peers.Client
 	Log    *slog.Logger
@@ -44,12 +44,16 @@ func (q QuotaAlarm) Run(ctx context.Context) error {
 }
 
 func (q QuotaAlarm) raise(ctx context.Context, leaderID uint64) {
-	if q.Views.Alarms().Holds(apply.Alarm{Member: q.MemberID, Type: pb.AlarmType_NOSPACE}) {
+	if q.Node.Alarms().Holds(apply.Alarm{Member: q.MemberID, Type: pb.AlarmType_NOSPACE}) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout)
 	defer cancel()
-	leader, _ := q.Views.Members().Get(leaderID)
+	// A member that is catching up may not know of the compaction that has made space.
+	if q.Node.Readable(ctx) != nil || !q.Full() {
+		return
+	}
+	leader, _ := q.Node.Members().Get(leaderID)
 	request := &pb.AlarmRequest{MemberID: q.MemberID, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 	if err := q.Client.Call(ctx, leader, consensusv1.Method_METHOD_ALARM, 0, request, &pb.AlarmResponse{}); err != nil {
 		q.Log.Warn("failed to raise the NOSPACE alarm; will retry", "error", err)
