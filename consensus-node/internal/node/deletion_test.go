@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
@@ -64,4 +65,34 @@ func memory() (stats runtime.MemStats) {
 	runtime.GC()
 	runtime.ReadMemStats(&stats)
 	return stats
+}
+
+// BenchmarkRevoke applies the revocation of a lease with 200,000 keys. No other write is applied meanwhile. An
+// expiry takes the same path.
+func BenchmarkRevoke(b *testing.B) {
+	const keys, id = 200_000, 7
+	encode := func(m proto.Message) []byte {
+		data, err := proto.Marshal(m)
+		require.NoError(b, err)
+		return data
+	}
+	fill := []*journalv1.Command{{Command: &journalv1.Command_LeaseGrant{LeaseGrant: encode(&pb.LeaseGrantRequest{ID: id, TTL: 60})}}}
+	for i := range keys {
+		key := fmt.Appendf(nil, "/registry/events/default/%08d", i*7919%keys) // not in key order
+		fill = append(fill, &journalv1.Command{Command: &journalv1.Command_Put{Put: encode(&pb.PutRequest{Key: key, Lease: id})}})
+	}
+	revoke := &journalv1.Command{Command: &journalv1.Command_LeaseRevoke{LeaseRevoke: encode(&pb.LeaseRevokeRequest{ID: id})}}
+	b.ReportAllocs()
+	for b.Loop() {
+		b.StopTimer()
+		machine := apply.New()
+		_, err := machine.Apply(1, 1, &journalv1.Entry{Version: apply.EntryVersion, Commands: fill}, nil)
+		require.NoError(b, err)
+		machine.View() // a running node always has one, so the trees are copied on write
+		runtime.GC()
+		b.StartTimer()
+		result, err := machine.Apply(2, 1, &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{revoke}}, nil)
+		require.NoError(b, err)
+		require.Len(b, result.Batch.Writes, keys)
+	}
 }

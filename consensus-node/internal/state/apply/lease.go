@@ -51,7 +51,7 @@ func (s *step) revoke(req *consensusv1.LeaseRevoke) (answer, error) {
 	if meant := req.GetGrantedSequence(); ok && meant != 0 && meant != l.GrantedSequence {
 		return refused(lease.ErrGranted), nil
 	}
-	if err := s.revokeLease(req.GetId(), s.m.leases.Keys(req.GetId()), false); err != nil {
+	if err := s.revokeLease(req.GetId(), s.m.leases.KeyStrings(req.GetId()), false); err != nil {
 		return refused(err), nil
 	}
 	resp := &pb.LeaseRevokeResponse{Header: s.header()}
@@ -59,7 +59,7 @@ func (s *step) revoke(req *consensusv1.LeaseRevoke) (answer, error) {
 }
 
 // revokeLease removes a lease and deletes its keys, all in one revision.
-func (s *step) revokeLease(id int64, keys [][]byte, expired bool) error {
+func (s *step) revokeLease(id int64, keys []string, expired bool) error {
 	if !s.m.leases.Exists(id) {
 		return rpctypes.ErrGRPCLeaseNotFound
 	}
@@ -99,7 +99,7 @@ func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 			resp.Outcomes[i] = consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER
 		default:
 			resp.Outcomes[i] = consensusv1.ExpireOutcome_EXPIRE_OUTCOME_REVOKED
-			keys := s.m.leases.Keys(id)
+			keys := s.m.leases.KeyStrings(id)
 			if len(keys) == 0 {
 				bare = append(bare, id)
 				continue

@@ -75,8 +75,9 @@ func TestAttach(t *testing.T) {
 	table.Attach(2, []byte("c"))
 	before := table.View()
 	require.Equal(t, keys("a", "b"), table.Keys(1))
-	table.Attach(-1, []byte("a")) // moves
-	table.Detach(2, []byte("b"))  // hangs on another
+	table.Detach(1, []byte("a"))
+	table.Attach(-1, []byte("a"))
+	table.Detach(2, []byte("b")) // hangs on another
 	table.Detach(2, []byte("none"))
 	require.Equal(t, keys("b"), table.Keys(1))
 	require.Equal(t, keys("a"), table.Keys(-1))

@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"slices"
+
 	"github.com/tidwall/btree"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -43,10 +45,7 @@ func attachmentLess(a, b attachment) bool {
 // Table is the mutable lease table used by apply.
 type Table struct {
 	state
-	// byKey maps each attached key to its lease. Views omit it because readers find the lease in
-	// the key-value.
-	byKey map[string]int64
-	view  *View // cached View of the current state; nil until requested
+	view *View // cached View of the current state; nil until requested
 }
 
 // New returns a table without leases, at sequence 0 and epoch 0.
@@ -57,7 +56,6 @@ func New() *Table {
 			keys:    btree.NewBTreeGOptions(attachmentLess, btree.Options{NoLocks: true}),
 			cluster: &feedv1.View{},
 		},
-		byKey: make(map[string]int64),
 	}
 }
 
@@ -98,7 +96,7 @@ func (t *Table) Grant(id, ttlS int64) (*feedv1.LeaseChange, error) {
 	return change, nil
 }
 
-// Revoke removes leases and detaches their remaining keys in a single change. revision is the
+// Revoke removes leases and detaches their keys in a single change. revision is the
 // revision that deleted their keys, or 0 if they had none. expired is set if their owner found that
 // they had expired. If any ID is unknown, Revoke changes nothing and returns ErrGRPCLeaseNotFound.
 func (t *Table) Revoke(ids []int64, expired bool, revision int64) (*feedv1.LeaseChange, error) {
@@ -114,8 +112,9 @@ func (t *Table) Revoke(ids []int64, expired bool, revision int64) (*feedv1.Lease
 		}},
 	}
 	for _, id := range ids {
-		for _, key := range t.Keys(id) {
-			t.Detach(id, key)
+		var hint btree.PathHint
+		for _, key := range slices.Backward(t.KeyStrings(id)) { // backwards, so that a tree node's other keys do not move
+			t.keys.DeleteHint(attachment{uint64(id), key}, &hint)
 		}
 		t.leases.Delete(uint64(id))
 	}
@@ -158,27 +157,18 @@ func (t *Table) Checkpoint(id, remainingS int64, decided uint64) (*feedv1.LeaseC
 	return change, nil
 }
 
-// Attach attaches a key to a lease and detaches it from its previous one. The writer of the key has
-// already checked that the lease exists. A key from an old database whose lease is gone stays
+// Attach attaches a key to a lease. The caller has detached it from its previous one, and the writer of
+// the key has checked that the lease exists. A key from an old database whose lease is gone stays
 // attached to that ID, so that a running node and a restarted one agree on which keys a later lease
 // with the same ID deletes.
 func (t *Table) Attach(id int64, key []byte) {
-	if old, ok := t.byKey[string(key)]; ok {
-		t.Detach(old, key)
-	}
 	t.view = nil
-	k := string(key)
-	t.byKey[k] = id
-	t.keys.Set(attachment{uint64(id), k})
+	t.keys.Set(attachment{uint64(id), string(key)})
 }
 
 // Detach detaches a key from lease id, if it is attached to that lease.
 func (t *Table) Detach(id int64, key []byte) {
-	if on, ok := t.byKey[string(key)]; !ok || on != id {
-		return
-	}
 	t.view = nil
-	delete(t.byKey, string(key))
 	t.keys.Delete(attachment{uint64(id), string(key)})
 }
 
@@ -208,7 +198,6 @@ func Restore(l Load) *Table {
 	}
 	if l.Keys != nil {
 		l.Keys(func(key string, lease int64) {
-			t.byKey[key] = lease
 			t.keys.Set(attachment{uint64(lease), key})
 		})
 	}

@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"math"
+
 	"github.com/tidwall/btree"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -61,11 +63,20 @@ func (s *state) Page(after int64, limit int) (leases []Lease, more bool) {
 // Keys returns the sorted keys that are attached to a lease. The caller owns the result.
 func (s *state) Keys(id int64) [][]byte {
 	var keys [][]byte
+	for _, key := range s.KeyStrings(id) {
+		keys = append(keys, []byte(key))
+	}
+	return keys
+}
+
+// KeyStrings is Keys without a copy of each key.
+func (s *state) KeyStrings(id int64) []string {
+	keys := make([]string, 0, s.KeysUpTo(id, math.MaxInt))
 	s.keys.Ascend(attachment{lease: uint64(id)}, func(a attachment) bool {
 		if a.lease != uint64(id) {
 			return false
 		}
-		keys = append(keys, []byte(a.key))
+		keys = append(keys, a.key)
 		return true
 	})
 	return keys

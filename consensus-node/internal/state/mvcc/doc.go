@@ -23,7 +23,8 @@
 //  3. Store Effects.Writes in order under their bucket keys (AppendBucketKey). They must be
 //     readable through Values before the next write is applied and before a View that includes them
 //     is published.
-//  4. Apply Effects.Detach to the lease table first, then Effects.Attach.
+//  4. Apply Effects.Detach to the lease table first, then Effects.Attach. After DeleteKeys, remove
+//     the lease with its attachments instead.
 //  5. Exit the process on an error without a gRPC status. Such an error comes from Values: storage
 //     has failed and the request may be partly applied.
 //

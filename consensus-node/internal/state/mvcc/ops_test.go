@@ -41,7 +41,7 @@ func TestOps(t *testing.T) {
 			_, eff, err := s.Txn(&pb.TxnRequest{Compare: []*pb.Compare{exists, exists}, Success: []*pb.RequestOp{read, write}}, env)
 			return eff, err
 		}, Ops{Puts: 1, Ranges: 3, Txns: 2, PutBytes: 3}},
-		"keys of a lease": {func() (Effects, error) { return s.DeleteKeys([][]byte{[]byte("none")}), nil }, Ops{}},
+		"keys of a lease": {func() (Effects, error) { return s.DeleteKeys([]string{"none"}), nil }, Ops{}},
 	} {
 		eff, err := tc.run()
 		require.NoError(t, err, name)

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -268,18 +269,13 @@ func endless(r *pb.TxnRequest) bool {
 }
 
 func (p *pair) revoke(id int64) {
-	var keys [][]byte
 	p.m.begin()
-	for key := range p.b.leases[id] {
-		keys = append(keys, []byte(key))
-	}
-	slices.SortFunc(keys, slices.Compare)
+	keys := slices.Sorted(maps.Keys(p.b.leases[id]))
 	for _, key := range keys {
-		require.EqualValues(p.t, 1, p.m.delete(&pb.DeleteRangeRequest{Key: key}).Deleted)
+		require.EqualValues(p.t, 1, p.m.delete(&pb.DeleteRangeRequest{Key: []byte(key)}).Deleted)
 	}
-	slices.Reverse(keys)
+	clear(p.b.leases[id])
 	p.effects(p.s.DeleteKeys(keys))
-	require.Empty(p.t, p.b.leases[id])
 }
 
 func (p *pair) restore() {

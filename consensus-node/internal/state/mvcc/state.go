@@ -1,8 +1,7 @@
 package mvcc
 
 import (
-	"slices"
-
+	"github.com/tidwall/btree"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -148,16 +147,16 @@ func (s *State) DeleteRange(req *pb.DeleteRangeRequest, env Env) (*pb.DeleteRang
 	return resp, w.finish(), nil
 }
 
-// DeleteKeys deletes the given keys in one revision and in key order, skipping those that do not
-// exist. It is used when leases are revoked, and does not modify keys.
-func (s *State) DeleteKeys(keys [][]byte) Effects {
-	keys = slices.Clone(keys)
-	slices.SortFunc(keys, slices.Compare)
+// DeleteKeys deletes the keys of a revoked lease in one revision, skipping those that do not exist. keys
+// must be sorted. Effects.Detach is empty, because the caller removes the lease with all its attachments.
+func (s *State) DeleteKeys(keys []string) Effects {
 	w := s.write(Env{})
+	w.reserve(len(keys))
+	var hint btree.PathHint // bypass the cache of recent keys, which a large lease would only flush
 	for _, key := range keys {
-		if e, h := s.find(key); h != nil && !h.last.tombstone() {
+		if e, ok := s.tree.GetHint(entry{key: key}, &hint); ok && !e.slot.Load().last.tombstone() {
 			w.ops.Deletes++
-			w.remove(e, h, nil)
+			w.remove(e, nil)
 		}
 	}
 	return w.finish()

@@ -144,11 +144,7 @@ func (m *machine) command(verb string, args []string) string {
 		return fmt.Sprintf("revision=%d compact=%d keys=%d\n",
 			m.s.View().Revision(), m.s.View().CompactRevision(), m.s.View().Keys())
 	case "revoke":
-		var keys [][]byte
-		for _, a := range args {
-			keys = append(keys, []byte(a))
-		}
-		eff := m.s.DeleteKeys(keys)
+		eff := m.s.DeleteKeys(args)
 		m.b.apply(eff)
 		return showEffects(eff)
 	case "history":

@@ -161,28 +161,33 @@ func (w *writer) deleteRange(req *pb.DeleteRangeRequest) (*pb.DeleteRangeRespons
 			resp.PrevKvs[i] = kv
 		}
 	}
-	w.eff.Writes = slices.Grow(w.eff.Writes, len(doomed))
-	w.eff.Events = slices.Grow(w.eff.Events, len(doomed))
+	w.reserve(len(doomed))
 	for i, e := range doomed {
 		var prev *mvccpb.KeyValue
 		if resp.PrevKvs != nil {
 			prev = resp.PrevKvs[i]
 		}
-		w.remove(e, e.slot.Load(), prev)
+		if h := e.slot.Load(); h.lease != 0 {
+			w.moveLease(h, []byte(e.key), 0)
+		}
+		w.remove(e, prev)
 	}
 	resp.Header = &pb.ResponseHeader{Revision: w.snapshot().rev}
 	return resp, nil
 }
 
-// remove appends a tombstone to h, the history of e. The key must exist.
-func (w *writer) remove(e entry, h *history, prev *mvccpb.KeyValue) {
-	rev := w.nextRevision()
+// reserve allocates the effects of n more changes at once.
+func (w *writer) reserve(n int) {
+	w.eff.Writes = slices.Grow(w.eff.Writes, n)
+	w.eff.Events = slices.Grow(w.eff.Events, n)
+}
+
+// remove appends a tombstone to the history of e. The key must exist.
+func (w *writer) remove(e entry, prev *mvccpb.KeyValue) {
+	rev, h := w.nextRevision(), e.slot.Load()
 	w.s.live--
 	w.event(Event{Type: mvccpb.Event_DELETE}, h, prev)
 	w.eff.Writes = append(w.eff.Writes, Write{Rev: rev, Tombstone: true, Key: e.key})
-	if h.lease != 0 {
-		w.moveLease(h, []byte(e.key), 0)
-	}
 	e.slot.Store(h.next(record{rev: rev}, 0))
 }
 
