@@ -1,7 +1,8 @@
 // Command enable-auth creates the user root, gives it the role root and enables authentication. The
 // user's password is the variable ROOT_PASSWORD, or none. It does nothing if authentication is already
-// enabled. docker-compose.secure.yml and the Helm chart run it, because the images have no shell in
-// which to script etcdctl.
+// enabled. An existing root keeps its roles, and its password if the variable is empty.
+// docker-compose.secure.yml and the Helm chart run it, because the images have no shell in which to
+// script etcdctl.
 package main
 
 import (
@@ -10,7 +11,9 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -30,6 +33,8 @@ const (
 	root          = "root" // the user and the role
 	timeout       = time.Minute
 	retryInterval = 250 * time.Millisecond
+	// passwordBytesMax is the limit of bcrypt.
+	passwordBytesMax = 72
 )
 
 func main() { os.Exit(lifecycle.Main("enable-auth", os.Stderr, run)) }
@@ -80,9 +85,12 @@ func transportCredentials(files certs.Config, plaintext bool) (credentials.Trans
 	return credentials.NewTLS(store.ClientConfig()), nil
 }
 
-// enable creates the root user and role and enables authentication. It can be repeated after a
-// failure at any step.
+// enable creates the root user and role and enables authentication. It changes nothing if root
+// cannot get the password, and it can be repeated after a failure at any step.
 func enable(ctx context.Context, auth pb.AuthClient, password string) error {
+	if err := checkPassword(password); err != nil {
+		return err
+	}
 	status, err := auth.AuthStatus(ctx, &pb.AuthStatusRequest{})
 	if status.GetEnabled() || errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 		return nil
@@ -90,14 +98,14 @@ func enable(ctx context.Context, auth pb.AuthClient, password string) error {
 	if err != nil {
 		return fmt.Errorf("cannot get the authentication status: %w", err)
 	}
-	if password != "" { // an existing root may have another password, or be unable to have one
-		if _, err := auth.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: root}); err != nil && !errors.Is(err, rpctypes.ErrGRPCUserNotFound) {
-			return fmt.Errorf("cannot replace the user root: %w", err)
-		}
-	}
 	_, err = auth.UserAdd(ctx, &pb.AuthUserAddRequest{Name: root, Password: password, Options: &authpb.UserAddOptions{NoPassword: password == ""}})
-	if err != nil && !errors.Is(err, rpctypes.ErrGRPCUserAlreadyExist) {
+	switch exists := errors.Is(err, rpctypes.ErrGRPCUserAlreadyExist); {
+	case err != nil && !exists:
 		return fmt.Errorf("cannot add the user root: %w", err)
+	case exists && password != "":
+		if err := changePassword(ctx, auth, password); err != nil {
+			return err
+		}
 	}
 	if _, err := auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: root}); err != nil && !errors.Is(err, rpctypes.ErrGRPCRoleAlreadyExist) {
 		return fmt.Errorf("cannot add the role root: %w", err)
@@ -107,6 +115,34 @@ func enable(ctx context.Context, auth pb.AuthClient, password string) error {
 	}
 	if _, err := auth.AuthEnable(ctx, &pb.AuthEnableRequest{}); err != nil {
 		return fmt.Errorf("cannot enable authentication: %w", err)
+	}
+	return nil
+}
+
+func checkPassword(password string) error {
+	switch {
+	case len(password) > passwordBytesMax:
+		return failure.New(failure.Config, fmt.Sprintf("ROOT_PASSWORD has %d bytes: use at most %d", len(password), passwordBytesMax))
+	case !utf8.ValidString(password):
+		return failure.New(failure.Config, "ROOT_PASSWORD is not valid UTF-8: encode random bytes as text, for example in base64")
+	}
+	return nil
+}
+
+// changePassword sets the password of an existing root. It fails if root was added without one.
+func changePassword(ctx context.Context, auth pb.AuthClient, password string) error {
+	// The API does not show whether a user can have a password, and silently ignores a new one for a
+	// user that cannot. Only for such a user does it also ignore a malformed hash.
+	_, err := auth.UserChangePassword(ctx, &pb.AuthUserChangePasswordRequest{Name: root, HashedPassword: "not base64"})
+	if err == nil {
+		return failure.New(failure.Config, "root was added with --no-password and cannot get ROOT_PASSWORD: "+
+			`run "holdfast ctl user delete root" and try again, or enable authentication with root's certificate and no password`)
+	}
+	if strings.Contains(err.Error(), "no password user") { // etcd's text for a malformed hash; rpctypes lacks it
+		_, err = auth.UserChangePassword(ctx, &pb.AuthUserChangePasswordRequest{Name: root, Password: password})
+	}
+	if err != nil {
+		return fmt.Errorf("cannot change the password of root: %w", err)
 	}
 	return nil
 }
