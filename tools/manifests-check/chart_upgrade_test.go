@@ -135,3 +135,34 @@ func TestChartRestoresOnce(t *testing.T) {
 		}
 	}
 }
+
+// A failed hook leaves a release without objects, which `helm upgrade --install` then upgrades.
+func TestChartRetriesAFailedRestore(t *testing.T) {
+	const values = "{restore: {id: a, backup: 's3://b'}, members: {alwaysResize: true}}"
+	failed := emptyNamespace()
+	failed.upgrade = true
+	list := failed.apply(t, values)
+	var before []string
+	for _, object := range list {
+		if strings.Contains(object.(metav1.Object).GetAnnotations()["helm.sh/hook"], "pre-upgrade") {
+			before = append(before, identify(object))
+		}
+	}
+	if want := []string{"PersistentVolumeClaim/data-db-consensus-0", "Job/db-restore"}; !reflect.DeepEqual(before, want) {
+		t.Errorf("the upgrade begins with %v, want %v", before, want)
+	}
+	for name, s := range map[string]site{
+		"the next upgrade":               running(list, 3),
+		"ready members without a record": running(install(t, "restore: {id: a}"), 0),
+		"an upgrade without lookup":      {upgrade: true},
+	} {
+		if byName[*batchv1.Job](s.apply(t, values))["db-restore"] != nil {
+			t.Errorf("%s restores again", name)
+		}
+	}
+
+	waiting := running(install(t, "restore: {id: a}"), 3)
+	if _, err := waiting.render(t, "db", "prod", values); err == nil || !strings.Contains(err.Error(), "has not run") {
+		t.Errorf("with members that wait for the restore, got the error %v", err)
+	}
+}

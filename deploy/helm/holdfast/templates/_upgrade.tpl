@@ -29,6 +29,18 @@ templates read newer sections as (.Values.section).key and treat a missing key a
 {{- end }}
 {{- end }}
 
+{{/*
+Not empty if the values ask for a restore that has yet to run: it has no record, and no ready members show
+that it ran. Empty if lookup does not work; every namespace has the account "default".
+*/}}
+{{- define "holdfast.upgrade.restores" }}
+{{- $restore := .Values.restore | default dict }}
+{{- if and (or $restore.snapshot $restore.backup) (lookup "v1" "ServiceAccount" .Release.Namespace "default") }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (include "holdfast.name" (list . (print "restored-" $restore.id))) }}
+{{- if not (or $record (include "holdfast.upgrade.live" . | fromJson).ready) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* A rolling update stops the last pod even while another is down, so it starts only if all are ready. */}}
 {{- define "holdfast.upgrade.strategy" }}
 {{- $ready := include "holdfast.upgrade.live" . | fromJson | dig "ready" true }}

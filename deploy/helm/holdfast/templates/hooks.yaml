@@ -6,11 +6,13 @@
 {{- /*
 An upgrade that keeps the size skips the resize, and so needs no quorum. A rollback runs the hooks
 that were stored with its target, which cannot know the size at that time. The deadline ends the Job
-before Helm's default timeout, so that it does not resize after Helm has given up.
+before Helm's default timeout, so that it does not resize after Helm has given up. Before a restore
+there are no members to resize.
 */}}
 {{- if eq $env.HOLDFAST_AUTO_MEMBERSHIP "true" }}
 {{- $events := "pre-rollback" }}
-{{- if or .Values.members.alwaysResize (include "holdfast.upgrade.resizes" .) }}{{ $events = "pre-upgrade,pre-rollback" }}{{ end }}
+{{- $resizes := or .Values.members.alwaysResize (include "holdfast.upgrade.resizes" .) }}
+{{- if and $resizes (not (include "holdfast.upgrade.restores" .)) }}{{ $events = "pre-upgrade,pre-rollback" }}{{ end }}
 {{- $own := merge (dict "env" (omit $env "ETCD_DATA_DIR")) $values (pick .Values.members "envFrom" "extraVolumes" "extraVolumeMounts") }}
 {{- $w := dict "root" $ "app" "resize" "values" $own "identity" "consensus-node" "certs" (list "peer") "deadlineSeconds" 240 }}
 {{- include "holdfast.hook" (list $w $events 1) }}

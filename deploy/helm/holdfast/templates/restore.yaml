@@ -1,6 +1,7 @@
 {{- /*
 Restores the first member before an installation; the others join it. No member's pod can restore, so
-a lost volume is refilled only by the other members.
+a lost volume is refilled only by the other members. Helm keeps a release whose restore has failed,
+so the next attempt may be an upgrade.
 */}}
 {{- $restore := .Values.restore | default dict }}
 {{- if or $restore.snapshot $restore.backup }}
@@ -14,14 +15,17 @@ a lost volume is refilled only by the other members.
 {{- if and .Release.IsInstall (not (lookup "v1" "ServiceAccount" .Release.Namespace "default")) }}
 {{- fail "cannot check that this restore has not run before: use helm install in an existing namespace. Afterwards, helm template needs only restore.id" }}
 {{- end }}
-{{- $record := print "restored-" $restore.id -}}
+{{- $pending := include "holdfast.upgrade.restores" . }}
+{{- if and $pending (include "holdfast.upgrade.live" . | fromJson) }}
+{{- fail (printf "the restore %s has not run, and cannot while the members' pods use the volumes. Uninstall the release, which keeps its volumes, and install it with the restore values" $restore.id) }}
+{{- end -}}
 # Created after the restore and kept by an uninstall, so that the restore is never repeated.
 apiVersion: v1
 kind: ConfigMap
-{{ include "holdfast.metadata" (list $ "restore" $record) }}
+{{ include "holdfast.metadata" (list $ "restore" (print "restored-" $restore.id)) }}
   annotations: {helm.sh/resource-policy: keep}
 
-{{- if and .Release.IsInstall (not (lookup "v1" "ConfigMap" .Release.Namespace (include "holdfast.name" (list $ $record)))) }}
+{{- if $pending }}
 {{- $env := include "holdfast.voter.env" . | fromJson }}
 {{- $pod := print (include "holdfast.members" .) "-0" }}
 {{- $url := replace "$(ETCD_NAME)" $pod $env.ETCD_INITIAL_ADVERTISE_PEER_URLS }}
@@ -37,7 +41,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{ include "holdfast.selector" (list $ (include "holdfast.members.app" .)) }}
   annotations:
-    helm.sh/hook: pre-install
+    helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
     # The default policy would first delete an existing claim.
     helm.sh/hook-delete-policy: hook-failed
@@ -57,7 +61,7 @@ metadata:
 {{- with $key }}
 {{- include "holdfast.mount" (list $w "encryption" "/encryption" (dict "secret" (dict "secretName" . "defaultMode" 0440))) }}
 {{- end }}
-{{- include "holdfast.hook" (list $w "pre-install" 0) }}
+{{- include "holdfast.hook" (list $w "pre-install,pre-upgrade" 0) }}
       {{- with $restore.backup }}
       initContainers:
         - name: fetch
