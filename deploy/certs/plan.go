@@ -26,16 +26,17 @@ type certificate struct {
 }
 
 // plan lists the certificates to issue. The host names are those of docker-compose.yml and of the
-// Helm chart, from which deploy/kubernetes is generated.
+// Helm chart, from which deploy/kubernetes is generated. The chart's tests check them against each Service.
 func plan(extraHosts, users []string, k release) []certificate {
 	local := slices.Concat([]string{"localhost", "127.0.0.1", "::1"}, extraHosts)
-	nodes := slices.Concat(local, []string{"consensus-1", "consensus-2", "consensus-3"}, k.pods("consensus"), k.pods("member"), k.pods("replica"))
-	proxies := slices.Concat(local, []string{"haproxy", "proxy"}, k.clientService())
-	natsServers := slices.Concat(local, []string{"nats", "nats-2", "nats-3"}, k.qualified(k.prefixed("nats")), k.pods("nats-servers"))
+	nodes := slices.Concat(local, []string{"consensus-1", "consensus-2", "consensus-3", "replica-1"},
+		k.headless("consensus"), k.headless("member"), k.headless("replica"))
+	proxies := slices.Concat(local, []string{"haproxy", "proxy"}, k.edge())
+	natsServers := slices.Concat(local, []string{"nats", "nats-2", "nats-3"}, k.qualified(k.prefixed("nats")), k.headless("nats-servers"))
 
 	all := []certificate{
-		// Standalone members are behind the Service for clients.
-		server("consensus-node", slices.Concat(nodes, k.clientService())), peer("consensus-node", nodes), natsClient("consensus-node"),
+		// Standalone members are behind the Services for clients and the console.
+		server("consensus-node", slices.Concat(nodes, k.edge())), peer("consensus-node", nodes), natsClient("consensus-node"),
 		server("proxy", proxies), peer("proxy", local),
 		peer("watch-hub", local), natsClient("watch-hub"),
 		peer("lease-service", local), natsClient("lease-service"),
@@ -66,10 +67,15 @@ func (r release) qualified(name string) []string {
 	return []string{name, full, full + ".svc", full + ".svc.cluster.local"}
 }
 
-// pods returns the host names of the pods behind a headless Service.
-func (r release) pods(service string) []string { return r.qualified("*." + r.prefixed(service)) }
+// headless returns the host names of a headless Service and of the pods behind it.
+func (r release) headless(service string) []string {
+	return slices.Concat(r.qualified(r.prefixed(service)), r.qualified("*."+r.prefixed(service)))
+}
 
-func (r release) clientService() []string { return r.qualified(cmp.Or(r.name, "holdfast")) }
+// edge returns the host names of the Services for clients and for the console.
+func (r release) edge() []string {
+	return slices.Concat(r.qualified(cmp.Or(r.name, "holdfast")), r.qualified(r.prefixed("console")))
+}
 
 // server describes a certificate for server authentication only, so that a client cannot present it to log in
 // as the user that its common name names.

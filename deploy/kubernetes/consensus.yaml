@@ -10,7 +10,7 @@ metadata:
   labels: {app: consensus, app.kubernetes.io/part-of: holdfast}
 spec:
   clusterIP: None
-  # Members must find each other before any of them is ready.
+  # The pods must find each other before any of them is ready.
   publishNotReadyAddresses: true
   selector: {app: consensus}
   ports:

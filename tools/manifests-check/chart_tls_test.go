@@ -3,23 +3,65 @@ package manifests
 import (
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	certmanagerv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
 // mounted is the content of a workload's /tls by file name. Files without a certificate are nil.
 type mounted map[string]*x509.Certificate
 
+// served has the certificate of each port that uses TLS.
+var served = map[string]string{
+	"2379": "server.crt", "2381": "server.crt", "2400": "server.crt", "2380": "peer.crt", "4222": "nats.crt", "6222": "nats.crt",
+}
+
+// hostNames returns the names under which Kubernetes's DNS publishes a Service that selects w.
+func hostNames(service *corev1.Service, w workload) (names []string) {
+	for _, domain := range []string{"", ".prod", ".prod.svc", ".prod.svc.cluster.local"} {
+		names = append(names, service.Name+domain)
+		if service.Spec.ClusterIP == corev1.ClusterIPNone {
+			names = append(names, w.name+"-0."+service.Name+domain)
+		}
+	}
+	return names
+}
+
+// checkServiceNames checks that each port of each Service, apart from the metrics, has a certificate for
+// all names of the Service.
+func checkServiceNames(t *testing.T, list []runtime.Object, files func(workload) mounted) {
+	t.Helper()
+	for name, service := range byName[*corev1.Service](list) {
+		for _, port := range service.Spec.Ports {
+			if port.Name == "metrics" {
+				continue
+			}
+			e := endpoint{name, fmt.Sprint(port.Port)}
+			target, found := resolve(list, e)
+			if !found || served[e.port] == "" {
+				t.Fatalf("%v has no known workload or certificate", e)
+			}
+			certificate := files(target)[served[e.port]]
+			for _, host := range hostNames(service, target) {
+				if certificate.VerifyHostname(host) != nil {
+					t.Errorf("%s of %s lacks the name %s", served[e.port], target.name, host)
+				}
+			}
+		}
+	}
+}
+
 // checkCertificates checks that each workload has the files that it names, and that each host in the
 // configuration is in the certificate of the port behind it.
 func checkCertificates(t *testing.T, list []runtime.Object, files func(workload) mounted) {
 	t.Helper()
-	served := map[string]string{"2379": "server.crt", "2380": "peer.crt", "4222": "nats.crt", "6222": "nats.crt"}
+	checkServiceNames(t, list, files)
 	for name, w := range workloads(list) {
 		own := files(w)
 		checkTLS(t, name, environment(w), func(file string) bool { _, ok := own[file]; return ok })
@@ -44,11 +86,17 @@ func checkCertificates(t *testing.T, list []runtime.Object, files func(workload)
 	}
 }
 
+const allServices = "readReplicas: {replicas: 1}\nconsole: {enabled: true}\nserviceMonitor: {enabled: true}\n"
+
 // TestChartWithSecrets follows the steps in the chart's notes.
 func TestChartWithSecrets(t *testing.T) {
-	created := secrets(t, makeCerts(t, "--namespace", "prod", "--release", "db"), "prod", "db")
-	for _, shape := range []string{"split", "standalone"} {
-		checkCertificates(t, install(t, "readReplicas: {replicas: 1}\nshape: "+shape), func(w workload) mounted {
+	prefixed := secrets(t, makeCerts(t, "--namespace", "prod", "--release", "db"), "prod", "db")
+	plain := secrets(t, makeCerts(t, "--namespace", "prod"), "prod")
+	for values, created := range map[string]map[string]*corev1.Secret{
+		"shape: split": prefixed, "shape: split\nprefixNames: false": plain,
+		"shape: standalone": prefixed, "shape: standalone\nprefixNames: false": plain,
+	} {
+		checkCertificates(t, install(t, allServices+values), func(w workload) mounted {
 			volumes := w.template.Spec.Volumes
 			secret := created[volumes[len(volumes)-1].Secret.SecretName]
 			if secret == nil || secret.Namespace != "prod" {
@@ -65,7 +113,10 @@ func TestChartWithSecrets(t *testing.T) {
 }
 
 func TestChartWithCertManager(t *testing.T) {
-	for _, values := range []string{"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}", "readReplicas: {replicas: 1}"} {
+	for _, values := range []string{
+		"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}",
+		allServices + "shape: split", allServices + "shape: standalone",
+	} {
 		list := install(t, values+"\ntls: {mode: cert-manager}")
 		certificates, issuers := byName[*certmanagerv1.Certificate](list), byName[*certmanagerv1.Issuer](list)
 		for name, c := range certificates {
@@ -120,6 +171,20 @@ func TestChartWithOwnIssuer(t *testing.T) {
 	got := slices.Sorted(maps.Keys(byName[*certmanagerv1.Issuer](list)))
 	if want := []string{"db-nats-ca", "db-peer-ca", "db-self-signed"}; !slices.Equal(got, want) {
 		t.Errorf("the chart creates the issuers %v, want %v", got, want)
+	}
+}
+
+func TestConsoleAcceptsTheNamesOfItsService(t *testing.T) {
+	for _, values := range []string{"shape: split", "shape: standalone", "tls: {mode: none}", "env: {HOLDFAST_CONSOLE_HOSTS: 'a.example, b.example'}"} {
+		list := install(t, allServices+values)
+		target, _ := resolve(list, endpoint{"db-console", "2400"})
+		want := hostNames(byName[*corev1.Service](list)["db-console"], target)
+		if strings.HasPrefix(values, "env") {
+			want = append(want, "a.example", "b.example")
+		}
+		if got := strings.Fields(strings.ReplaceAll(environment(target)["HOLDFAST_CONSOLE_HOSTS"], ",", " ")); !slices.Equal(got, want) {
+			t.Errorf("%s: the console accepts %v, want %v", values, got, want)
+		}
 	}
 }
 

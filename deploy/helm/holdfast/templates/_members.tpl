@@ -66,18 +66,7 @@ spec:
   "values" (set (deepCopy $values) "env" (include "holdfast.member.env" . | fromJson))
   "mounts" (list (dict "name" "data" "mountPath" "/data"))
 -}}
-apiVersion: v1
-kind: Service
-{{ include "holdfast.metadata" (list $ $app) }}
-spec:
-  clusterIP: None
-  # Members must find each other before any of them is ready.
-  publishNotReadyAddresses: true
-  selector: {{ include "holdfast.selector" (list $ $app) }}
-  ports:
-    - {name: peer, port: 2380}
-    - {{ ternary "{name: admin, port: 2381}" "{name: clients, port: 2379}" $split }}
-    - {name: metrics, port: 9100}
+{{ include "holdfast.services.manifest" (list $ $app) }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -59,12 +59,6 @@ HOLDFAST_NATS_KEY_FILE: /tls/nats.key
   {{- end }}
 {{- end }}
 
-{{/* (list $ NAME...): the forms of host names in the release's namespace, separated by spaces. */}}
-{{- define "holdfast.tls.hosts" -}}
-{{- $namespace := (first .).Release.Namespace -}}
-{{- range rest . }} {{ . }} {{ . }}.{{ $namespace }} {{ . }}.{{ $namespace }}.svc {{ . }}.{{ $namespace }}.svc.cluster.local{{ end }}
-{{- end }}
-
 {{/*
 (list $ NAME CA COMMON_NAME USAGES HOSTS): a Certificate. USAGES is "server", "client" or both, and HOSTS
 is a list; both are separated by spaces.

@@ -128,7 +128,7 @@ securityContext:
 
 {{/*
 (list WORKLOAD VARIABLES PERCENT): the `env` of a Holdfast program. The user's variables override
-VARIABLES. PERCENT is for holdfast.goMemoryLimit.
+VARIABLES, but add to the console's hosts. PERCENT is for holdfast.goMemoryLimit.
 */}}
 {{- define "holdfast.env" -}}
 {{- $w := first . -}}
@@ -148,6 +148,10 @@ VARIABLES. PERCENT is for holdfast.goMemoryLimit.
 {{- end }}
 {{- range $more := list (include "holdfast.tls.env" $w | fromYaml) $.Values.env $w.values.env }}
 {{- range $name, $value := $more }}{{ $_ := set $env $name $value }}{{ end }}
+{{- end }}
+{{- if include "holdfast.hasConsole" $w }}
+{{- $hosts := print (include "holdfast.services.hosts" (list $ 2400)) " " (get $env "HOLDFAST_CONSOLE_HOSTS") }}
+{{- $_ := set $env "HOLDFAST_CONSOLE_HOSTS" (splitList " " $hosts | compact | join ",") }}
 {{- end -}}
 env:
   - name: ETCD_NAME

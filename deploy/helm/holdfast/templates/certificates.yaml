@@ -36,23 +36,19 @@ spec: {ca: {secretName: {{ $name }}}}
 
 {{- /* localhost is for kubectl port-forward. */}}
 {{- $peer := "peer.holdfast.internal" }}
-{{- $members := include "holdfast.tls.hosts" (list $ (print "*." (include "holdfast.members" $))) }}
-{{- /* Also without read replicas, so that the first one need not wait for a new certificate. */}}
-{{- $members = print $members (include "holdfast.tls.hosts" (list $ (print "*." (include "holdfast.name" (list $ "replica"))))) }}
-{{- $service := print (include "holdfast.tls.hosts" (list $ (include "holdfast.service" $))) " " (join " " $config.dnsNames) }}
-{{- include "holdfast.tls.certificate" (list $ "consensus-node-peer" "peer" "consensus-node" "server client" (print $peer $members)) }}
+{{- $edge := print (include "holdfast.services.hosts" (list $ 2379 2400)) " " (join " " $config.dnsNames) }}
+{{- include "holdfast.tls.certificate" (list $ "consensus-node-peer" "peer" "consensus-node" "server client" (print $peer (include "holdfast.services.hosts" (list $ 2380)))) }}
 {{- if eq .Values.shape "standalone" }}
-{{- include "holdfast.tls.certificate" (list $ "consensus-node-server" "client" "consensus-node" "server" (print "localhost" $members $service)) }}
+{{- include "holdfast.tls.certificate" (list $ "consensus-node-server" "client" "consensus-node" "server" (print "localhost" $edge)) }}
 {{- else }}
-{{- include "holdfast.tls.certificate" (list $ "consensus-node-server" "client" "consensus-node" "server" (print "localhost" $members)) }}
-{{- include "holdfast.tls.certificate" (list $ "proxy-server" "client" "proxy" "server" (print "localhost" $service)) }}
+{{- include "holdfast.tls.certificate" (list $ "consensus-node-server" "client" "consensus-node" "server" (print "localhost" (include "holdfast.services.hosts" (list $ 2381)))) }}
+{{- include "holdfast.tls.certificate" (list $ "proxy-server" "client" "proxy" "server" (print "localhost" $edge)) }}
 {{- range list "proxy" "watch-hub" "lease-service" }}
 {{- include "holdfast.tls.certificate" (list $ (print . "-peer") "peer" . "server client" $peer) }}
 {{- end }}
 {{- end }}
 {{- if $nats }}
-{{- $hosts := list $ (include "holdfast.name" (list $ "nats")) (print "*." (include "holdfast.name" (list $ "nats-servers"))) }}
-{{- include "holdfast.tls.certificate" (list $ "nats-nats" "nats" "nats" "server client" (include "holdfast.tls.hosts" $hosts)) }}
+{{- include "holdfast.tls.certificate" (list $ "nats-nats" "nats" "nats" "server client" (include "holdfast.services.hosts" (list $ 4222 6222))) }}
 {{- range list "consensus-node" "watch-hub" "lease-service" }}
 {{- include "holdfast.tls.certificate" (list $ (print . "-nats") "nats" . "client" "") }}
 {{- end }}

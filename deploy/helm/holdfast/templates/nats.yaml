@@ -6,23 +6,9 @@
 {{- $w := dict "root" $ "app" "nats" "values" .Values.nats "identity" "nats" "certs" (list "nats") "annotations" $checksum }}
 {{- $files := dict "NATS_CERT_FILE" "/tls/nats.crt" "NATS_KEY_FILE" "/tls/nats.key" "NATS_CA_FILE" "/tls/nats-ca.crt" -}}
 # The bus stores nothing. Without it, Holdfast keeps working with higher latency.
-apiVersion: v1
-kind: Service
-{{ include "holdfast.metadata" (list $ "nats") }}
-spec:
-  selector: {{ include "holdfast.selector" (list $ "nats") }}
-  ports:
-    - {name: client, port: 4222}
+{{ include "holdfast.services.manifest" (list $ "nats") }}
 ---
-apiVersion: v1
-kind: Service
-{{ include "holdfast.metadata" (list $ "nats" "nats-servers") }}
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: {{ include "holdfast.selector" (list $ "nats") }}
-  ports:
-    - {name: cluster, port: 6222}
+{{ include "holdfast.services.manifest" (list $ "nats-servers") }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

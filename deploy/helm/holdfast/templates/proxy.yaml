@@ -1,32 +1,11 @@
-{{- $split := eq .Values.shape "split" }}
-{{- $app := ternary "proxy" "member" $split -}}
 # The address for clients.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ include "holdfast.service" . }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{ include "holdfast.labels" (list $ $app) }}
-  {{- with .Values.service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
-spec:
-  type: {{ .Values.service.type }}
-  selector: {{ include "holdfast.selector" (list $ $app) }}
-  ports:
-    - {name: clients, port: 2379}
+{{ include "holdfast.services.manifest" (list $ "clients" .Values.service) }}
 {{- if (.Values.console).enabled }}
 ---
 # A separate Service, so that a load balancer for clients does not expose the console.
-apiVersion: v1
-kind: Service
-{{ include "holdfast.metadata" (list $ $app "console") }}
-spec:
-  selector: {{ include "holdfast.selector" (list $ $app) }}
-  ports:
-    - {name: console, port: 2400}
+{{ include "holdfast.services.manifest" (list $ "console") }}
 {{- end }}
-{{- if $split }}
+{{- if eq .Values.shape "split" }}
 {{- $w := dict "root" $ "app" "proxy" "values" .Values.proxy "identity" "proxy" "certs" (list "server" "peer") }}
 {{- $env := dict
   "ETCD_LISTEN_CLIENT_URLS" (print (include "holdfast.scheme" .) "://0.0.0.0:2379")
