@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -42,9 +43,7 @@ type member struct {
 	peer, client, metrics string
 	flags                 []string
 
-	cmd    *exec.Cmd
-	log    string
-	exited chan struct{}
+	process *launch.Process // the latest run, or nil
 }
 
 type members []*member
@@ -56,15 +55,9 @@ func newMembers(t *testing.T, names ...string) (all members) {
 		require.NoError(t, err)
 		url := func(port int) string { return fmt.Sprint("http://127.0.0.1:", port) }
 		m := &member{
-			t: t, name: name, dir: filepath.Join(t.TempDir(), "data"), log: filepath.Join(t.TempDir(), "log"), program: framework.Program(t, "holdfast"),
+			t: t, name: name, dir: filepath.Join(t.TempDir(), "data"), program: framework.Program(t, "holdfast"),
 			peer: url(plan["n1"].Peer), client: url(plan["n1"].Admin), metrics: url(plan["n1"].Metrics), flags: []string{auto},
 		}
-		t.Cleanup(func() {
-			if m.stop(syscall.SIGKILL); t.Failed() {
-				text := m.output()
-				t.Logf("the last output of %s:\n%s", name, text[max(0, len(text)-3000):])
-			}
-		})
 		all = append(all, m)
 	}
 	return all
@@ -137,46 +130,29 @@ func (all members) whole() (ids map[string]uint64) {
 }
 
 func (m *member) start(listed members, more ...string) *member {
-	output, err := os.Create(m.log)
-	require.NoError(m.t, err)
-	defer output.Close()
-	cmd, exited := exec.Command(m.program, slices.Concat([]string{
+	m.process = launch.Start(m.t, exec.Command(m.program, slices.Concat([]string{
 		"--name", m.name, "--data-dir", m.dir, listed.flag(), "--listen-metrics-urls", m.metrics,
 		"--listen-client-urls", m.client, "--advertise-client-urls", m.client, "--listen-peer-urls", m.peer, "--initial-advertise-peer-urls", m.peer,
-	}, m.flags, more)...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr = output, output
-	require.NoError(m.t, cmd.Start())
-	m.cmd, m.exited = cmd, exited
-	go func() { _ = cmd.Wait(); close(exited) }()
+	}, m.flags, more)...), timeout)
 	return m
 }
 
 func (m *member) stop(signal syscall.Signal) *member {
-	if m.cmd != nil {
-		_ = m.cmd.Process.Signal(signal)
+	if m.process != nil {
+		_ = m.process.Process.Signal(signal)
 		m.exitCode()
 	}
 	return m
 }
 
-func (m *member) exitCode() int {
-	select {
-	case <-m.exited:
-	case <-time.After(timeout):
-		m.t.Fatalf("%s is still running", m.name)
-	}
-	return m.cmd.ProcessState.ExitCode()
-}
+func (m *member) exitCode() int { return m.process.ExitCode(m.t) }
 
-func (m *member) output() string {
-	data, _ := os.ReadFile(m.log)
-	return string(data)
-}
+func (m *member) output() string { return m.process.Output() }
 
 // await waits until the current run has printed text.
 func (m *member) await(text string) {
 	m.t.Helper()
-	require.Eventually(m.t, func() bool { return strings.Contains(m.output(), text) }, timeout, poll, "%s does not print %q", m.name, text)
+	m.process.Await(m.t, text)
 }
 
 // waits waits until the health check fails for the reason, while the liveness probes pass.

@@ -62,10 +62,10 @@ func TestCopyDoesNotReplaceAPausedMember(t *testing.T) {
 		c.start(all)
 		all.whole()
 
-		require.NoError(t, c.cmd.Process.Signal(syscall.SIGSTOP))
+		require.NoError(t, c.process.Process.Signal(syscall.SIGSTOP))
 		twin.start(members{all[0], all[1], twin}, "--election-timeout=500").await("may still be running")
 		twin.answers("/health", http.StatusServiceUnavailable, "member update")
-		require.NoError(t, c.cmd.Process.Signal(syscall.SIGCONT))
+		require.NoError(t, c.process.Process.Signal(syscall.SIGCONT))
 		twin.exits(1, "is a copy")
 		require.Equal(t, before, all.whole())
 	})

@@ -79,7 +79,7 @@ func TestAMemberNamesTheDiskThatCannotHoldItsSnapshot(t *testing.T) {
 				a.put(fmt.Sprint("large ", i), string(value))
 			}
 			for _, m := range all[:2] {
-				if m.cmd != nil {
+				if m.process != nil {
 					m.awaitTruncatedLog(a)
 				}
 			}
@@ -101,7 +101,7 @@ func TestAMemberNamesTheDiskThatCannotHoldItsSnapshot(t *testing.T) {
 					require.Regexp(c, cause, string(output))
 				}, timeout, poll, "at %s", at.name)
 			}
-			if all[1].cmd == nil { // another join is not held up
+			if all[1].process == nil { // another join is not held up
 				all[1].start(voters).await("ready to serve client requests")
 			}
 

@@ -30,12 +30,12 @@ func contents(t *testing.T, dir string) map[string][sha256.Size]byte {
 
 // moveIntoPlace replaces the directory at path, while the member's process is paused.
 func (m *member) moveIntoPlace(from, path string) {
-	require.NoError(m.t, m.cmd.Process.Signal(syscall.SIGSTOP))
+	require.NoError(m.t, m.process.Process.Signal(syscall.SIGSTOP))
 	if err := os.Rename(path, path+".hidden"); !os.IsNotExist(err) {
 		require.NoError(m.t, err)
 	}
 	require.NoError(m.t, os.Rename(from, path))
-	require.NoError(m.t, m.cmd.Process.Signal(syscall.SIGCONT))
+	require.NoError(m.t, m.process.Process.Signal(syscall.SIGCONT))
 }
 
 func TestNewDirectoriesKeepEtcdOut(t *testing.T) {

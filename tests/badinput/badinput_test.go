@@ -3,7 +3,6 @@
 package badinput
 
 import (
-	"context"
 	"io/fs"
 	"net"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 func TestMain(m *testing.M) {
@@ -29,21 +29,22 @@ type refusal struct{ stdout, stderr string }
 // refuse runs a program, which must end by itself with exit code 1 and one line on stderr.
 func refuse(t *testing.T, dir, program string, env []string, args ...string) refusal {
 	t.Helper()
-	const endTimeout = 20 * time.Second
-	ctx, cancel := context.WithTimeout(t.Context(), endTimeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, framework.Program(t, program), args...)
+	cmd := exec.Command(framework.Program(t, program), args...)
 	cmd.Dir, cmd.Env = dir, append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}, env...)
-	var stdout, stderr strings.Builder
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
-	r := refusal{stdout.String(), stderr.String()}
-	require.NoError(t, ctx.Err(), "it went on; stdout %q, stderr %q", r.stdout, r.stderr)
-	var exit *exec.ExitError
-	require.ErrorAs(t, err, &exit, "it ended as if all were well; stdout %q, stderr %q", r.stdout, r.stderr)
-	require.Equal(t, 1, exit.ExitCode(), "stderr: %s", r.stderr)
+	return requireRefusal(t, cmd)
+}
+
+func requireRefusal(t *testing.T, cmd *exec.Cmd) refusal {
+	t.Helper()
+	const endTimeout = 20 * time.Second
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	p := launch.Start(t, cmd, endTimeout)
+	code := p.ExitCode(t)
+	r := refusal{p.Output(), stderr.String()}
+	require.Equal(t, 1, code, "stderr: %s", r.stderr)
 	require.Equal(t, 1, strings.Count(r.stderr, "\n"), "one line, not: %s", r.stderr)
-	require.True(t, strings.HasPrefix(r.stderr, program+": "), r.stderr)
+	require.True(t, strings.HasPrefix(r.stderr, filepath.Base(cmd.Path)+": "), r.stderr)
 	require.Empty(t, r.stdout)
 	return r
 }
@@ -239,18 +240,9 @@ func unreadable(t *testing.T) {
 	require.NoError(t, os.WriteFile(program, text, 0o755))
 	data = filepath.Join(place, "data")
 	require.NoError(t, os.Mkdir(data, 0o700))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, local("--data-dir", data)...)
+	cmd := exec.Command(program, local("--data-dir", data)...)
 	cmd.Dir, cmd.Env = place, []string{}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody, NoSetGroups: true}}
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	err = cmd.Run()
-	var exit *exec.ExitError
-	require.ErrorAs(t, err, &exit)
-	require.Equal(t, 1, exit.ExitCode(), stderr.String())
-	require.Equal(t, 1, strings.Count(stderr.String(), "\n"), stderr.String())
-	require.Contains(t, stderr.String(), data)
+	require.Contains(t, requireRefusal(t, cmd).stderr, data)
 	require.Empty(t, files(t, data))
 }

@@ -2,7 +2,6 @@
 package flags
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 func TestMain(m *testing.M) {
@@ -29,7 +29,7 @@ type server struct {
 	t         *testing.T
 	dir, host string
 	env       []string
-	cmd       *exec.Cmd
+	process   *launch.Process
 }
 
 func newServer(t *testing.T) *server {
@@ -48,8 +48,8 @@ func (s *server) urls() map[string]string {
 	}
 }
 
-func (s *server) command(ctx context.Context, program string, args []string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, framework.Program(s.t, program), args...)
+func (s *server) command(program string, args []string) *exec.Cmd {
+	cmd := exec.Command(framework.Program(s.t, program), args...)
 	cmd.Dir, cmd.Env = s.dir, append([]string{"HOME=" + s.dir}, s.env...)
 	return cmd
 }
@@ -57,18 +57,16 @@ func (s *server) command(ctx context.Context, program string, args []string) *ex
 // start starts holdfast. Its output goes to the files "stdout" and "stderr".
 func (s *server) start(args ...string) {
 	s.t.Helper()
-	s.cmd = s.command(s.t.Context(), "holdfast", args)
+	cmd := s.command("holdfast", args)
 	create := func(name string) *os.File {
 		file, err := os.Create(filepath.Join(s.dir, name))
 		require.NoError(s.t, err)
 		s.t.Cleanup(func() { _ = file.Close() })
 		return file
 	}
-	s.cmd.Stdout, s.cmd.Stderr = create("stdout"), create("stderr")
-	require.NoError(s.t, s.cmd.Start())
-	cmd := s.cmd
+	cmd.Stdout, cmd.Stderr = create("stdout"), create("stderr")
+	s.process = launch.Start(s.t, cmd, timeout)
 	s.t.Cleanup(func() {
-		_ = cmd.Wait() // the test's context has killed it
 		if s.t.Failed() {
 			s.t.Log(s.read("stderr"))
 		}
@@ -77,8 +75,8 @@ func (s *server) start(args ...string) {
 
 func (s *server) stop() {
 	s.t.Helper()
-	require.NoError(s.t, s.cmd.Process.Signal(syscall.SIGTERM))
-	require.NoError(s.t, s.cmd.Wait())
+	require.NoError(s.t, s.process.Process.Signal(syscall.SIGTERM))
+	require.Zero(s.t, s.process.ExitCode(s.t))
 }
 
 func (s *server) read(file string) string {
@@ -99,12 +97,9 @@ func (s *server) awaitReady() {
 // refusal runs a program that must exit with an error, and returns its output.
 func (s *server) refusal(program string, args ...string) string {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
-	defer cancel()
-	out, err := s.command(ctx, program, args).CombinedOutput()
-	require.Error(s.t, err)
-	require.NoError(s.t, ctx.Err(), "%s", out)
-	return string(out)
+	p := launch.Start(s.t, s.command(program, args), timeout)
+	require.NotZero(s.t, p.ExitCode(s.t))
+	return p.Output()
 }
 
 func asFlags(settings map[string]string) (args []string) {

@@ -40,8 +40,8 @@ func TestCtl(t *testing.T) {
 		require.Equal(t, c.code, code, c.args)
 	}
 	watch := start(t, "", nil, "holdfast", "ctl", "--endpoints", endpoint, "--dial-timeout=30s", "watch", "--rev=2", "ctl", "--", "echo", "changed")
-	watch.await(t, "hello\nchanged\n")
-	watch.stop(t)
+	watch.Await(t, "hello\nchanged\n")
+	stop(t, watch)
 }
 
 func TestEtcdsProxyCommandsNameTheirReplacements(t *testing.T) {

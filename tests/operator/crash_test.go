@@ -24,9 +24,9 @@ func TestEveryProgramCrashesBySignal(t *testing.T) {
 				"watch-hub":      {"--listen-peer-urls", peer, nodes},
 				"lease-service":  {"--listen-peer-urls", peer, nodes},
 			}[program]...)
-			p.await(t, "starting "+program)
+			p.Await(t, "starting "+program)
 			require.NoError(t, p.Process.Signal(syscall.SIGSEGV))
-			require.Equal(t, -1, p.exitCode(t))
+			require.Equal(t, -1, p.ExitCode(t))
 			status := p.ProcessState.Sys().(syscall.WaitStatus)
 			require.Equal(t, syscall.SIGABRT, status.Signal())
 			require.False(t, status.CoreDump())

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 func countKeys(t *testing.T, client string) int {
@@ -30,10 +31,10 @@ func etcdctl(t *testing.T, client string, args ...string) {
 	require.NoError(t, err, "%s", output)
 }
 
-func (p *process) stop(t *testing.T) {
+func stop(t *testing.T, p *launch.Process) {
 	t.Helper()
 	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
-	p.exitCode(t)
+	p.ExitCode(t)
 }
 
 // The advice of the refusal is followed to its end, onto a freshly formatted volume.
@@ -43,23 +44,23 @@ func TestEtcdsDefaultDirectoryIsNotIgnored(t *testing.T) {
 	flags, client := member(t, "m1")
 	etcd := start(t, dir, nil, "etcd", flags...)
 	put(t, client, "k1")
-	etcd.kill()
+	etcd.Kill()
 
 	for _, extra := range [][]string{nil, {"--data-dir", "m1.etcd"}} {
 		p := start(t, dir, nil, "holdfast", append(extra, flags...)...)
-		require.Equal(t, 1, p.exitCode(t))
-		require.Contains(t, p.output(), "m1.etcd")
-		require.Contains(t, p.output(), "holdfast migrate data-dir --from m1.etcd --data-dir m1.holdfast")
-		require.NotContains(t, p.output(), "--skip-hash-check")
+		require.Equal(t, 1, p.ExitCode(t))
+		require.Contains(t, p.Output(), "m1.etcd")
+		require.Contains(t, p.Output(), "holdfast migrate data-dir --from m1.etcd --data-dir m1.holdfast")
+		require.NotContains(t, p.Output(), "--skip-hash-check")
 	}
 	p := start(t, dir, nil, "holdfast", append(flags, "--data-dir", "m1.etcd/member")...)
-	require.Equal(t, 1, p.exitCode(t))
-	require.Contains(t, p.output(), "set --data-dir to m1.etcd")
+	require.Equal(t, 1, p.ExitCode(t))
+	require.Contains(t, p.Output(), "set --data-dir to m1.etcd")
 	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
 
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "m1.holdfast", "lost+found"), 0o700))
 	p = start(t, dir, nil, "holdfast", "migrate", "data-dir", "--from", "m1.etcd", "--data-dir", "m1.holdfast")
-	require.Zero(t, p.exitCode(t), p.output())
+	require.Zero(t, p.ExitCode(t), p.Output())
 	start(t, dir, nil, "holdfast", flags...)
 	require.Equal(t, 1, countKeys(t, client))
 }
@@ -72,13 +73,13 @@ func TestDefaultDirectoryRestoredByEtcdutl(t *testing.T) {
 	p := start(t, dir, nil, "holdfast", append(flags, "--data-dir", "old")...)
 	put(t, client, "k1")
 	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
-	p.kill()
+	p.Kill()
 	p = start(t, dir, nil, "etcdutl", append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-4:]...)...)
-	require.Zero(t, p.exitCode(t), p.output())
+	require.Zero(t, p.ExitCode(t), p.Output())
 	for _, key := range []string{"k2", "k3"} { // the first start converts the directory
 		p = start(t, dir, nil, "holdfast", flags...)
 		put(t, client, key)
-		p.kill()
+		p.Kill()
 	}
 	start(t, dir, nil, "holdfast", flags...)
 	require.Equal(t, 3, countKeys(t, client))
@@ -105,12 +106,12 @@ func crashed(t *testing.T) (dir string, flags []string, client string) {
 	for range 50 { // etcd is far from reaching this index
 		put(t, client, "a")
 	}
-	p.stop(t)
+	stop(t, p)
 	p = start(t, dir, nil, "holdfast", flags...)
 	for i := range 20 {
 		put(t, client, fmt.Sprint("k", i))
 	}
-	p.kill()
+	p.Kill()
 	removePlaceholder(t, dir)
 	return dir, flags, client
 }
@@ -125,12 +126,12 @@ func TestEtcdWasStartedOnOurDirectory(t *testing.T) {
 	t.Parallel()
 	dir, flags, client := crashed(t)
 	etcd := start(t, dir, nil, "etcd", flags...)
-	etcd.await(t, "set initial cluster version")
-	etcd.stop(t)
+	etcd.Await(t, "set initial cluster version")
+	stop(t, etcd)
 	p := start(t, dir, nil, "holdfast", flags...)
 	require.Equal(t, 20, countKeys(t, client))
 	put(t, client, "k")
-	p.await(t, "its WAL is not used and can be deleted")
+	p.Await(t, "its WAL is not used and can be deleted")
 }
 
 func TestEtcdReplacedOurDatabase(t *testing.T) {
@@ -140,11 +141,11 @@ func TestEtcdReplacedOurDatabase(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(dir, database)))
 	etcd := start(t, dir, nil, "etcd", flags...)
 	put(t, client, "from etcd")
-	etcd.stop(t)
+	stop(t, etcd)
 
 	p := start(t, dir, nil, "holdfast", flags...)
-	require.Equal(t, 1, p.exitCode(t))
-	require.Contains(t, p.output(), fmt.Sprintf("move %s and %s out of it", wal, database))
+	require.Equal(t, 1, p.ExitCode(t))
+	require.Contains(t, p.Output(), fmt.Sprintf("move %s and %s out of it", wal, database))
 	require.NoError(t, errors.Join(os.RemoveAll(filepath.Join(dir, wal)), os.Remove(filepath.Join(dir, database))))
 	start(t, dir, nil, "holdfast", flags...)
 	require.Equal(t, 20, countKeys(t, client))
@@ -158,17 +159,17 @@ func TestEtcdWroteToOurDatabase(t *testing.T) {
 	p := start(t, dir, nil, "holdfast", flags...)
 	put(t, client, "k")
 	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
-	p.kill()
+	p.Kill()
 	flags = append(flags, "--data-dir", "data")
 	p = start(t, dir, nil, "holdfast", append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-6:]...)...)
-	require.Zero(t, p.exitCode(t), p.output())
+	require.Zero(t, p.ExitCode(t), p.Output())
 	removePlaceholder(t, dir)
 	etcd := start(t, dir, nil, "etcd", flags...)
 	put(t, client, "from etcd")
-	etcd.stop(t)
+	stop(t, etcd)
 
 	p = start(t, dir, nil, "holdfast", flags...)
-	require.Equal(t, 1, p.exitCode(t))
-	require.Contains(t, p.output(), "may have written to its database")
-	require.Contains(t, p.output(), "LOSES the newest writes")
+	require.Equal(t, 1, p.ExitCode(t))
+	require.Contains(t, p.Output(), "may have written to its database")
+	require.Contains(t, p.Output(), "LOSES the newest writes")
 }

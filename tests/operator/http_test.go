@@ -21,14 +21,14 @@ func TestWhereHTTPIsServed(t *testing.T) {
 	flags, client := member(t, "m1")
 	own, metrics := localURL(freePorts(t).Admin), localURL(freePorts(t).Admin)
 	flags = append(flags, "--listen-client-http-urls", own, "--listen-metrics-urls", metrics)
-	start(t, t.TempDir(), nil, "holdfast", flags...).await(t, "holdfast: ready")
+	start(t, t.TempDir(), nil, "holdfast", flags...).Await(t, "holdfast: ready")
 	put(t, client, "k")
 	require.Equal(t, []int{http.StatusNotFound, http.StatusNotFound}, statuses(client))
 	require.Equal(t, []int{http.StatusOK, http.StatusNotImplemented}, statuses(own))
 	require.Equal(t, []int{http.StatusOK, http.StatusNotFound}, statuses(metrics))
-	require.Zero(t, start(t, t.TempDir(), nil, "holdfast", slices.Concat([]string{"health"}, flags)...).exitCode(t))
+	require.Zero(t, start(t, t.TempDir(), nil, "holdfast", slices.Concat([]string{"health"}, flags)...).ExitCode(t))
 
 	flags, client = member(t, "m2")
-	start(t, t.TempDir(), nil, "holdfast", append(flags, "--enable-grpc-gateway=false")...).await(t, "holdfast: ready")
+	start(t, t.TempDir(), nil, "holdfast", append(flags, "--enable-grpc-gateway=false")...).Await(t, "holdfast: ready")
 	require.Equal(t, []int{http.StatusOK, http.StatusNotFound}, statuses(client))
 }

@@ -14,6 +14,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 func flag(flags []string, name string) string { return flags[slices.Index(flags, name)+1] }
@@ -32,23 +33,23 @@ func TestJoinWithoutExistingStateSaysWhatToDo(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	first, client := member(t, "m1")
-	start(t, dir, nil, "holdfast", first...).await(t, "holdfast: ready")
+	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
 	second, _ := member(t, "m2")
 	second = append(second, "--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
 
 	p := start(t, dir, nil, "holdfast", second...)
-	require.Equal(t, 1, p.exitCode(t))
-	require.Equal(t, 1, strings.Count(p.output(), "\n"), p.output())
-	require.Contains(t, p.output(), "etcdctl member add m2")
+	require.Equal(t, 1, p.ExitCode(t))
+	require.Equal(t, 1, strings.Count(p.Output(), "\n"), p.Output())
+	require.Contains(t, p.Output(), "etcdctl member add m2")
 
 	addLearner(t, client, flag(second, "--listen-peer-urls"))
 	p = start(t, dir, nil, "holdfast", second...)
-	require.Equal(t, 1, p.exitCode(t))
-	require.Equal(t, 1, strings.Count(p.output(), "\n"), p.output())
-	require.Contains(t, p.output(), "start it with --initial-cluster-state existing")
+	require.Equal(t, 1, p.ExitCode(t))
+	require.Equal(t, 1, strings.Count(p.Output(), "\n"), p.Output())
+	require.Contains(t, p.Output(), "start it with --initial-cluster-state existing")
 	require.NoDirExists(t, filepath.Join(dir, "m2.holdfast"))
 
-	start(t, dir, nil, "holdfast", append(second, "--initial-cluster-state", "existing")...).await(t, "holdfast: ready")
+	start(t, dir, nil, "holdfast", append(second, "--initial-cluster-state", "existing")...).Await(t, "holdfast: ready")
 }
 
 // Each peer URL is given as a host name in one place and as an IP address in another. The learner is
@@ -59,17 +60,17 @@ func TestGrowWithHostNamesAndAddresses(t *testing.T) {
 	first, client := member(t, "m1")
 	first = append(first, "--initial-cluster", byName(flag(first, "--initial-cluster")))
 	p := start(t, dir, nil, "holdfast", first...)
-	p.await(t, "holdfast: ready")
-	p.stop(t)
+	p.Await(t, "holdfast: ready")
+	stop(t, p)
 	p = start(t, dir, nil, "holdfast", first...)
-	p.await(t, "holdfast: ready")
-	require.NotContains(t, p.output(), "other peer URLs")
+	p.Await(t, "holdfast: ready")
+	require.NotContains(t, p.Output(), "other peer URLs")
 
 	second, secondClient := member(t, "m2")
 	id := addLearner(t, client, byName(flag(second, "--listen-peer-urls")))
 	second = append(second, "--initial-cluster-state", "existing",
 		"--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
-	start(t, dir, nil, "holdfast", second...).await(t, "ready to serve client requests")
+	start(t, dir, nil, "holdfast", second...).Await(t, "ready to serve client requests")
 	_, err := pb.NewClusterClient(framework.Dial(t, framework.HostPort(t, client))).MemberPromote(bounded(t), &pb.MemberPromoteRequest{ID: id})
 	require.NoError(t, err)
 	put(t, secondClient, "k")
@@ -87,14 +88,14 @@ func TestNewMembersDoNotFormASecondCluster(t *testing.T) {
 	second, third = append(second, "--initial-cluster", all), append(third, "--initial-cluster", all)
 	// m2 creates its data directory while it can reach no other member.
 	early := start(t, dir, nil, "holdfast", third...)
-	early.await(t, "starting a new election")
-	early.stop(t)
-	start(t, dir, nil, "holdfast", first...).await(t, "holdfast: ready")
+	early.Await(t, "starting a new election")
+	stop(t, early)
+	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
 
-	for name, p := range map[string]*process{"m1": start(t, dir, nil, "holdfast", second...), "m2": start(t, dir, nil, "holdfast", third...)} {
-		require.Equal(t, 1, p.exitCode(t))
-		require.Contains(t, p.output(), flag(first, "--listen-peer-urls")+" belongs to the running cluster")
-		require.Contains(t, p.output(), "etcdctl member add "+name)
+	for name, p := range map[string]*launch.Process{"m1": start(t, dir, nil, "holdfast", second...), "m2": start(t, dir, nil, "holdfast", third...)} {
+		require.Equal(t, 1, p.ExitCode(t))
+		require.Contains(t, p.Output(), flag(first, "--listen-peer-urls")+" belongs to the running cluster")
+		require.Contains(t, p.Output(), "etcdctl member add "+name)
 	}
 	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
 }
@@ -105,10 +106,10 @@ func TestProxyWithEndpointsOfTwoClustersIsNotReady(t *testing.T) {
 	first, _ := member(t, "m0")
 	second, _ := member(t, "m1")
 	spare, client := member(t, "proxy")
-	start(t, dir, nil, "holdfast", first...).await(t, "holdfast: ready")
+	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
 	proxy := start(t, dir, nil, "proxy", "--listen-client-urls", client, "--advertise-client-urls", flag(spare, "--advertise-client-urls"),
 		"--consensus-endpoints", flag(first, "--listen-peer-urls")+","+flag(second, "--listen-peer-urls"))
-	proxy.await(t, "ready to serve client requests")
+	proxy.Await(t, "ready to serve client requests")
 	checks := healthv1.NewHealthClient(framework.Dial(t, framework.HostPort(t, client)))
 	await := func(code int, serving healthv1.HealthCheckResponse_ServingStatus, text string) {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
@@ -125,7 +126,7 @@ func TestProxyWithEndpointsOfTwoClustersIsNotReady(t *testing.T) {
 
 	other := start(t, dir, nil, "holdfast", second...)
 	await(http.StatusServiceUnavailable, healthv1.HealthCheckResponse_NOT_SERVING, "--consensus-endpoints belong to different clusters")
-	proxy.await(t, "check --consensus-endpoints")
-	other.stop(t)
+	proxy.Await(t, "check --consensus-endpoints")
+	stop(t, other)
 	await(http.StatusOK, healthv1.HealthCheckResponse_SERVING, "")
 }

@@ -30,9 +30,9 @@ func TestStartLogsVersionDataDirectoryAndSettings(t *testing.T) {
 	dir := t.TempDir()
 	flags, _ := member(t, "m1")
 	p := start(t, dir, nil, "holdfast", append(flags, "--snapshot-count", "77")...)
-	p.await(t, "holdfast: ready")
-	p.await(t, "starting holdfast")
-	text := regexp.MustCompile(`.*"starting holdfast".*`).FindString(p.output())
+	p.Await(t, "holdfast: ready")
+	p.Await(t, "starting holdfast")
+	text := regexp.MustCompile(`.*"starting holdfast".*`).FindString(p.Output())
 	var line struct {
 		Version  string
 		DataDir  string `json:"data_dir"`
@@ -59,7 +59,7 @@ func TestFullLogPipeStallsNothing(t *testing.T) {
 	p := start(t, t.TempDir(), w, "holdfast", append(flags, "--log-level", "debug")...)
 	put(t, client, "k")
 	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
-	require.Zero(t, p.exitCode(t))
+	require.Zero(t, p.ExitCode(t))
 }
 
 func TestClosedLogPipeIsSurvivedAndCounted(t *testing.T) {
@@ -95,16 +95,16 @@ func TestNATSCredentialsAreNotShown(t *testing.T) {
 			ports := freePorts(t)
 			address, metrics := framework.HostPort(t, localURL(ports.Admin)), localURL(ports.Metrics)
 			_, port, _ := strings.Cut(address, ":")
-			start(t, t.TempDir(), nil, "nats-server", append(c.server, "--addr", "127.0.0.1", "--port", port)...).await(t, "Server is ready")
+			start(t, t.TempDir(), nil, "nats-server", append(c.server, "--addr", "127.0.0.1", "--port", port)...).Await(t, "Server is ready")
 			p := start(t, t.TempDir(), nil, "consensus-node", "--nats-url", c.prefix+"@"+address, "--log-level", "debug", "--enable-pprof",
 				"--listen-peer-urls", localURL(ports.Peer), "--initial-advertise-peer-urls", localURL(ports.Peer), "--listen-metrics-urls", metrics)
-			p.await(t, c.logged)
-			p.await(t, "consensus-node: ready")
+			p.Await(t, c.logged)
+			p.Await(t, "consensus-node: ready")
 			for _, path := range []string{"/metrics", "/health", "/debug/pprof/cmdline"} {
 				_, body := framework.Get(t, metrics+path)
 				require.NotContains(t, body, secret, path)
 			}
-			require.NotContains(t, p.output(), secret)
+			require.NotContains(t, p.Output(), secret)
 		})
 	}
 }
@@ -125,7 +125,7 @@ func TestRefusedSettingsDoNotShowCredentials(t *testing.T) {
 		{"--discovery-password", secret, "--discovery-token", "without-endpoints"},
 	} {
 		p := start(t, t.TempDir(), nil, "consensus-node", slices.Concat(base, args)...)
-		require.Equal(t, 1, p.exitCode(t), args)
-		require.NotContains(t, p.output(), secret)
+		require.Equal(t, 1, p.ExitCode(t), args)
+		require.NotContains(t, p.Output(), secret)
 	}
 }

@@ -16,14 +16,15 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // logLine returns the first JSON line that has all of the texts.
-func logLine(t *testing.T, p *process, texts ...string) (line map[string]any) {
+func logLine(t *testing.T, p *launch.Process, texts ...string) (line map[string]any) {
 	t.Helper()
 	pattern := regexp.MustCompile(`\{.*` + strings.Join(texts, ".*") + `.*`)
-	require.Eventually(t, func() bool { return pattern.MatchString(p.output()) }, timeout, poll, "no line with %q", texts)
-	require.NoError(t, json.Unmarshal([]byte(pattern.FindString(p.output())), &line))
+	require.Eventually(t, func() bool { return pattern.MatchString(p.Output()) }, timeout, poll, "no line with %q", texts)
+	require.NoError(t, json.Unmarshal([]byte(pattern.FindString(p.Output())), &line))
 	return line
 }
 
@@ -63,11 +64,11 @@ func TestLogOutputs(t *testing.T) {
 		"--enable-log-rotation", `--log-rotation-config-json={"maxsize": 1}`)...)
 	put(t, client, "k")
 	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
-	require.Zero(t, p.exitCode(t))
+	require.Zero(t, p.ExitCode(t))
 
 	logged, err := os.ReadFile(file)
 	require.NoError(t, err)
-	for _, text := range []string{string(logged), p.output()} {
+	for _, text := range []string{string(logged), p.Output()} {
 		require.Regexp(t, `(?m)^time=\S+ level=info caller=\S+ msg="starting holdfast"`, text)
 		require.NotContains(t, text, "an earlier line")
 	}
@@ -84,8 +85,8 @@ func TestLogOutputs(t *testing.T) {
 		"--log-rotation-config-json is invalid": {"--enable-log-rotation", "--log-outputs=x.log", "--log-rotation-config-json={"},
 	} {
 		p := start(t, dir, nil, "holdfast", append(flags, bad...)...)
-		require.Equal(t, 1, p.exitCode(t))
-		require.Contains(t, p.output(), want)
+		require.Equal(t, 1, p.ExitCode(t))
+		require.Contains(t, p.Output(), want)
 	}
 }
 

@@ -4,10 +4,9 @@ package operator
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -49,66 +49,10 @@ func member(t *testing.T, name string) (flags []string, client string) {
 	}, client
 }
 
-// process is a program whose output goes to a file. It is killed when the test ends.
-type process struct {
-	*exec.Cmd
-	log    string
-	exited chan struct{}
-}
-
-// start runs a program in dir. If output is not nil, it replaces the log file.
-func start(t *testing.T, dir string, output *os.File, program string, args ...string) *process {
+// start runs a program in dir until the test ends. If output is not nil, the program writes to it.
+func start(t *testing.T, dir string, output io.Writer, program string, args ...string) *launch.Process {
 	t.Helper()
-	p := &process{Cmd: exec.Command(framework.Program(t, program), args...), log: filepath.Join(t.TempDir(), "log"), exited: make(chan struct{})}
-	if output == nil {
-		var err error
-		output, err = os.Create(p.log)
-		require.NoError(t, err)
-		defer output.Close()
-	}
-	p.Dir, p.Stdout, p.Stderr = dir, output, output
-	require.NoError(t, p.Start())
-	go func() { _ = p.Wait(); close(p.exited) }()
-	t.Cleanup(func() {
-		if p.kill(); t.Failed() {
-			text := p.output()
-			t.Logf("the last output of %s:\n%s", program, text[max(0, len(text)-2000):])
-		}
-	})
-	return p
-}
-
-func (p *process) kill() {
-	_ = p.Process.Kill()
-	<-p.exited
-}
-
-func (p *process) output() string {
-	data, _ := os.ReadFile(p.log)
-	return string(data)
-}
-
-// await waits until the process has printed text.
-func (p *process) await(t *testing.T, text string) {
-	t.Helper()
-	for deadline := time.After(timeout); !strings.Contains(p.output(), text); {
-		select {
-		case <-time.After(poll):
-		case <-p.exited:
-			require.Contains(t, p.output(), text, "the process exited")
-		case <-deadline:
-			require.Contains(t, p.output(), text)
-		}
-	}
-}
-
-// exitCode waits for the process to exit by itself.
-func (p *process) exitCode(t *testing.T) int {
-	t.Helper()
-	select {
-	case <-p.exited:
-	case <-time.After(timeout):
-		t.Fatalf("the process is still running:\n%s", p.output())
-	}
-	return p.ProcessState.ExitCode()
+	cmd := exec.Command(framework.Program(t, program), args...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, output, output
+	return launch.Start(t, cmd, timeout)
 }

@@ -26,7 +26,7 @@ func TestWALDirectoryStopsEtcd(t *testing.T) {
 			case "TLS": // on data of an earlier release
 				earlier := start(t, dir, nil, "holdfast", flags...)
 				put(t, client, "k")
-				earlier.stop(t)
+				stop(t, earlier)
 				require.NoError(t, os.RemoveAll(wal))
 				secure := strings.Replace(client, "http:", "https:", 1)
 				flags = append(flags, "--auto-tls", "--listen-client-urls", secure+","+client, "--advertise-client-urls", secure)
@@ -36,16 +36,16 @@ func TestWALDirectoryStopsEtcd(t *testing.T) {
 			}
 			p := start(t, dir, nil, "holdfast", flags...)
 			put(t, client, "k")
-			p.stop(t)
+			stop(t, p)
 			require.DirExists(t, wal)
 
 			etcd := start(t, dir, nil, "etcd", flags...)
-			require.NotZero(t, etcd.exitCode(t))
-			require.Contains(t, etcd.output(), "holdfast-data-do-not-start-etcd.wal")
+			require.NotZero(t, etcd.ExitCode(t))
+			require.Contains(t, etcd.Output(), "holdfast-data-do-not-start-etcd.wal")
 
 			p = start(t, dir, nil, "holdfast", flags...)
 			require.Equal(t, 1, countKeys(t, client))
-			require.NotContains(t, p.output(), "etcd was started")
+			require.NotContains(t, p.Output(), "etcd was started")
 		})
 	}
 }
@@ -56,6 +56,6 @@ func TestRestoreCreatesTheWALDirectory(t *testing.T) {
 	etcdctl(t, framework.Standalone(t, framework.Options{}).Endpoints()[0], "snapshot", "save", filepath.Join(dir, "saved.db"))
 	p := start(t, dir, nil, "holdfast", "snapshot", "restore", "saved.db", "--data-dir=data", "--name=m1",
 		"--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=m1=http://127.0.0.1:1")
-	require.Zero(t, p.exitCode(t), p.output())
+	require.Zero(t, p.ExitCode(t), p.Output())
 	require.DirExists(t, filepath.Join(dir, "data", "member", "wal"))
 }

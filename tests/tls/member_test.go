@@ -9,9 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 func must[T any](value T, err error) T {
@@ -34,24 +32,7 @@ type member struct {
 	// The addresses are host:port. Only plain is always served without TLS.
 	client, peer, metrics, plain string
 	dir                          string
-	log                          lockedBuffer
-}
-
-type lockedBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
+	process                      *launch.Process // set by start
 }
 
 // freeAddresses returns four unused addresses.
@@ -87,15 +68,8 @@ func (m *member) flags(more ...string) []string { return m.urlFlags(slices.Conca
 func (m *member) start(t *testing.T, program string, args []string) {
 	t.Helper()
 	cmd := exec.Command(framework.Program(t, program), args...)
-	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = m.dir, &m.log, runner.ChildAttributes()
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Signal(syscall.SIGKILL)
-		cmd.Wait()
-		if t.Failed() {
-			t.Log(m.log.String())
-		}
-	})
+	cmd.Dir, cmd.SysProcAttr = m.dir, runner.ChildAttributes()
+	m.process = launch.Start(t, cmd, timeout)
 	require.Eventually(t, func() bool {
 		response, err := http.Get("http://" + m.plain + "/health")
 		if err != nil {
@@ -109,7 +83,7 @@ func (m *member) start(t *testing.T, program string, args []string) {
 
 func (m *member) awaitLog(t *testing.T, texts ...string) {
 	t.Helper()
-	awaitLine(t, m.log.String, texts...)
+	awaitLine(t, m.process.Output, texts...)
 }
 
 func (m *member) write(t *testing.T, name string, data []byte) (path string) {

@@ -99,7 +99,7 @@ func TestOpenPeerPortOfAMemberIsReported(t *testing.T) {
 			enableAuth(t, cluster.ClientAt(t, url))
 			if c.remedy == "" {
 				awaitWarned(t, cluster, url, "--peer-")
-				require.NotContains(t, m.log.String(), "remedy")
+				require.NotContains(t, m.process.Output(), "remedy")
 				return
 			}
 			m.awaitLog(t, authWarning, m.peer, c.remedy)

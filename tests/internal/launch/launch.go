@@ -1,0 +1,101 @@
+// Package launch runs single programs whose command line, environment and streams a test sets itself.
+// Tests that need a working cluster use the package framework instead.
+package launch
+
+import (
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	poll = 20 * time.Millisecond
+	// shownBytes is how much of the output a failed test shows.
+	shownBytes = 3000
+)
+
+// Process is a started program. It is killed when its test ends. Do not call Wait; use ExitCode.
+type Process struct {
+	*exec.Cmd
+	log     string
+	timeout time.Duration
+	exited  chan struct{}
+}
+
+// Start starts cmd. Output returns what it writes to Stdout and Stderr, unless the caller has set them.
+// timeout limits each wait for the process.
+func Start(tb testing.TB, cmd *exec.Cmd, timeout time.Duration) *Process {
+	tb.Helper()
+	return StartReading(tb, cmd, timeout, strings.NewReader(""))
+}
+
+// StartReading is like Start, and adds output to Output. That is for the other end of the program's
+// terminal, and must end when the program does.
+func StartReading(tb testing.TB, cmd *exec.Cmd, timeout time.Duration, output io.Reader) *Process {
+	tb.Helper()
+	log, err := os.Create(filepath.Join(tb.TempDir(), "log"))
+	require.NoError(tb, err)
+	tb.Cleanup(func() { _ = log.Close() })
+	for _, stream := range []*io.Writer{&cmd.Stdout, &cmd.Stderr} {
+		if *stream == nil {
+			*stream = log
+		}
+	}
+	require.NoError(tb, cmd.Start())
+	p := &Process{Cmd: cmd, log: log.Name(), timeout: timeout, exited: make(chan struct{})}
+	go func() {
+		defer close(p.exited)
+		_, _ = io.Copy(log, output) // a terminal ends with an error
+		_ = cmd.Wait()              // see ExitCode
+	}()
+	tb.Cleanup(func() {
+		p.Kill()
+		if text := p.Output(); tb.Failed() && text != "" {
+			tb.Logf("the last output of %s:\n%s", cmd, text[max(0, len(text)-shownBytes):])
+		}
+	})
+	return p
+}
+
+// Output returns what the process has printed so far.
+func (p *Process) Output() string {
+	data, _ := os.ReadFile(p.log) // it exists until the test ends
+	return string(data)
+}
+
+// Await waits until the process has printed text. It fails the test if the process exits without that.
+func (p *Process) Await(tb testing.TB, text string) {
+	tb.Helper()
+	for deadline := time.After(p.timeout); !strings.Contains(p.Output(), text); {
+		select {
+		case <-time.After(poll):
+		case <-p.exited:
+			require.Contains(tb, p.Output(), text, "%s has exited", p.Cmd)
+		case <-deadline:
+			require.Contains(tb, p.Output(), text, "%s", p.Cmd)
+		}
+	}
+}
+
+// ExitCode waits for the process to exit. It returns -1 if a signal ended it.
+func (p *Process) ExitCode(tb testing.TB) int {
+	tb.Helper()
+	select {
+	case <-p.exited:
+	case <-time.After(p.timeout):
+		tb.Fatalf("%s is still running", p.Cmd)
+	}
+	return p.ProcessState.ExitCode()
+}
+
+// Kill kills the process if it is still running, and waits for its exit.
+func (p *Process) Kill() {
+	_ = p.Process.Kill()
+	<-p.exited
+}
