@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"io"
 	"net"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/internal/impair"
+	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
 // faultSettings holds the flags of the rows that slow members down.
@@ -43,27 +43,28 @@ func (f *faultSettings) check() error {
 // rig holds the parts of faults that must be in place before the nodes start.
 type rig struct {
 	disks   map[string]*impair.Disk
-	closers []io.Closer
+	network *relay.Network
 }
 
 // layOut returns the system's layout with the relays and disks that the row needs. The caller closes the rig,
 // also after an error.
-func (g *rig) layOut(sys system, s settings, r row, data string, ports runner.PortPlan) (runner.Layout, error) {
-	g.disks, s.via = map[string]*impair.Disk{}, map[string]int{}
+func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data string, ports runner.PortPlan) (runner.Layout, error) {
+	g.disks, g.network, s.via = map[string]*impair.Disk{}, relay.New(), map[string]int{}
 	for _, name := range nodeNames() {
 		if r.distant {
-			relay, err := impair.Distant(net.JoinHostPort(host, strconv.Itoa(ports[name].Peer)), s.faults.distance)
+			g.network.Inject(relay.Fault{To: name, Distance: s.faults.distance})
+			port, err := g.network.Listen(ctx, name, net.JoinHostPort(host, strconv.Itoa(ports[name].Peer)))
 			if err != nil {
 				return runner.Layout{}, err
 			}
-			s.via[name], g.closers = relay.Addr().(*net.TCPAddr).Port, append(g.closers, relay)
+			s.via[name] = port
 		}
 		if r.slowSyncs {
 			disk, err := impair.NewDisk(filepath.Join(data, name+".sock"))
 			if err != nil {
 				return runner.Layout{}, err
 			}
-			g.disks[name], g.closers = disk, append(g.closers, disk)
+			g.disks[name] = disk
 		}
 	}
 	return sys.layout(s, r, data, ports), nil
@@ -81,8 +82,11 @@ func (g *rig) wrap(layout runner.Layout) {
 }
 
 func (g *rig) close() (err error) {
-	for _, c := range g.closers {
-		err = errors.Join(err, c.Close())
+	if g.network != nil {
+		g.network.Close()
+	}
+	for _, disk := range g.disks {
+		err = errors.Join(err, disk.Close())
 	}
 	return err
 }

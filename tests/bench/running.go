@@ -70,7 +70,7 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	}
 	faults := &rig{}
 	undo := func(err error) error { return errors.Join(err, faults.close(), os.RemoveAll(data)) }
-	layout, err := faults.layOut(sys, s, r, data, ports)
+	layout, err := faults.layOut(ctx, sys, s, r, data, ports)
 	if err != nil {
 		return nil, undo(err)
 	}

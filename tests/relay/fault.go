@@ -17,6 +17,9 @@ type Fault struct {
 	Mode Mode
 	// Delay is added before each read is forwarded.
 	Delay time.Duration
+	// Distance is the time that data travels in each direction. Unlike Delay, it does not limit the
+	// throughput. A connection keeps the distance that it began with.
+	Distance time.Duration
 	// Loss is the share of reads, below 1, that wait for a retransmission as after a lost packet.
 	Loss float64
 	// Target, if set, is the address that new connections reach instead of To.
@@ -78,6 +81,7 @@ func (n *Network) effect(p *pair, direction Link) (sum Fault) {
 	for _, f := range n.faults {
 		if f.affects(p) {
 			sum.Mode, sum.Delay, sum.Target = max(sum.Mode, f.Mode), sum.Delay+f.latency(), max(sum.Target, f.Target)
+			sum.Distance += f.Distance
 		}
 	}
 	return sum

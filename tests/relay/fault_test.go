@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -68,4 +69,21 @@ func TestFaultsAddUp(t *testing.T) {
 	n.Heal()
 	dial(t, port).echoes(t)
 	hear(t, right)
+}
+
+func TestDistance(t *testing.T) {
+	const distance, lines = 100 * time.Millisecond, 90
+	n, port, _ := start(t, "a")
+	n.Inject(Fault{To: "b", Distance: distance})
+	c := dial(t, port)
+	begun := time.Now()
+	for i := range lines {
+		c.say(t, strconv.Itoa(i))
+	}
+	closeWrite(c.Conn)
+	for i := range lines {
+		require.Equal(t, strconv.Itoa(i), hear(t, c.lines))
+		require.GreaterOrEqual(t, time.Since(begun), 2*distance)
+	}
+	require.Empty(t, hear(t, c.lines), "the end arrives after the data")
 }

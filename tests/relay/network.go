@@ -178,8 +178,8 @@ func (n *Network) serve(incoming net.Conn, to, target string) {
 		delete(n.conns, p)
 	}()
 	var both sync.WaitGroup
-	both.Go(func() { n.carry(p, incoming, p.onward, out) })
-	both.Go(func() { n.carry(p, p.onward, incoming, back) })
+	both.Go(func() { n.carry(p, incoming, p.onward, out, effect.Distance) })
+	both.Go(func() { n.carry(p, p.onward, incoming, back, effect.Distance) })
 	both.Wait()
 }
 
@@ -204,13 +204,20 @@ func (n *Network) wait(p *pair, direction Link) Fault {
 	}
 }
 
+const chunkBytes = 64 << 10
+
 // carry copies from source to sink until either closes or the link breaks. A held link also delays
 // EOF.
-func (n *Network) carry(p *pair, source, sink net.Conn, direction Link) {
-	const chunkBytes = 64 << 10
+func (n *Network) carry(p *pair, source, sink net.Conn, direction Link, distance time.Duration) {
+	var arriving io.Reader = source
+	if distance > 0 {
+		far := n.distant(source, distance)
+		defer far.Close()
+		arriving = far
+	}
 	buffer := make([]byte, chunkBytes)
 	for {
-		count, err := source.Read(buffer)
+		count, err := arriving.Read(buffer)
 		if n.wait(p, direction).Mode == Refused {
 			_ = source.Close()
 			_ = sink.Close()

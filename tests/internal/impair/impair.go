@@ -1,5 +1,5 @@
 // Package impair makes the caller's child processes slow from the outside, so that the same faults work on any
-// program: slow syncs, a starved CPU, packet loss and distance. It changes no setting of the machine. Syncs and
+// program: slow syncs, a starved CPU and packet loss. It changes no setting of the machine. Syncs and
 // packet loss need Linux 5.19.
 package impair
 
