@@ -206,7 +206,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
-		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called,
+		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
@@ -270,7 +270,7 @@ func (n *Node) buildAPI() {
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
-		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict,
+		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,

@@ -81,6 +81,8 @@ type Backend struct {
 	// Replica and Zone are the flags of those names. Replica has an effect only on a learner.
 	Replica bool
 	Zone    string
+	// RanAsReplica, if set, reports whether a member had --replica when this node last reached it.
+	RanAsReplica func(id uint64) bool
 }
 
 // Header returns a response header with the given revision and the current term.

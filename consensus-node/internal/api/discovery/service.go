@@ -14,6 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -136,8 +138,14 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	topology.MembersVersion, topology.LineagePending = view.Members.Changes(), view.GenerationPending()
 	for _, m := range view.Members.Members() {
 		topology.Members = append(topology.Members, &consensusv1.Member{
-			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner,
+			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner, Replica: s.isReplica(m),
 		})
 	}
 	return topology, nil
+}
+
+// isReplica reports whether m is known to be a read replica. The ID of one that joined by itself says so;
+// one that an operator added is known only from its connections.
+func (s *Service) isReplica(m member.Member) bool {
+	return automember.Replica(m) || m.Learner && s.backend.RanAsReplica != nil && s.backend.RanAsReplica(m.ID)
 }

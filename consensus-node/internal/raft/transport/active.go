@@ -33,6 +33,21 @@ func (t *Transport) FeatureLevel(id uint64) feature.Level {
 	return p.level
 }
 
+// Replica reports whether member id ran with --replica when it last connected. It is false if the member
+// has not connected since this process started.
+func (t *Transport) Replica(id uint64) bool {
+	if id == t.cfg.ID {
+		return t.cfg.Replica
+	}
+	p, err := t.peer(id)
+	if err != nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.replica
+}
+
 func (p *peer) setActive(since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

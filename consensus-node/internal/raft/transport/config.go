@@ -72,6 +72,8 @@ type Config struct {
 	ID, ClusterID uint64
 	// Name is the member name that Identify returns.
 	Name string
+	// Replica is --replica, which Identify returns too.
+	Replica bool
 	// PeerURLs are this member's peer addresses. They are sent in each stream's handshake, for receivers that
 	// do not know them yet.
 	PeerURLs []string

@@ -29,7 +29,7 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 		return err
 	}
 	p.mu.Lock()
-	p.level = max(feature.Level(who.GetFeatureLevel()), feature.Base)
+	p.level, p.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
 	p.mu.Unlock()
 	return p.compare(who)
 }

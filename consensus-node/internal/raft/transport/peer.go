@@ -51,6 +51,7 @@ type peer struct {
 	moved   context.CancelFunc
 	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
+	replica bool          // as it reported then
 
 	refusals   int              // consecutive sessions whose connection was refused
 	warnings   *logging.Limiter // by the reason for being unreachable; nil before the first

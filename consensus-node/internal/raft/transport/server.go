@@ -42,6 +42,7 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	offerEncodings(ctx)
 	response := &peerv1.IdentifyResponse{
 		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name, FeatureLevel: uint32(feature.Supported),
+		Replica: s.cfg.Replica,
 	}
 	hello := request.GetHello()
 	if hello == nil {

@@ -421,7 +421,9 @@ type IdentifyResponse struct {
 	// Highest feature level that the member supports. The first release sends none and supports level 1.
 	FeatureLevel uint32 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Set if the request has a hello. Older members omit it.
-	History       *History `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	History *History `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	// The member was started with --replica. Older members omit it.
+	Replica       bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -496,6 +498,13 @@ func (x *IdentifyResponse) GetHistory() *History {
 		return x.History
 	}
 	return nil
+}
+
+func (x *IdentifyResponse) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
 }
 
 type SilenceRequest struct {
@@ -891,7 +900,7 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"Z\n" +
 	"\x0fIdentifyRequest\x12-\n" +
 	"\x05hello\x18\a \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
-	"\aindexes\x18\b \x03(\x04R\aindexes\"\xd6\x01\n" +
+	"\aindexes\x18\b \x03(\x04R\aindexes\"\xf0\x01\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -899,7 +908,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\tmember_id\x18\x03 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12#\n" +
 	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\x123\n" +
-	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\"S\n" +
+	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\x12\x18\n" +
+	"\areplica\x18\x1e \x01(\bR\areplica\"S\n" +
 	"\x0eSilenceRequest\x12-\n" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +

@@ -47,7 +47,9 @@ type member struct {
 	description *statusv1.DescribeResponse
 	// stalled is set if the member knows a leader, but its read barrier timed out.
 	stalled bool
-	// current is nil unless the member is a replica, and says whether it keeps up with the leader.
+	// replica is set if any node lists the member as a read replica.
+	replica bool
+	// current is nil unless the member is a running replica, and says whether it keeps up with the leader.
 	current *bool
 }
 
@@ -71,7 +73,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	members := make([]member, len(state.Members))
 	var asking sync.WaitGroup
 	for i, m := range state.Members {
-		members[i].Member = m
+		members[i].Member, members[i].replica = m, m.Learner && listedAsReplica(state, m.ID)
 		if report := state.Reports[m.Address]; report != nil {
 			members[i].current = report.ReplicaCurrent
 		}
@@ -91,6 +93,15 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
 	identify(overview, state, members)
 	return overview, nil
+}
+
+func listedAsReplica(state *cluster.State, id uint64) bool {
+	for _, report := range state.Reports {
+		if slices.ContainsFunc(report.GetMembers(), func(m *consensusv1.Member) bool { return m.GetId() == id && m.GetReplica() }) {
+			return true
+		}
+	}
+	return false
 }
 
 var errStarting = errors.New("the consensus node that this proxy contacts is still joining the cluster")
@@ -175,7 +186,7 @@ func memberRows(members []member) []verdict.Instance {
 // role returns the member's role. term is the highest in which any member knows a leader.
 func (m member) role(term uint64) statusv1.Role {
 	switch {
-	case m.current != nil:
+	case m.replica, m.current != nil: // older nodes list no member as a replica
 		return statusv1.Role_ROLE_REPLICA
 	case m.Learner:
 		return statusv1.Role_ROLE_LEARNER
