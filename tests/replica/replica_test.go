@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"regexp"
 	"strconv"
 	"strings"
@@ -112,13 +111,7 @@ func TestReplicaFails(t *testing.T) {
 	t.Parallel()
 	c := framework.Split(t, framework.Options{Extra: map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, Without: []string{"hub2", "lease2"}})
 	replica, client := addReplica(t, c, "n4"), c.ClientAt(t, c.Endpoints()[0])
-	status := func(pattern string) {
-		require.EventuallyWithT(t, func(collect *assert.CollectT) {
-			output, _ := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), "status", "--endpoints", c.Endpoints()[0]).CombinedOutput()
-			assert.Regexp(collect, pattern, string(output))
-			assert.NotContains(collect, string(output), "--initial-cluster")
-		}, timeout, 5*poll)
-	}
+	status := func(pattern string) { awaitStatus(t, c.Endpoints()[0], pattern, "--initial-cluster") }
 	checkHistory(t, c, func() {
 		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 			awaitReadsAt(t, client, replica)
@@ -132,6 +125,7 @@ func TestReplicaFails(t *testing.T) {
 				c.Kill(t, "n4", syscall.SIGCONT)
 			}
 		}
+		status(`n4 +replica .* down`)
 		c.Start(t, "n4")
 		status(`n4 +replica .* healthy`)
 		c.Kill(t, "n1", syscall.SIGKILL)

@@ -68,10 +68,36 @@ func (t *Client) follow(state *cluster.State) {
 	}
 }
 
+// ownMember returns the member in this process, and whether the member list has it. Without a node in
+// this process, it returns the zero Member and true.
+func (t *Client) ownMember(state *cluster.State) (own cluster.Member, known bool) {
+	if i := slices.IndexFunc(state.Members, func(m cluster.Member) bool { return m.Address == t.own }); t.own != "" && i >= 0 {
+		return state.Members[i], true
+	}
+	return cluster.Member{}, t.own == ""
+}
+
+// AwaitOwn waits until the member in this process is listed and, if voter is set, is no learner. It returns
+// the zero Member at once if there is no such member, and false if ctx ends first.
+func (t *Client) AwaitOwn(ctx context.Context, voter bool) (own cluster.Member, ok bool) {
+	for {
+		state, changed := t.State()
+		if own, known := t.ownMember(state); known && (!voter || !own.Learner) {
+			return own, true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return cluster.Member{}, false
+		}
+	}
+}
+
 // Degraded reports whether this process contains a member that is much slower than the others.
 func (t *Client) Degraded() bool {
 	state, _ := t.State()
-	return t.own != "" && slices.ContainsFunc(state.Members, func(m cluster.Member) bool { return m.Address == t.own && m.Degraded != "" })
+	own, _ := t.ownMember(state)
+	return own.Degraded != ""
 }
 
 // Node is one consensus node.

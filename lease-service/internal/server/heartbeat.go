@@ -21,15 +21,35 @@ const (
 
 // runMembership joins the lease-service membership and stays in it until the context ends. The first
 // heartbeat gives this instance its share of the leases, so it is sent only after the lease table is loaded
-// and the current owners have been asked to checkpoint that share.
+// and the current owners have been asked to checkpoint that share. A learner may lag or be busy with reads,
+// so its instance stays on standby until the promotion.
 func (s *Service) runMembership(ctx context.Context) error {
 	select {
 	case <-s.loaded:
 	case <-ctx.Done():
 		return nil
 	}
-	s.prepareJoin(ctx)
+	own, ok := s.cfg.Nodes.AwaitOwn(ctx, false)
+	if !ok {
+		return nil
+	}
+	var promotion sync.WaitGroup
+	defer promotion.Wait()
+	if own.Learner {
+		s.learner.Store(true)
+		promotion.Go(func() { s.joinOncePromoted(ctx) })
+	} else {
+		s.prepareJoin(ctx)
+	}
 	return s.runHeartbeats(ctx)
+}
+
+func (s *Service) joinOncePromoted(ctx context.Context) {
+	if _, promoted := s.cfg.Nodes.AwaitOwn(ctx, true); promoted {
+		s.prepareJoin(ctx)
+		s.learner.Store(false)
+		signal(s.beatNow)
+	}
 }
 
 // runHeartbeats sends heartbeats until the context ends. Another goroutine applies the newest response, so
@@ -75,8 +95,8 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
 	// The ownership lease counts from before the send, because the response's delay is unknown.
 	sent := s.cfg.Clock.Now()
-	// The instance of a degraded member goes on standby, like one that proxies cannot reach.
-	response, err := s.consensus.heartbeat(ctx, false, s.inbound.check(sent) && !s.cfg.Nodes.Degraded())
+	// The instance of a learner or of a degraded member goes on standby, like one that proxies cannot reach.
+	response, err := s.consensus.heartbeat(ctx, false, s.inbound.check(sent) && !s.learner.Load() && !s.cfg.Nodes.Degraded())
 	if err != nil {
 		s.cfg.Metrics.heartbeats.WithLabelValues("failed").Inc()
 		s.cfg.Logger.DebugContext(ctx, "heartbeat failed", "error", err)

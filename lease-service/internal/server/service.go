@@ -69,8 +69,10 @@ type Service struct {
 	deciding, settling, clearing, recording bool
 	pacing                                  pace
 
-	left   atomic.Bool
-	served bool
+	// learner is set while the instance stays on standby because the member in its process is a learner.
+	learner atomic.Bool
+	left    atomic.Bool
+	served  bool
 
 	source    source
 	consensus consensusClient
@@ -112,12 +114,13 @@ func (s *Service) Parts() []lifecycle.Part {
 	}
 }
 
-// Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives.
+// Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives,
+// or is a learner's and has a confirmed heartbeat.
 func (s *Service) Serving() bool {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.core.Serving(now)
+	return s.core.Serving(now) || s.learner.Load() && s.core.Holds(now)
 }
 
 // Unreachable returns an error while proxies reach this instance only through the consensus nodes.

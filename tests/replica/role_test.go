@@ -1,0 +1,102 @@
+package replica
+
+import (
+	"fmt"
+	"os/exec"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+// awaitStatus waits until `holdfast status` at the endpoint prints the pattern, and none of absent.
+func awaitStatus(t *testing.T, endpoint, pattern string, absent ...string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		output, _ := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), "status", "--endpoints", endpoint).CombinedOutput()
+		assert.Regexp(collect, pattern, string(output))
+		for _, text := range absent {
+			assert.NotContains(collect, string(output), text)
+		}
+	}, timeout, 5*poll)
+}
+
+// awaitLeaseOwners waits until exactly the named members own leases.
+func awaitLeaseOwners(t *testing.T, c *framework.Cluster, names ...string) {
+	t.Helper()
+	node := consensusv1.NewConsensusClient(framework.Dial(t, fmt.Sprint("127.0.0.1:", c.Ports["s1"].Peer)))
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		table, err := node.LeaseTable(bounded(t), &consensusv1.LeaseTableRequest{})
+		require.NoError(collect, err)
+		var owners []string
+		for _, instance := range table.GetView().GetInstances() {
+			owners = append(owners, instance.GetName())
+		}
+		assert.Equal(collect, names, owners)
+	}, timeout, poll)
+}
+
+func promote(t *testing.T, client *clientv3.Client, id uint64) {
+	t.Helper()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		_, err := client.MemberPromote(bounded(t), id)
+		assert.NoError(collect, err)
+	}, timeout, poll)
+}
+
+func TestReplicaOwnsNoLeasesUntilPromoted(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{Args: []string{auto}})
+	id := addReplica(t, c, "s2")
+	awaitLeaseOwners(t, c, "s1")
+	awaitStatus(t, c.ClientURL("s2"), `s2 +replica .* healthy`) // the row includes the lease-service
+
+	client := c.ClientAt(t, c.ClientURL("s2"))
+	lease, err := client.Grant(bounded(t), 600)
+	require.NoError(t, err)
+	_, err = client.KeepAliveOnce(bounded(t), lease.ID)
+	require.NoError(t, err)
+
+	promote(t, c.ClientAt(t, c.ClientURL("s1")), id)
+	awaitLeaseOwners(t, c, "s1", "s2")
+}
+
+func TestKilledReplicaIsListedAsOne(t *testing.T) {
+	t.Parallel()
+	t.Run("automatic", func(t *testing.T) {
+		t.Parallel()
+		c := framework.Standalone(t, framework.Options{Args: []string{auto}})
+		addReplica(t, c, "s2")
+		c.Kill(t, "s2", syscall.SIGKILL)
+		c.Kill(t, "s1", syscall.SIGKILL)
+		c.Start(t, "s1")
+		awaitStatus(t, c.ClientURL("s1"), `s2 +replica .* down`)
+	})
+	t.Run("added by an operator", func(t *testing.T) {
+		t.Parallel()
+		c := framework.Standalone(t, framework.Options{})
+		client := c.ClientAt(t, c.ClientURL("s1"))
+		for _, name := range []string{"s2", "s3"} { // a second voter, and the replica
+			url := c.Reserve(t, name)
+			var added *clientv3.MemberAddResponse
+			require.EventuallyWithT(t, func(collect *assert.CollectT) {
+				var err error
+				added, err = client.MemberAddAsLearner(bounded(t), []string{url})
+				assert.NoError(collect, err)
+			}, timeout, poll)
+			c.Join(t, name, added.Members, fmt.Sprint("--replica=", name == "s3"))
+			if name == "s2" {
+				promote(t, client, added.Member.ID)
+			}
+		}
+		c.Kill(t, "s3", syscall.SIGKILL)
+		c.Kill(t, "s2", syscall.SIGKILL)
+		c.Start(t, "s2")
+		awaitStatus(t, c.ClientURL("s2"), `s3 +replica .* down`)
+	})
+}
