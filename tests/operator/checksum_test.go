@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
@@ -118,9 +119,11 @@ func TestTheScrubFindsAChangedValueThatNoOneReads(t *testing.T) {
 	t.Parallel()
 	c, database := withBalance(t)
 	url := c.ClientURL("s1")
-	output, _ := holdfast(t, nil, "status", "--endpoints", url)
-	require.Regexp(t, `VERIFIED +HEALTH\ns1 .* \d+s ago +healthy`, output)
-	output, _ = holdfast(t, nil, "status", "--endpoints", url, "-w", "json")
+	require.EventuallyWithT(t, func(collect *assert.CollectT) { // the services announce their health periodically
+		output, _ := holdfast(t, nil, "status", "--endpoints", url)
+		assert.Regexp(collect, `VERIFIED +HEALTH\ns1 .* \d+s ago +healthy`, output)
+	}, timeout, poll)
+	output, _ := holdfast(t, nil, "status", "--endpoints", url, "-w", "json")
 	var overview struct {
 		Processes []struct {
 			Verified time.Time `json:"verified"`
