@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -193,12 +194,17 @@ func TestJWTDoesNotOutliveItsHistory(t *testing.T) {
 }
 
 // The member keeps running, and has a longer log and a higher term than the restored ones, so it would win the
-// first election.
+// first election. It leads, and still says so when the first restored member starts.
 func TestMemberOfAnEarlierHistoryIsRefused(t *testing.T) {
 	t.Parallel()
 	c := framework.StandaloneCluster(t, framework.Options{Args: []string{cheapLogins}})
 	snapshot := saveWithAuth(t, c)
 	must(t, c, asRoot, "put", "secret", "lost")
+	id := regexp.MustCompile(`(\w+), started, s3,`).FindStringSubmatch(must(t, c, asRoot, "member", "list"))[1]
+	require.Eventually(t, func() bool {
+		_, _, err := c.Etcdctl(t, asRoot, "move-leader", id)
+		return err == nil
+	}, 3*timeout, 100*time.Millisecond)
 	replaceData(t, c, "holdfast", snapshot, "", "s1", "s2")
 	c.Launch(t, "s1")
 	require.Eventually(t, func() bool {

@@ -6,10 +6,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -57,7 +59,29 @@ func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []memb
 		stored, others = flagged.Initial, cluster.PeerURLs(d.Name)
 	}
 	flagged, _ := config.ParseCluster(d.Cluster) // Finish has checked it
-	replies := d.client.Topologies(ctx, append(flagged.PeerURLs(d.Name), others...))
+	var replies map[string]*consensusv1.Topology
+	// What is left of a stopped cluster names a leader for up to two election timeouts.
+	for settled := time.Now().Add(leaderStaleElections * d.Election); ; {
+		late := time.Now().After(settled)
+		replies = d.client.Topologies(ctx, append(flagged.PeerURLs(d.Name), others...))
+		err := d.checkNotReplaced(self, stored, replies)
+		if err == nil {
+			break
+		}
+		if late || clock.Pause(ctx, d.Election/4) != nil {
+			return err
+		}
+	}
+	// The stored list may be behind the log, so a cluster that lists this member is its own.
+	maps.DeleteFunc(replies, func(_ string, t *consensusv1.Topology) bool { return lists(t, self) })
+	return d.checkNoOtherCluster(ctx, stored, d.PeerURLs.Strings(), replies)
+}
+
+// leaderStaleElections is for how many election timeouts a member must name a leader to show that it has a quorum.
+const leaderStaleElections = 3
+
+// checkNotReplaced returns an error if restored data would start a second cluster beside one that names a leader.
+func (d discovery) checkNotReplaced(self uint64, stored []member.Member, replies map[string]*consensusv1.Topology) error {
 	for _, url := range slices.Sorted(maps.Keys(replies)) {
 		t := replies[url]
 		outside := len(stored) == 1 && stored[0].ID != t.GetMemberId()
@@ -68,11 +92,8 @@ func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []memb
 				"to replace that cluster, stop all its members first; to join it, move the data directory away and replace this member",
 				d.Dir.Path, url, t.GetClusterId())
 		}
-		if lists(t, self) { // the stored list may be behind the log, so a cluster that lists this member is its own
-			delete(replies, url)
-		}
 	}
-	return d.checkNoOtherCluster(ctx, stored, d.PeerURLs.Strings(), replies)
+	return nil
 }
 
 func lists(t *consensusv1.Topology, id uint64) bool {
