@@ -160,10 +160,32 @@ func (s *State) findLeader() {
 	}
 	s.Leader = 0
 	for _, report := range s.Reports {
-		if report.GetTerm() == s.Term && report.GetLeader() != 0 {
+		if report.GetTerm() == s.Term && report.GetLeader() != 0 && s.credible(report) {
 			s.Leader = report.GetLeader()
 		}
 	}
+}
+
+// credible reports whether the leader in a report counts. A learner never campaigns, so one of an earlier release
+// names a dead leader for ever. A replica counts while it keeps up, and another learner if no voter is reachable.
+func (s *State) credible(report *consensusv1.Topology) bool {
+	if !fromLearner(report) {
+		return true
+	}
+	if report.ReplicaCurrent != nil {
+		return report.GetReplicaCurrent()
+	}
+	for _, other := range s.Reports {
+		if !fromLearner(other) {
+			return false
+		}
+	}
+	return true
+}
+
+func fromLearner(report *consensusv1.Topology) bool {
+	return report.GetLeader() != report.GetMemberId() &&
+		slices.ContainsFunc(report.GetMembers(), func(m *consensusv1.Member) bool { return m.GetId() == report.GetMemberId() && m.GetLearner() })
 }
 
 // ledByMajority reports whether a majority of the voters, including their leader, report a leader in the term.

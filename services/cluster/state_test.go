@@ -142,3 +142,21 @@ func TestATermThatNoMajorityHasIsForgotten(t *testing.T) {
 	s.joined("b:1", report(2, 1, 3, 3, "a", "b", "c"))
 	require.Equal(t, "a:1", s.leader())
 }
+
+// A learner of an earlier release names its last leader for ever.
+func TestALearnerDoesNotHideALostLeader(t *testing.T) {
+	learner := func(current *bool) *consensusv1.Topology {
+		r := report(3, 1, 3, 3, "a", "b", "c")
+		r.Members[2].Learner, r.ReplicaCurrent = true, current
+		return r
+	}
+	s := track(t, "", "a:1")
+	s.joined("c:1", learner(new(false)))
+	require.Empty(t, s.leader(), "a replica that does not keep up")
+	s.joined("c:1", learner(nil))
+	require.Equal(t, "a:1", s.leader(), "there is no better report")
+	s.joined("b:1", report(2, 0, 3, 3, "a", "b", "c"))
+	require.Empty(t, s.leader(), "a voter knows better")
+	s.joined("c:1", learner(new(true)))
+	require.Equal(t, "a:1", s.leader(), "the leader answers the replica's barriers")
+}

@@ -15,9 +15,8 @@ const (
 	barriersNeeded  = 4
 )
 
-// TrackReplica keeps the topology's report of whether this replica is current, until ctx ends. A learner
-// never campaigns, so it would go on naming a leader that it no longer hears. A read barrier tests both
-// directions of that link, the disk and apply.
+// TrackReplica keeps the topology's report of whether this replica is current, until ctx ends. A read
+// barrier tests both directions of the link to the leader, the disk and apply.
 func (r *Registry) TrackReplica(ctx context.Context, barrier func(context.Context) error, log *slog.Logger) {
 	for passed := 0; clock.Pause(ctx, barrierInterval) == nil; {
 		bounded, cancel := context.WithTimeout(ctx, barrierTimeout)

@@ -66,6 +66,9 @@ func (s *succession) heard(l *loop, m *raftpb.Message) {
 // remaining voters take turns of one tick, in ID order.
 func (s *succession) tick(l *loop) {
 	s.quiet++
+	if s.quiet > l.n.cfg.ElectionTicks || s.gone == l.leader && s.quiet >= quietTicks {
+		l.forgetAsLearner()
+	}
 	if s.gone == 0 || s.quiet < quietTicks {
 		return
 	}
@@ -88,6 +91,13 @@ func (s *succession) tick(l *loop) {
 	}
 	if (s.quiet-quietTicks)%ranks == rank {
 		_ = l.raw.Campaign() // starts a pre-vote; refused while membership changes are unapplied
+	}
+}
+
+// forgetAsLearner makes a member that cannot campaign stop naming its leader, as a voter does when it campaigns.
+func (l *loop) forgetAsLearner() {
+	if l.leader != 0 && l.state == raft.StateFollower && !slices.Contains(l.voters, l.n.cfg.ID) {
+		_ = l.raw.ForgetLeader()
 	}
 }
 
