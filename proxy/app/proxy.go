@@ -31,7 +31,9 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
@@ -40,7 +42,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/web/httpapi"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -93,11 +94,10 @@ type Proxy struct {
 	log      *slog.Logger
 	pool     *cluster.Pool
 	topology *topology.Follower
-	monitor  *topology.Monitor
 	calls    *calls.Client
 	rights   *rights.Authorizer
 	hubs     *fanout.Hubs
-	fresh    *fanout.Freshness
+	fresh    *freshness.Checker
 	leases   *lease.Instances
 	edge     *edge.Edge
 	usage    *usage.Server
@@ -199,20 +199,17 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.pool = p.topology.Pool()
 	deps.Metrics.MustRegister(p.topology.CrossZone)
 	p.prober = topology.NewProber(p.topology)
-	p.monitor = topology.NewMonitor(p.topology, p.config.election())
+	p.topology.SetElection(p.config.election())
 	timeout := p.config.requestTimeout()
 	p.calls = calls.New(calls.Config{
 		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(),
 		Timeout: timeout,
 	})
-	p.rights = rights.New(calls.Hedged{Client: p.calls}, p.topology)
+	p.rights = rights.New(p.calls, p.topology)
 	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
 	p.observer = edge.NewObserver(p.metrics, tracer)
 	p.hubs = fanout.NewHubs(fanout.HubsConfig{Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: p.observer, Log: p.log})
-	p.fresh = fanout.NewFreshness(fanout.FreshnessConfig{
-		Hubs: p.hubs, Monitor: p.monitor, Election: p.config.election(), Log: p.log,
-		Routed: revisionFrom(p.calls), Hedged: revisionFrom(calls.Hedged{Client: p.calls}),
-	})
+	p.fresh = freshness.New(freshness.Config{Hubs: p.hubs, Topology: p.topology, Calls: p.calls, Log: p.log})
 	p.http = httpapi.New(httpapi.Config{Calls: p.calls, Topology: p.topology, Prober: p.prober, Freshness: p.fresh, Metrics: deps.Metrics})
 	limits := watch.DefaultLimits()
 	limits.BufferBytes = int(p.config.WatchBufferBytes)
@@ -227,7 +224,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	writes, responses := fair.New("writes", edge.WriteCapacity), budget.New(collector.ReadBudget(), deps.Buffers)
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes)...)
 	p.edge = edge.New(edge.Config{
-		Writes: writes, Responses: responses,
+		Writes: writes, Reads: read.New(read.Config{Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads}),
 		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{
@@ -236,7 +233,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, timeout, p.log),
-		Topology: p.topology, Monitor: p.monitor, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
+		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
 	p.usage = &usage.Server{Recorder: recorder, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
 }
@@ -256,23 +253,10 @@ func (p *Proxy) status() (lag uint64, problem error) {
 		problem = state.LeaderErr()
 	case unreachable != "":
 		problem = errors.New(unreachable)
-	case condition != fanout.Current:
+	case condition != freshness.Current:
 		problem = errors.New(condition.String())
 	}
 	return p.observer.LastLag(), problem
-}
-
-// barrierCall returns a read barrier. Its request is empty.
-func barrierCall() *calls.Call {
-	return &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Credentials: access.Internal()}
-}
-
-// revisionFrom returns a function that takes a read barrier through the caller.
-func revisionFrom(caller rights.Caller) func(context.Context) (int64, error) {
-	return func(ctx context.Context) (int64, error) {
-		answer, err := caller.Do(ctx, barrierCall())
-		return answer.GetRevision(), err
-	}
 }
 
 // barrier returns the revision at which a new watch starts: that of a linearizable read, or that of any member
@@ -281,7 +265,7 @@ func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
 	if err := p.fresh.AwaitHub(ctx, p.config.requestTimeout()); err != nil {
 		return watch.Barrier{}, err
 	}
-	answer, err := calls.Hedged{Client: p.calls}.DoOrLocal(ctx, p.monitor, barrierCall())
+	answer, err := p.calls.DoOrLocal(ctx, calls.Barrier(routing.Barrier))
 	if err != nil {
 		return watch.Barrier{}, err
 	}
@@ -331,7 +315,6 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	}
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
 	parts = append(parts, []lifecycle.Part{
-		{Name: "proxy leader monitor", Run: endless(p.monitor.Run)},
 		{Name: "proxy prober", Run: endless(p.prober.Run)},
 		{Name: "proxy calls", Stop: closing(p.calls.Close)},
 		{Name: "proxy permissions", Run: endless(p.rights.Run)},
@@ -374,11 +357,10 @@ func (p *Proxy) readiness(ctx context.Context) {
 	for announced := false; ; {
 		table, changed := p.topology.Changed()
 		condition, judged := p.fresh.Health()
-		_, serving := table.Route(routing.Write, 0, "")
 		state, _ := p.topology.State()
-		serving = serving && state.Conflict() == nil && (announced || joined(state, p.config.Own))
-		healthy := serving && condition == fanout.Current
-		member := announced && p.config.Own != "" && (condition == fanout.Current || condition == fanout.NoQuorum)
+		serving := table.ReachesLeader() && state.Conflict() == nil && (announced || joined(state, p.config.Own))
+		healthy := serving && condition == freshness.Current
+		member := announced && p.config.Own != "" && (condition == freshness.Current || condition == freshness.NoQuorum)
 		p.server.SetServing((healthy || member) && !p.http.Draining())
 		p.metrics.SetHasLeader(healthy)
 		if serving && !announced {

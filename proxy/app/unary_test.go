@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -125,7 +126,7 @@ func TestBrokenStream(t *testing.T) {
 		r.nodes[0].cutStreams()
 		require.Equal(t, rpctypes.ErrGRPCTimeoutDueToLeaderFail.Error(), (<-putErr).Error())
 		require.NoError(t, <-rangeErr)
-		require.Equal(t, []string{"n1 RANGE"}, r.world.notes(), "the write reached the tier once, before the cut")
+		require.Regexp(t, `^n\d RANGE$`, strings.Join(r.world.notes(), ","), "the write reached the tier once, before the cut")
 	})
 }
 

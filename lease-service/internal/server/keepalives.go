@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
@@ -131,6 +132,7 @@ func (s *Service) receive(grpc batches, via path, st *stream) {
 func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.KeepAlive) {
 	answers := make([]leasev1.KeepAliveAnswer, len(batch))
 	questions := make([]question, 0, len(batch))
+	auth := s.authVersion()
 	s.mu.Lock()
 	over := false
 	for i, keepAlive := range batch {
@@ -140,6 +142,10 @@ func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.Kee
 			revoke: time.Duration(keepAlive.GetRevokeMs()) * time.Millisecond, span: s.keepAliveSpan(keepAlive), until: now + parkedFor,
 		})
 		over = over || keepAlive.GetAsk() == leasev1.Ask_ASK_RESUME
+		if from := access.Version(keepAlive.GetCheckFrom()); from != 0 && auth >= from && auth.Enabled() {
+			answers[i].Outcome, answers[i].AuthVersion = leasev1.Outcome_OUTCOME_UNAVAILABLE, uint64(auth)
+			continue
+		}
 		s.considerLocked(now, &questions[i])
 	}
 	if !s.core.Holds(s.cfg.Clock.Now()) {
@@ -156,6 +162,15 @@ func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.Kee
 			s.reply(&questions[i])
 		}
 	}
+}
+
+// authVersion returns the highest auth version that a node reports.
+func (s *Service) authVersion() (version access.Version) {
+	state, _ := s.cfg.Nodes.State()
+	for _, report := range state.Reports {
+		version = max(version, access.Version(report.GetAuthVersion()))
+	}
+	return version
 }
 
 // considerLocked fills in the response or queues the request. The caller holds the lock.

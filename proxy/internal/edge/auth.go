@@ -54,7 +54,7 @@ func (e *Edge) PermitStatus(ctx context.Context) error {
 	if !e.config.Rights.Enabled() {
 		return nil
 	}
-	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
+	_, err := e.config.Calls.DoOrLocal(ctx, rights.Question(&calls.Call{
 		Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx)),
 	}))
 	e.auditOwnMethod(ctx, err)
@@ -79,7 +79,7 @@ func (e *Edge) PermitRoot(ctx context.Context) error {
 }
 
 func (e *Edge) askForRoot(ctx context.Context) error {
-	_, err := e.orLocal(ctx, rights.Question(&calls.Call{
+	_, err := e.config.Calls.DoOrLocal(ctx, rights.Question(&calls.Call{
 		Method: consensusv1.Method_METHOD_ROOT, Credentials: credentialsOf(ctx, connectionOf(ctx)),
 	}))
 	if errors.Is(err, rpctypes.ErrGRPCUserNotFound) { // the certificate names no user, so a login is needed

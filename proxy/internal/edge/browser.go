@@ -58,7 +58,7 @@ func (e *Edge) RightsOf(ctx context.Context) (ClientRights, error) {
 	if !e.config.Rights.Enabled() {
 		return ClientRights{Root: true, Readable: access.Everything()}, nil
 	}
-	answer, err := e.orLocal(ctx, rights.Question(&calls.Call{Credentials: credentialsOf(ctx, connectionOf(ctx))}))
+	answer, err := e.config.Calls.DoOrLocal(ctx, rights.Question(&calls.Call{Credentials: credentialsOf(ctx, connectionOf(ctx))}))
 	if err != nil {
 		return ClientRights{}, err
 	}

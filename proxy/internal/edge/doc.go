@@ -7,7 +7,7 @@
 //     that take more than one step.
 //   - Streamed responses pass through likewise, each message once the client has taken the previous
 //     one.
-//   - Writes of keys and large responses are admitted by size, in fair queues (overload.go).
+//   - Writes of keys are admitted by size, in a fair queue (overload.go).
 //   - A method that is not served returns Unimplemented.
 //   - On one client connection, neither serializable reads nor keepalive headers go back in
 //     revision.

@@ -12,14 +12,13 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
-	"github.com/holdfastdb/holdfast/proxy/internal/read/share"
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -33,17 +32,16 @@ import (
 // Config holds the dependencies of an Edge.
 type Config struct {
 	Calls    *calls.Client
+	Reads    *read.Reader
 	Watches  *fanout.Server
 	Leases   *lease.Service
 	Rights   *rights.Authorizer
 	Topology *topology.Follower
-	Monitor  *topology.Monitor
 	Metrics  *Metrics
-	// Freshness ends the watch streams that require a leader, and Monitor the keepalive streams.
-	Freshness *fanout.Freshness
-	// Writes admits writes of keys; its capacity should be WriteCapacity. Responses admits large responses.
-	Writes    *fair.Queue
-	Responses *budget.Budget
+	// Freshness ends the watch streams that require a leader.
+	Freshness *freshness.Checker
+	// Writes admits writes of keys; its capacity should be WriteCapacity.
+	Writes *fair.Queue
 	// Audit and Usage may be nil.
 	Audit *audit.Log
 	Usage *usage.Recorder
@@ -67,16 +65,11 @@ type Edge struct {
 	config Config
 	// server holds the start options of every span, allocated once.
 	server []trace.SpanStartOption
-	// reading counts the Range calls in progress, and shared serves the equal ones.
-	reading *share.InFlight
-	shared  share.Group[*calls.Call, reply]
 }
 
 // New returns an Edge.
 func New(config Config) *Edge {
-	e := &Edge{config: config, server: []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}, reading: share.NewInFlight()}
-	e.shared.Fetch, e.shared.Release = e.fetchShared, reply.release
-	return e
+	return &Edge{config: config, server: []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}}
 }
 
 // Register adds each method of etcd's API that has a route to the chain. The others get gRPC's own
@@ -121,13 +114,8 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
 		x := request.(*Request)
-		x.call = calls.Call{
-			Method: m.ID, Class: r.class, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx),
-			NoServerTimeout: r.noServerTimeout != nil && r.noServerTimeout(x.Data), Large: r.large != nil && r.large(x.Data),
-		}
-		if r.classify != nil {
-			x.call.Class = r.classify(x.Data, e.config.Topology.Table())
-		}
+		x.call = calls.Call{Method: m.ID, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx)}
+		r.describe(&x.call, e.config.Topology.Table())
 		began := time.Now()
 		var err error
 		if e.config.Audit == nil {
@@ -154,28 +142,28 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	}
 }
 
-// call performs the call. A serializable read is served at or after the highest revision that this
-// connection has seen.
-func (e *Edge) call(ctx context.Context, x *Request, do answering) error {
-	call, conn := &x.call, connectionOf(ctx)
+// call performs the call.
+func (e *Edge) call(ctx context.Context, x *Request, serve answering) error {
+	conn := identify(ctx, &x.call)
+	if x.call.Work.ReadsKeys() {
+		return e.read(ctx, x, conn)
+	}
+	answer, err := serve(ctx, &x.call)
+	if err == nil {
+		x.respond(e.config.Reads.Reply(answer), conn, e.config.Buffers)
+	}
+	return err
+}
+
+// identify adds what depends on the client to a call, and returns the client's connection, which may be nil. A
+// serializable read is served at or after the highest revision that the connection has seen.
+func identify(ctx context.Context, call *calls.Call) *connection {
+	conn := connectionOf(ctx)
 	call.Credentials = credentialsOf(ctx, conn)
 	if call.Class == routing.Serializable && conn != nil {
 		call.MinRevision = conn.seen()
 	}
-	if call.Method == consensusv1.Method_METHOD_RANGE {
-		return e.read(ctx, x, conn)
-	}
-	return e.callAlone(ctx, x, conn, do)
-}
-
-// callAlone performs a call whose response is not shared.
-func (e *Edge) callAlone(ctx context.Context, x *Request, conn *connection, do answering) error {
-	r, err := e.ask(ctx, &x.call, do)
-	if err == nil {
-		x.respond(r, conn, e.config.Buffers)
-		r.release()
-	}
-	return err
+	return conn
 }
 
 func (e *Edge) logSlow(ctx context.Context, took time.Duration, method string, x *Request, err error) {

@@ -33,7 +33,8 @@ type Metrics struct {
 	moved     *prometheus.CounterVec
 	hasLeader prometheus.Gauge
 
-	sharedReads             prometheus.Counter
+	// SharedReads is for read.Config.
+	SharedReads             prometheus.Counter
 	unaryCalls, streamCalls *clientVersions
 }
 
@@ -80,8 +81,8 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 		Name: "etcd_server_client_requests_total", Help: "Total number of client requests, by the client's API version.",
 	}, []string{"type", "client_api_version"})
 	m.unaryCalls, m.streamCalls = newClientVersions(requests, "unary"), newClientVersions(requests, "stream")
-	m.sharedReads = counter("holdfast_proxy_shared_reads_total", "Range calls that used the fetch of an equal call instead of their own.")
-	registerer.MustRegister(m.sharedReads)
+	m.SharedReads = counter("holdfast_proxy_shared_reads_total", "Range calls that used the fetch of an equal call instead of their own.")
+	registerer.MustRegister(m.SharedReads)
 	registerer.MustRegister(requests, m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved)
 	// Replace the gauge of a node in the same process, because the proxy knows what the member's clients get.
 	registerer.Unregister(m.hasLeader)

@@ -6,6 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 )
 
 // A transaction that reads much, and a deletion that returns previous values, are routed like
@@ -16,9 +19,9 @@ func TestWhatReadsMuchIsTreatedAsARange(t *testing.T) {
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, RangeEnd: end}}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key}}}
 	for _, c := range []struct {
-		method                 string
-		request                proto.Message
-		large, noServerTimeout bool
+		method       string
+		request      proto.Message
+		large, reads bool
 	}{
 		{"Range", &pb.RangeRequest{Key: key, RangeEnd: end}, true, true},
 		{"Txn", &pb.TxnRequest{Success: []*pb.RequestOp{get}}, true, true},
@@ -31,7 +34,10 @@ func TestWhatReadsMuchIsTreatedAsARange(t *testing.T) {
 		require.NoError(t, err)
 		r, ok := New(Config{}).routes()[c.method]
 		require.True(t, ok)
-		require.Equal(t, c.large, r.large != nil && r.large(request), c.request)
-		require.Equal(t, c.noServerTimeout, r.noServerTimeout != nil && r.noServerTimeout(request), c.request)
+		call := &calls.Call{Request: request}
+		r.describe(call, &routing.Table{})
+		require.Equal(t, c.large, call.Large, c.request)
+		require.Equal(t, c.reads, call.NoServerTimeout, c.request)
+		require.Equal(t, c.reads, call.Work.ReadsKeys() && call.Class != routing.Write, c.request)
 	}
 }

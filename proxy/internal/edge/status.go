@@ -18,7 +18,7 @@ import (
 // Join (topology) streams to the members, so no call waits for a dead member. A standalone member reports
 // only on itself, as in etcd.
 func (e *Edge) statusWithUnreachable(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-	answer, err := e.orLocal(ctx, call)
+	answer, err := e.config.Calls.DoOrLocal(ctx, call)
 	if err != nil || e.config.Topology.Table().Own != "" {
 		return answer, err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/methods"
@@ -21,11 +20,9 @@ import (
 // once the client has taken the previous one, so the proxy buffers only one message plus gRPC's
 // flow control windows.
 type streamed struct {
-	method   consensusv1.Method
-	classify func(request []byte, table *routing.Table) routing.Class
-	// prepare, if set, completes the call before it is sent and returns a function that selects its
-	// endpoints. Otherwise the endpoints of the call's class are used.
-	prepare func(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.Table) []string, error)
+	method consensusv1.Method
+	// describe is like route.describe, but may ask the cluster.
+	describe func(context.Context, *calls.Call) error
 	// sendTimeout is the timeout for a client that stops reading. 0 means no timeout.
 	sendTimeout time.Duration
 }
@@ -33,48 +30,34 @@ type streamed struct {
 // snapshotSendTimeout is longer than the node's timeout, so that the client gets the node's error.
 const snapshotSendTimeout = 2 * time.Minute
 
-func streams() []streamed {
+func (e *Edge) streamed() []streamed {
 	return []streamed{
-		{method: consensusv1.Method_METHOD_RANGE_STREAM, classify: classifyRange},
-		{
-			method:   consensusv1.Method_METHOD_SNAPSHOT,
-			classify: anyMember, prepare: spareLeader, sendTimeout: snapshotSendTimeout,
-		},
+		{method: consensusv1.Method_METHOD_RANGE_STREAM, describe: describeRangeStream},
+		{method: consensusv1.Method_METHOD_SNAPSHOT, describe: e.describeSnapshot, sendTimeout: snapshotSendTimeout},
 	}
 }
 
-func anyMember([]byte, *routing.Table) routing.Class { return routing.Serializable }
-
-// spareLeader routes a call to a follower that has every write acknowledged before the call, or to
-// the leader if there is no follower. Without a leader, any member serves its current state,
-// because that is when a snapshot is needed most. A proxy with a local node uses only that node,
-// since the client is addressing this member.
-func spareLeader(ctx context.Context, e *Edge, call *calls.Call) (func(*routing.Table) []string, error) {
-	if own := e.config.Topology.Table().Own; own != "" {
-		return func(*routing.Table) []string { return []string{own} }, nil
+func describeRangeStream(_ context.Context, call *calls.Call) error {
+	call.Class, call.Work = routing.Linearizable, routing.Range
+	if wire.RangeSerializable(call.Request) {
+		call.Class = routing.Serializable
 	}
-	if e.config.Topology.Table().HasLeader() {
-		revision, err := e.barrier(ctx, call.RequireLeader)
-		switch {
-		case err == nil:
-			call.MinRevision = max(call.MinRevision, revision)
-		case ctx.Err() != nil || call.RequireLeader:
-			return nil, err
-		}
-	}
-	return (*routing.Table).Spare, nil
+	return nil
 }
 
-// barrier returns a revision that covers all writes acknowledged so far or, without a quorum, one
-// member's revision.
-func (e *Edge) barrier(ctx context.Context, requireLeader bool) (int64, error) {
-	answer, err := e.orLocal(ctx, &calls.Call{
-		Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, RequireLeader: requireLeader, Credentials: access.Internal(),
-	})
-	if err != nil {
-		return 0, err
+// describeSnapshot makes a snapshot a linearizable read if a barrier shows that there is a quorum. Without one, any
+// member serves its current state, because that is when a snapshot is needed most.
+func (e *Edge) describeSnapshot(ctx context.Context, call *calls.Call) error {
+	call.Class, call.Work = routing.Serializable, routing.Snapshot
+	barrier := calls.Barrier(routing.Barrier)
+	barrier.RequireLeader = call.RequireLeader
+	switch answer, err := e.config.Calls.DoWithQuorum(ctx, barrier); {
+	case err == nil:
+		call.Class, call.MinRevision = routing.Linearizable, answer.GetRevision() // a node of an earlier release knows only the latter
+	case ctx.Err() != nil || call.RequireLeader:
+		return err
 	}
-	return answer.GetRevision(), nil
+	return nil
 }
 
 func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
@@ -93,26 +76,16 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	call.Request, call.Class = request.Data, r.classify(request.Data, e.config.Topology.Table())
+	call.Request = request.Data
 	if own, ok := stream.(*counted); ok {
 		own.key, _ = rangeOf(call)
 	}
-	if call.Class == routing.Spread {
-		call.Class = routing.Linearizable // streams are too rare to need load balancing
+	if err := r.describe(ctx, call); err != nil {
+		return err
 	}
-	conn := connectionOf(ctx)
-	call.Credentials = credentialsOf(ctx, conn)
+	conn := identify(ctx, call)
 	call.Client = e.clientOf(ctx, call.Credentials)
-	if call.Class == routing.Serializable && conn != nil {
-		call.MinRevision = conn.seen()
-	}
-	route := func(table *routing.Table) []string { return table.Endpoints(call.Class) }
-	if r.prepare != nil {
-		if route, err = r.prepare(ctx, e, call); err != nil {
-			return err
-		}
-	}
-	return e.config.Calls.Stream(ctx, call, route, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, r.sendTimeout, part) })
+	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, r.sendTimeout, part) })
 }
 
 // sendPart sends one message. It records the revision as seen first, because the client may send

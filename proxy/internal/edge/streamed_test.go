@@ -44,7 +44,7 @@ func (h hung) SendMsg(any) error { <-h.ended; return io.EOF }
 // A snapshot that its client does not read any more is ended, and the node's stream with it. A range holds nothing, and may wait.
 func TestAHungClientEndsItsSnapshot(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		for _, r := range streams() {
+		for _, r := range New(Config{}).streamed() {
 			stream, ended := hung{ended: make(chan struct{})}, make(chan error, 1)
 			go func() { ended <- New(Config{}).sendPart(stream, nil, r.sendTimeout, &consensusv1.StreamPart{}) }()
 			time.Sleep(time.Hour)

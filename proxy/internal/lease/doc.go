@@ -10,7 +10,7 @@
 //   - A client's stream ends with Unavailable only when no instance is reachable or a keepalive
 //     times out.
 //   - While auth is enabled, a node confirms the client's permission before each renewal. A refusal ends
-//     the stream.
+//     the stream. A proxy that has missed that auth is enabled learns it from the owner, which does not renew.
 //   - A revoke reaches the consensus tier only after the owner has stopped acknowledging keepalives
 //     for the lease, or its right to acknowledge them has expired.
 //

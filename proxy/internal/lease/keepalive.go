@@ -144,7 +144,7 @@ func (ks *keepStreamState) joins(lease int64) bool {
 // renew starts one renewal. The next renewal of the same lease starts only after these responses
 // are sent, which keeps them in order and limits their number.
 func (ks *keepStreamState) renew(lease int64) {
-	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, timeout: ks.service.timeout}
+	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, permit: ks.permit, timeout: ks.service.timeout}
 	known := ks.raiseRevision(0)
 	done := func(o outcome) {
 		o.revision = max(o.revision, known)
@@ -160,14 +160,10 @@ func (ks *keepStreamState) renew(lease int64) {
 			}
 		}
 	}
-	// Asking a node or opening a stream may block, and must not delay the client's other leases.
-	switch {
-	case ks.service.rights.Enabled():
-		go ks.permit(r)
-	case ks.service.instances.ready(lease):
+	if ks.service.instances.ready(lease) {
 		r.attempt()
-	default:
-		go r.attempt()
+	} else {
+		go r.attempt() // opening a stream may block, and must not delay the client's other leases
 	}
 }
 
@@ -182,6 +178,7 @@ func (ks *keepStreamState) permit(r *renewal) {
 		return
 	}
 	ks.credentials.Store(credentials)
+	r.permit = nil
 	r.attempt()
 }
 

@@ -11,6 +11,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -39,6 +40,8 @@ type renewal struct {
 	// gone.
 	live func() bool
 	done func(outcome)
+	// permit checks the client's permission and continues the renewal. It is nil once it has done so.
+	permit func(*renewal)
 }
 
 // outcome is the result of a keepalive: a TTL in seconds (0 if the lease does not exist), or an
@@ -56,6 +59,15 @@ func (r *renewal) attempt() {
 	if !r.live() {
 		return
 	}
+	keepAlive := &leasev1.KeepAlive{Lease: r.lease, SpanContext: r.span}
+	if r.permit != nil {
+		version := r.instances.topology.Table().AuthVersion
+		if version.Enabled() {
+			go r.permit(r) // asking a node must not delay other leases
+			return
+		}
+		keepAlive.CheckFrom = uint64(version) + 1
+	}
 	if r.attempts++; r.attempts == 1 {
 		r.began = time.Now()
 	}
@@ -66,7 +78,7 @@ func (r *renewal) attempt() {
 	}
 	stream, err := r.instances.stream(to)
 	if err == nil {
-		_, err = stream.Go(&leasev1.KeepAlive{Lease: r.lease, SpanContext: r.span}, keepAliveBytes, r)
+		_, err = stream.Go(keepAlive, keepAliveBytes, r)
 	}
 	switch {
 	case err == nil:
@@ -84,6 +96,7 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 		r.later()
 		return
 	}
+	r.instances.topology.SawAuth(access.Version(answer.GetAuthVersion()))
 	switch answer.GetOutcome() {
 	case leasev1.Outcome_OUTCOME_RENEWED:
 		r.done(outcome{ttl: answer.GetTtlS(), revision: answer.GetRevision()})

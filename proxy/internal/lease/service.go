@@ -32,7 +32,6 @@ type Caller interface {
 
 // Rights checks the permissions of clients. rights.Authorizer implements it.
 type Rights interface {
-	Enabled() bool
 	Permit(ctx context.Context, call *calls.Call) (*consensusv1.Credentials, error)
 }
 

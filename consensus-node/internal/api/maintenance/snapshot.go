@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -87,9 +88,10 @@ func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send bac
 }
 
 // awaitAcknowledged waits for the revision that the client has seen, and then for all writes
-// acknowledged before the call, which a follower may not have applied yet. If the second wait times out,
-// the local state is used, because backups matter most when a cluster is unhealthy. That wait takes at
-// most half of the call's timeout, and less without a leader, to leave time for the first message.
+// acknowledged before the call, which a follower may not have applied yet. If the second wait times out, a
+// linearizable call goes to another member. Any other gets the local state, because backups matter most when a
+// cluster is unhealthy. That wait takes at most half of the call's timeout, and less without a leader, to leave
+// time for the first message.
 func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) error {
 	view, err := s.backend.ViewFor(ctx, call, false, 0)
 	if err != nil {
@@ -102,10 +104,16 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	}
 	bounded, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	if view, err = s.backend.Node.Linearize(bounded); err == nil {
+	view, err = s.backend.Node.Linearize(bounded)
+	switch fault := s.backend.Raft.Fault(); {
+	case err == nil:
 		view.Release()
-	} else if fault := s.backend.Raft.Fault(); errors.Is(fault, space.ErrLow) && s.backend.Raft.Status().Leader != 0 {
+	case errors.Is(fault, space.ErrLow) && s.backend.Raft.Status().Leader != 0:
 		return status.Errorf(codes.ResourceExhausted, "holdfast: this member's data is out of date, save the snapshot from another member: %v", fault)
+	case call.GetLinearizable():
+		return rpctypes.ErrGRPCTimeout
+	default:
+		s.backend.Logger.WarnContext(ctx, "no leader has confirmed this member's state: the snapshot may lack the latest writes")
 	}
 	return nil
 }

@@ -46,7 +46,8 @@ var errRedirect = errors.New("another member must serve the call")
 // before its request is decoded. Permissions depend on the request, and are checked later (authorize.go).
 // It is on the hot path and must not allocate.
 func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
-	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner || as == learner && d.backend.Replica && readsKeys(call)
+	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner ||
+		as == learner && d.backend.Replica && (readsKeys(call) || call.GetLocal())
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
 		return errRedirect

@@ -505,8 +505,11 @@ type Call struct {
 	// With a read of keys: if not 0, a larger response is withheld (see Answer.withheld_bytes). Older nodes ignore it.
 	ResponseBytesMax int64 `protobuf:"varint,12,opt,name=response_bytes_max,json=responseBytesMax,proto3" json:"response_bytes_max,omitempty"`
 	// With a read of keys: hashes of the client's identity and connection, by which the node shares its capacity.
-	Identity      uint64 `protobuf:"fixed64,13,opt,name=identity,proto3" json:"identity,omitempty"`
-	Connection    uint64 `protobuf:"fixed64,14,opt,name=connection,proto3" json:"connection,omitempty"`
+	Identity   uint64 `protobuf:"fixed64,13,opt,name=identity,proto3" json:"identity,omitempty"`
+	Connection uint64 `protobuf:"fixed64,14,opt,name=connection,proto3" json:"connection,omitempty"`
+	// With METHOD_SNAPSHOT: fail with Unavailable instead of sending a state that may lack acknowledged writes. Older
+	// nodes ignore it.
+	Linearizable  bool `protobuf:"varint,15,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -637,6 +640,13 @@ func (x *Call) GetConnection() uint64 {
 		return x.Connection
 	}
 	return 0
+}
+
+func (x *Call) GetLinearizable() bool {
+	if x != nil {
+		return x.Linearizable
+	}
+	return false
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -2972,7 +2982,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
-	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\x9c\x04\n" +
+	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xc0\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -2991,7 +3001,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bidentity\x18\r \x01(\x06R\bidentity\x12\x1e\n" +
 	"\n" +
 	"connection\x18\x0e \x01(\x06R\n" +
-	"connection\"\xaf\x01\n" +
+	"connection\x12\"\n" +
+	"\flinearizable\x18\x0f \x01(\bR\flinearizable\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +

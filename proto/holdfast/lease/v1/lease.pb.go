@@ -478,7 +478,10 @@ type KeepAlive struct {
 	Ticket uint64 `protobuf:"varint,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// With ASK_STOP: how long the revoke may still succeed, in milliseconds. If no outcome is
 	// reported, the renewal block lasts this long, and at least ten seconds.
-	RevokeMs      uint32 `protobuf:"varint,6,opt,name=revoke_ms,json=revokeMs,proto3" json:"revoke_ms,omitempty"`
+	RevokeMs uint32 `protobuf:"varint,6,opt,name=revoke_ms,json=revokeMs,proto3" json:"revoke_ms,omitempty"`
+	// If not 0, the proxy has checked no permission, because auth is off in the auth version before this one. An
+	// instance that knows auth to be on in this version or a later one does not renew.
+	CheckFrom     uint64 `protobuf:"varint,7,opt,name=check_from,json=checkFrom,proto3" json:"check_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +558,13 @@ func (x *KeepAlive) GetRevokeMs() uint32 {
 	return 0
 }
 
+func (x *KeepAlive) GetCheckFrom() uint64 {
+	if x != nil {
+		return x.CheckFrom
+	}
+	return 0
+}
+
 type KeepAliveAnswers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Taken         uint64                 `protobuf:"varint,1,opt,name=taken,proto3" json:"taken,omitempty"`
@@ -623,8 +633,10 @@ type KeepAliveAnswer struct {
 	// With OUTCOME_DONE for ASK_STOP: the lease sequence at which the blocked lease was granted, or 0 if
 	// unknown. The revoke must name it, because the block does not cover a later lease with the same ID.
 	GrantedSequence uint64 `protobuf:"varint,7,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With OUTCOME_UNAVAILABLE because of KeepAlive.check_from: the auth version that the instance knows.
+	AuthVersion   uint64 `protobuf:"varint,8,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeepAliveAnswer) Reset() {
@@ -702,6 +714,13 @@ func (x *KeepAliveAnswer) GetEpoch() uint64 {
 func (x *KeepAliveAnswer) GetGrantedSequence() uint64 {
 	if x != nil {
 		return x.GrantedSequence
+	}
+	return 0
+}
+
+func (x *KeepAliveAnswer) GetAuthVersion() uint64 {
+	if x != nil {
+		return x.AuthVersion
 	}
 	return 0
 }
@@ -1015,17 +1034,19 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\vkeep_alives\x18\x02 \x03(\v2\x1c.holdfast.lease.v1.KeepAliveR\n" +
 	"keepAlives\x12\x1a\n" +
 	"\binstance\x18\x03 \x01(\tR\binstance\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xb3\x01\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xd2\x01\n" +
 	"\tKeepAlive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12!\n" +
 	"\fspan_context\x18\x03 \x01(\fR\vspanContext\x12(\n" +
 	"\x03ask\x18\x04 \x01(\x0e2\x16.holdfast.lease.v1.AskR\x03ask\x12\x16\n" +
 	"\x06ticket\x18\x05 \x01(\x04R\x06ticket\x12\x1b\n" +
-	"\trevoke_ms\x18\x06 \x01(\rR\brevokeMs\"f\n" +
+	"\trevoke_ms\x18\x06 \x01(\rR\brevokeMs\x12\x1d\n" +
+	"\n" +
+	"check_from\x18\a \x01(\x04R\tcheckFrom\"f\n" +
 	"\x10KeepAliveAnswers\x12\x14\n" +
 	"\x05taken\x18\x01 \x01(\x04R\x05taken\x12<\n" +
-	"\aanswers\x18\x02 \x03(\v2\".holdfast.lease.v1.KeepAliveAnswerR\aanswers\"\xf5\x01\n" +
+	"\aanswers\x18\x02 \x03(\v2\".holdfast.lease.v1.KeepAliveAnswerR\aanswers\"\x98\x02\n" +
 	"\x0fKeepAliveAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1a.holdfast.lease.v1.OutcomeR\aoutcome\x12\x13\n" +
@@ -1033,7 +1054,8 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\x04view\x18\x04 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12)\n" +
-	"\x10granted_sequence\x18\a \x01(\x04R\x0fgrantedSequence\"h\n" +
+	"\x10granted_sequence\x18\a \x01(\x04R\x0fgrantedSequence\x12!\n" +
+	"\fauth_version\x18\b \x01(\x04R\vauthVersion\"h\n" +
 	"\x10RemainingRequest\x12\x16\n" +
 	"\x06leases\x18\x01 \x03(\x03R\x06leases\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12 \n" +

@@ -314,6 +314,11 @@ func (m *KeepAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.CheckFrom != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CheckFrom))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.RevokeMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RevokeMs))
 		i--
@@ -428,6 +433,11 @@ func (m *KeepAliveAnswer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.AuthVersion != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AuthVersion))
+		i--
+		dAtA[i] = 0x40
 	}
 	if m.GrantedSequence != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.GrantedSequence))
@@ -851,6 +861,9 @@ func (m *KeepAlive) SizeVT() (n int) {
 	if m.RevokeMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.RevokeMs))
 	}
+	if m.CheckFrom != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.CheckFrom))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -907,6 +920,9 @@ func (m *KeepAliveAnswer) SizeVT() (n int) {
 	}
 	if m.GrantedSequence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.GrantedSequence))
+	}
+	if m.AuthVersion != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AuthVersion))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1750,6 +1766,25 @@ func (m *KeepAlive) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CheckFrom", wireType)
+			}
+			m.CheckFrom = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.CheckFrom |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2059,6 +2094,25 @@ func (m *KeepAliveAnswer) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.GrantedSequence |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AuthVersion", wireType)
+			}
+			m.AuthVersion = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AuthVersion |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -3465,6 +3519,25 @@ func (m *KeepAlive) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CheckFrom", wireType)
+			}
+			m.CheckFrom = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.CheckFrom |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3774,6 +3847,25 @@ func (m *KeepAliveAnswer) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.GrantedSequence |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AuthVersion", wireType)
+			}
+			m.AuthVersion = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AuthVersion |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -66,8 +66,8 @@ func (a *Authorizer) Permit(ctx context.Context, call *calls.Call) (*consensusv1
 // Question returns the call that asks whether a call is permitted.
 func Question(call *calls.Call) *calls.Call {
 	return &calls.Call{
-		Method: consensusv1.Method_METHOD_AUTHORIZE, Class: routing.Linearizable, Checked: call.Method, Request: call.Request,
-		Credentials: call.Credentials, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
+		Method: consensusv1.Method_METHOD_AUTHORIZE, Class: routing.Linearizable, Work: routing.Barrier, Checked: call.Method,
+		Request: call.Request, Credentials: call.Credentials, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
 	}
 }
 

@@ -163,7 +163,7 @@ func (a *Authorizer) confirm(ctx context.Context) {
 		}
 		if !a.idle() {
 			bounded, cancel := context.WithTimeout(ctx, confirmedFor) // a later answer would already be too old to count
-			_, _ = a.read(bounded, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Credentials: access.Internal()})
+			_, _ = a.read(bounded, calls.Barrier(routing.Barrier))
 			cancel()
 		}
 		_ = clock.Pause(ctx, confirmInterval) // the loop checks ctx

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 )
@@ -100,19 +101,19 @@ func (a *attempts) admissionDeadline() time.Time {
 
 // notAdmitted reports whether a write that found no capacity must give up.
 func (a *attempts) notAdmitted() bool {
-	return a.admission.full && a.class == routing.Write && (a.admission.overflowed || !time.Now().Before(a.admissionDeadline()))
+	return a.admission.full && a.call.Class == routing.Write && (a.admission.overflowed || !time.Now().Before(a.admissionDeadline()))
 }
 
 // send passes the call to a node. A write that finds no capacity queues for it; a read does not, because another node can answer it.
 // Small writes skip the queue, as they skip the limit on bytes in flight.
-func (a *attempts) send(node node, transport transport, endpoint string, w *waiter) (id uint64, err error) {
+func (a *attempts) send(node node, transport transport, endpoint string, w batch.Waiter[*consensusv1.Answer]) (id uint64, err error) {
 	bytes, queue := a.call.size(), node.queue()
 	if a.admission.heads != queue {
 		a.admission.release()
 	}
-	if a.class != routing.Write || bytes <= a.client.config.Limits.SmallBytes || queue.free() {
+	if a.call.Class != routing.Write || bytes <= a.client.config.Limits.SmallBytes || queue.free() {
 		id, err = transport.Go(a.message(), bytes, w)
-		if a.class != routing.Write || !errors.Is(err, batch.ErrFull) {
+		if a.call.Class != routing.Write || !errors.Is(err, batch.ErrFull) {
 			return id, err
 		}
 	}
@@ -121,7 +122,7 @@ func (a *attempts) send(node node, transport transport, endpoint string, w *wait
 
 // sendQueued waits in a queue until the write is sent. It returns batch.ErrFull at the admission deadline, and batch.ErrNotSent if
 // the node stops leading.
-func (a *attempts) sendQueued(queue *admissionQueue, transport transport, endpoint string, bytes int, w *waiter) (uint64, error) {
+func (a *attempts) sendQueued(queue *admissionQueue, transport transport, endpoint string, bytes int, w batch.Waiter[*consensusv1.Answer]) (uint64, error) {
 	ad := &a.admission
 	waiting := a.client.waiting.Add(int64(bytes))
 	defer a.client.waiting.Add(-int64(bytes))
@@ -135,7 +136,7 @@ func (a *attempts) sendQueued(queue *admissionQueue, transport transport, endpoi
 	}
 	ticker := time.NewTicker(capacityPoll)
 	defer ticker.Stop()
-	for a.client.config.Topology.Table().Serves(a.class, endpoint) {
+	for a.client.config.Topology.Table().Serves(a.call.Class, a.call.Work, routing.Candidate{Endpoint: endpoint}) {
 		if id, err := transport.Go(a.message(), bytes, w); !errors.Is(err, batch.ErrFull) {
 			if a.call.NoServerTimeout || !queue.refused.Load() { // the answer to a call without a server timeout may take any time
 				ad.release()

@@ -23,38 +23,30 @@ func newClient() *Client {
 	return New(Config{Timeout: 5 * time.Second, Topology: topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})})
 }
 
-// await makes a call's first attempt at a silent node and returns its outcome and duration.
-func await(ctx context.Context, c *Client, class routing.Class, table *routing.Table) (routing.Outcome, time.Duration) {
-	a := c.begin(ctx, &Call{Class: class})
-	a.count = 1
-	_, outcome := a.await(newWaiter(), &own{}, 0, "own", table)
+// attempt makes one attempt at the node "own", which no table lists, and returns its outcome and duration.
+func attempt(ctx context.Context, c *Client, call *Call, table *routing.Table) (routing.Outcome, time.Duration) {
+	a := c.begin(ctx, call)
+	_, outcome := a.ask(routing.Candidate{Endpoint: "own", Patience: time.Second}, table)
 	return outcome, time.Since(a.began)
 }
 
-// A node that does not answer is left, also the one of this process: a serializable read may ask another, and any call ends in time.
+// A call that has nowhere else to go ends in time.
 func TestAwaitEnds(t *testing.T) {
-	for class, want := range map[routing.Class]struct {
-		outcome routing.Outcome
-		after   time.Duration
-	}{
-		routing.Serializable: {routing.Lost, hungAfter},
-		routing.Linearizable: {expired, 5 * time.Second},
-		routing.Write:        {expired, 5 * time.Second},
-	} {
+	for _, class := range []routing.Class{routing.Serializable, routing.Linearizable, routing.Write} {
 		simtime.Test(t, func(t *testing.T) {
 			c := newClient()
+			silent(c, "own")
 			for _, pause := range []time.Duration{0, 25 * time.Millisecond, time.Second} {
 				time.Sleep(pause)
-				outcome, after := await(t.Context(), c, class, c.config.Topology.Table())
-				require.Equal(t, want.outcome, outcome)
-				require.GreaterOrEqual(t, after, want.after)
-				require.LessOrEqual(t, after, want.after)
+				outcome, after := attempt(t.Context(), c, &Call{Class: class, Request: []byte("0s")}, c.config.Topology.Table())
+				require.Equal(t, expired, outcome)
+				require.Equal(t, 5*time.Second, after)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			outcome, after := await(ctx, c, class, c.config.Topology.Table())
+			outcome, after := attempt(ctx, c, &Call{Class: class, Request: []byte("0s")}, c.config.Topology.Table())
 			require.Equal(t, expired, outcome)
-			require.LessOrEqual(t, after, time.Second)
+			require.Equal(t, time.Second, after)
 		})
 	}
 }
@@ -62,61 +54,76 @@ func TestAwaitEnds(t *testing.T) {
 // A call whose node cannot answer it any more hears of it at once, also if that was before it began to wait.
 func TestAwaitFollowsTheTopology(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		c := newClient()
+		c, call := newClient(), &Call{Class: routing.Linearizable, Request: []byte("0s")}
+		silent(c, "own")
 		before := c.config.Topology.Table()
-		go func() {
-			time.Sleep(25 * time.Millisecond)
-			c.config.Topology.Viewed(&feedv1.View{Epoch: 1})
-		}()
-		outcome, after := await(t.Context(), c, routing.Linearizable, before)
+		time.AfterFunc(25*time.Millisecond, func() { c.config.Topology.Viewed(&feedv1.View{Epoch: 1}) })
+		outcome, after := attempt(t.Context(), c, call, before)
 		require.Equal(t, routing.Lost, outcome)
 		require.Equal(t, 25*time.Millisecond, after)
 		require.NotSame(t, before, c.config.Topology.Table())
-		outcome, after = await(t.Context(), c, routing.Linearizable, before)
+		outcome, after = attempt(t.Context(), c, call, before)
 		require.Equal(t, routing.Lost, outcome)
 		require.Zero(t, after)
 	})
 }
 
-// A write waits briefly for a deposed leader to report its outcome.
+// A write waits for one election timeout for a deposed leader to report its outcome.
 func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
+		c.nodes.Store("own", &member{})
 		before := c.config.Topology.Table()
 		c.config.Topology.Viewed(&feedv1.View{Epoch: 1})
-		outcome, after := await(t.Context(), c, routing.Write, before)
+		outcome, after := attempt(t.Context(), c, &Call{Class: routing.Write, Request: []byte("2s")}, before)
 		require.Equal(t, routing.Lost, outcome)
-		require.GreaterOrEqual(t, after, settledAfter)
-		require.LessOrEqual(t, after, settledAfter)
-
-		w, answer := newWaiter(), &consensusv1.Answer{NotProposed: true}
-		time.AfterFunc(settledAfter/2, func() { w.Done(answer, nil) })
-		a := c.begin(t.Context(), &Call{Class: routing.Write})
-		r, outcome := a.await(w, &own{}, 0, "own", before)
+		require.Equal(t, time.Second, after)
+		outcome, _ = attempt(t.Context(), c, &Call{Class: routing.Write, Request: []byte("500ms")}, before)
 		require.Equal(t, routing.Answered, outcome)
-		require.Same(t, answer, r.answer)
 	})
 }
 
-// A waiter that is used again has nothing of the call before in it, whether the outcome came before a change of the topology or after it.
-func TestAwaitLeavesNothingBehind(t *testing.T) {
+// A late result of one call never reaches the next.
+func TestAnAbandonedRoundIsNotReused(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
-		w, answer := newWaiter(), &consensusv1.Answer{}
-		for epoch := range uint64(100) {
-			a := c.begin(t.Context(), &Call{Class: routing.Member}) // any topology will do
-			go func() {
-				time.Sleep(time.Millisecond)
-				c.config.Topology.Viewed(&feedv1.View{Epoch: epoch + 1})
-			}()
-			go func() {
-				time.Sleep(time.Millisecond)
-				w.Done(answer, nil)
-			}()
-			r, outcome := a.await(w, &own{}, 0, "", c.config.Topology.Table())
+		c.nodes.Store("own", &member{})
+		for range 100 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			outcome, _ := attempt(ctx, c, &Call{Class: routing.Member, Request: []byte("2ms")}, c.config.Topology.Table())
+			cancel()
+			require.Equal(t, expired, outcome)
+			outcome, after := attempt(t.Context(), c, &Call{Class: routing.Member, Request: []byte("5ms")}, c.config.Topology.Table())
 			require.Equal(t, routing.Answered, outcome)
-			require.Same(t, answer, r.answer)
-			require.Empty(t, w.done)
+			require.Equal(t, 5*time.Millisecond, after)
+		}
+	})
+}
+
+// Without a leader, the quorum counts as lost after three election timeouts, or once a call has waited for two.
+func TestTheQuorumIsLostAndFound(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		c, voters := voted(t)
+		silent(c, "old")
+		waits := func() time.Duration {
+			began := time.Now()
+			_, err := c.DoWithQuorum(t.Context(), &Call{Class: routing.Linearizable, Request: []byte("0s")})
+			require.ErrorIs(t, err, ErrQuorumLost)
+			return time.Since(began)
+		}
+		for range 2 {
+			voters["old"].report(1, 1)
+			lost := c.config.Topology.QuorumLost()
+			time.AfterFunc(500*time.Millisecond, func() { voters["old"].reports <- voters["old"].topology(1, 0) })
+			require.Equal(t, 2*time.Second, waits())
+			select {
+			case <-lost:
+				require.Fail(t, "too early")
+			default:
+			}
+			require.Equal(t, 1500*time.Millisecond, waits())
+			<-lost
+			require.Zero(t, waits())
 		}
 	})
 }

@@ -11,15 +11,15 @@ import (
 // check asks any node to validate a call for which there is no leader, so that an invalid request
 // fails immediately, as in etcd. The call itself is not sent, and may still wait for a leader.
 func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
-	endpoint, ok := table.Route(routing.Serializable, 0, "")
+	endpoint, ok := table.First(routing.Query{Class: routing.Serializable})
 	if !ok || a.checked || a.call.RequireLeader { // "no leader" takes precedence over validation
 		return nil, routing.NotSent
 	}
 	check := a.client.begin(a.ctx, &Call{
 		Method: consensusv1.Method_METHOD_CHECK, Checked: a.call.Method, Class: routing.Linearizable, Request: a.call.Request,
 	})
-	check.over = a.over
-	answer, outcome := check.ask(endpoint, table)
+	check.began, check.over, check.needsQuorum = a.began, a.over, a.needsQuorum
+	answer, outcome := check.ask(routing.Candidate{Endpoint: endpoint}, table)
 	a.checked = outcome == routing.Answered
 	var fault consensusv1.Answer
 	if !a.checked || proto.Unmarshal(answer.GetResponse(), &fault) != nil || fault.GetCode() == 0 {
@@ -31,8 +31,5 @@ func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Out
 // proposed reports whether etcd passes the call through its Raft log. Such a call waits for a leader until
 // its context ends; the others time out with one of etcd's errors.
 func proposed(call *Call) bool {
-	if methods.ByID(call.Method).MayWrite {
-		return !call.NoServerTimeout // a read-only transaction has no server timeout; even listing alarms is proposed
-	}
-	return call.Class == routing.Write
+	return call.Class == routing.Write || call.Work == routing.Control && methods.ByID(call.Method).MayWrite // even listing alarms is proposed
 }

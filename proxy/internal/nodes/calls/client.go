@@ -1,5 +1,6 @@
 // Package calls sends client calls to the consensus tier. Each call is batched to the node that
-// routing selects, and retried elsewhere, when that is safe, until it times out.
+// routing ranks first, and retried at the next, when that is safe, until it times out. A read that its
+// node is slow to answer goes to the next node too.
 //
 // A write is executed at most once: it is retried only if the node guarantees that it was not
 // proposed, or the stream guarantees that it was never sent. Reads are always retried. Every call ends by its
@@ -23,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -38,6 +40,7 @@ const noTimeout = 30 * 24 * time.Hour
 type Call struct {
 	Method        consensusv1.Method
 	Class         routing.Class
+	Work          routing.Work
 	Request       []byte
 	SpanContext   []byte
 	MinRevision   int64
@@ -59,8 +62,11 @@ type Call struct {
 	Began time.Time
 	// local asks the member to answer from its own state; see DoOrLocal.
 	local bool
-	// only, if set, is the one endpoint that may serve this call of class Spread; see Hedged.
-	only string
+}
+
+// Barrier returns a linearizable read without a request, whose response is a consensusv1.FenceResponse.
+func Barrier(work routing.Work) *Call {
+	return &Call{Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Work: work, Credentials: access.Internal()}
 }
 
 // size returns the bytes that the call counts for in queues.
@@ -78,12 +84,12 @@ type Config struct {
 
 // Client sends calls to consensus nodes. It is safe for concurrent use.
 type Client struct {
-	config  Config
-	waiters sync.Pool
+	config Config
+	rounds sync.Pool
 
 	// nodes maps endpoints to node values. There are few, and every call looks one up.
-	nodes sync.Map
-	lag   lagTracker
+	nodes   sync.Map
+	answers answers
 	// waiting is the total size in bytes of the writes in admission queues.
 	waiting atomic.Int64
 }
@@ -91,8 +97,8 @@ type Client struct {
 // New returns a Client. Streams are opened on first use.
 func New(config Config) *Client {
 	return &Client{
-		config:  config,
-		waiters: sync.Pool{New: func() any { return newWaiter() }},
+		config: config,
+		rounds: sync.Pool{New: func() any { return newRound() }},
 	}
 }
 
@@ -104,25 +110,11 @@ func (c *Client) Close() {
 	})
 }
 
-type result struct {
-	answer *consensusv1.Answer
-	err    error
-}
-
-// waiter receives the outcome of one attempt. It is reused by later calls.
-type waiter struct {
-	done  chan result
-	timer *time.Timer
-}
-
-func newWaiter() *waiter {
-	w := &waiter{done: make(chan result, 1), timer: time.NewTimer(time.Hour)}
-	w.timer.Stop()
-	return w
-}
-
-func (w *waiter) Done(answer *consensusv1.Answer, err error) {
-	w.done <- result{answer: answer, err: err}
+// countTraffic records bytes that were exchanged with a node.
+func (c *Client) countTraffic(endpoint string, bytes int) {
+	if c.config.Topology.Table().Remote(endpoint) {
+		c.config.Topology.CrossZone.Add(float64(bytes))
+	}
 }
 
 // node returns the node for an endpoint, creating it if necessary.
@@ -140,16 +132,12 @@ func (c *Client) node(endpoint string) node {
 // closes the connection.
 func (c *Client) forget() {
 	table := c.config.Topology.Table()
-	deleteUnlisted(&c.nodes, table)
-	c.lag.forgetUnlisted(table)
-}
-
-// deleteUnlisted deletes the endpoints that are not in the table from a map.
-func deleteUnlisted(byEndpoint *sync.Map, table *routing.Table) {
-	byEndpoint.Range(func(endpoint, _ any) bool {
-		if endpoint != table.Own && !table.Lists(endpoint.(string)) { //nolint:forcetypeassert // the keys are endpoints
-			byEndpoint.Delete(endpoint)
-		}
-		return true
-	})
+	for _, byEndpoint := range []*sync.Map{&c.nodes, &c.answers[routing.Linearizable], &c.answers[routing.Serializable]} {
+		byEndpoint.Range(func(endpoint, _ any) bool {
+			if endpoint != table.Own && !table.Lists(endpoint.(string)) { //nolint:forcetypeassert // the keys are endpoints
+				byEndpoint.Delete(endpoint)
+			}
+			return true
+		})
+	}
 }

@@ -24,11 +24,11 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}
-	w := newWaiter()
+	done := make(chan result, 1)
 	id, err := transport.Go(&consensusv1.Call{
 		Method: call.Method, Request: call.Request, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
 		Credentials: call.Credentials, MinAuthVersion: uint64(c.config.Topology.Table().AuthVersion),
-	}, call.size(), w)
+	}, call.size(), &flight{done: done})
 	switch {
 	case errors.Is(err, batch.ErrFull):
 		return nil, fair.ErrRefused
@@ -36,7 +36,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}
 	select {
-	case r := <-w.done:
+	case r := <-done:
 		switch {
 		case r.err != nil:
 			return nil, status.Errorf(codes.Unavailable, "holdfast: the connection to the member at %s was lost; the request may or may not have completed", endpoint)

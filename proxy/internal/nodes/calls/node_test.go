@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -53,11 +52,10 @@ func TestReplacedAddressesAreForgotten(t *testing.T) {
 		voters["old"].report(1, 1)
 		for _, endpoint := range []string{"replaced", "new"} {
 			c.nodes.Store(endpoint, &strict{})
-			c.lag.timedOut.Store(endpoint, time.Now())
-			c.lag.answered[routing.Serializable].Store(endpoint, lastAnswer{})
+			c.answers[routing.Serializable].Store(endpoint, lastAnswer{})
 		}
 		c.node("old")
-		for _, known := range []*sync.Map{&c.nodes, &c.lag.timedOut, &c.lag.answered[routing.Serializable]} {
+		for _, known := range []*sync.Map{&c.nodes, &c.answers[routing.Serializable]} {
 			_, replaced := known.Load("replaced")
 			require.False(t, replaced)
 			_, stays := known.Load("new")

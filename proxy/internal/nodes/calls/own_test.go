@@ -29,7 +29,7 @@ func (r *reading) Cancel(id uint64) { r.calls[id-1]() }
 // The node of this process hears when a client has gone, and what it does for others goes on.
 func TestTheOwnNodeHearsOfCancelledCalls(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		c, _ := followed(t)
+		c, _, _ := followed(t)
 		limits := batch.DefaultLimits()
 		node := &own{taker: &reading{}, limits: &limits}
 		c.nodes.Store("leader", node)
@@ -59,10 +59,10 @@ func TestTheOwnNodeHearsOfCancelledCalls(t *testing.T) {
 func TestSmallCallsFindCapacityBesideLargeOnes(t *testing.T) {
 	limits := batch.DefaultLimits()
 	node := &own{taker: &reading{}, limits: &limits}
-	_, err := node.Go(&consensusv1.Call{}, limits.QueueBytes, newWaiter())
+	_, err := node.Go(&consensusv1.Call{}, limits.QueueBytes, &flight{done: make(chan result, 1)})
 	require.NoError(t, err)
-	_, err = node.Go(&consensusv1.Call{}, 1<<20, newWaiter())
+	_, err = node.Go(&consensusv1.Call{}, 1<<20, &flight{done: make(chan result, 1)})
 	require.ErrorIs(t, err, batch.ErrFull)
-	_, err = node.Go(&consensusv1.Call{}, 100, newWaiter())
+	_, err = node.Go(&consensusv1.Call{}, 100, &flight{done: make(chan result, 1)})
 	require.NoError(t, err)
 }

@@ -1,11 +1,11 @@
 package calls
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,8 +15,6 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -24,9 +22,16 @@ import (
 // whether it comes from the node or the proxy.
 func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error) {
 	a := c.begin(ctx, call)
+	return a.run()
+}
+
+func (a *attempts) run() (*consensusv1.Answer, error) {
 	defer a.admission.release()
-	for {
-		table, changed := c.config.Topology.Changed()
+	for call := a.call; ; {
+		table, changed := a.client.config.Topology.Changed()
+		if passed(a.quorumLostAt(table)) {
+			return nil, ErrQuorumLost
+		}
 		answer, outcome := a.try(table)
 		a.admission.attempted(outcome)
 		switch {
@@ -35,7 +40,7 @@ func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error
 		case outcome == routing.Lost && call.NoServerTimeout:
 			a.idle = time.Now() // the node may have been working on the call until now
 		}
-		step := routing.Next(call.Class, outcome, a.count, a.hint != 0)
+		step := routing.Next(call.Class, outcome, a.count, a.query.Hint != 0)
 		switch {
 		case step.Err != nil:
 			return nil, step.Err
@@ -43,8 +48,10 @@ func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error
 			return nil, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
 		case !step.Again:
 			return answer, nil
-		case call.RequireLeader && call.Class != routing.Serializable && !table.HasLeader():
+		case call.RequireLeader && !table.HasLeader():
 			return nil, rpctypes.ErrGRPCNoLeader
+		case passed(a.quorumLostAt(a.client.config.Topology.Table())):
+			return nil, ErrQuorumLost
 		}
 		if !a.wait(step.After, changed) {
 			return nil, a.overtime(table)
@@ -55,7 +62,7 @@ func (c *Client) Do(ctx context.Context, call *Call) (*consensusv1.Answer, error
 // expired is an additional routing.Outcome: the call has timed out.
 const expired routing.Outcome = math.MaxUint8
 
-// attempts is the retry state of one call. Waiting for capacity is left to admission, and giving up on a node to failover.
+// attempts is the retry state of one call. Waiting for capacity is left to admission.
 type attempts struct {
 	client *Client
 	call   *Call
@@ -67,18 +74,15 @@ type attempts struct {
 	// count as work.
 	idle time.Time
 
-	// class starts as the call's class. Spread (a linearizable read at any voter) becomes Linearizable when
-	// the call is sent to the leader.
-	class     routing.Class
+	query     routing.Query
 	count     int
 	admission admission
-	// hint is the leader that the last node named, and avoid the endpoint that failed last.
-	hint  uint64
-	avoid string
 	// leader is the first leader seen, used later to detect that it was lost.
 	leader uint64
 	// checked is set once a node has validated the request.
 	checked bool
+	// needsQuorum is set by DoWithQuorum.
+	needsQuorum bool
 }
 
 func (c *Client) begin(ctx context.Context, call *Call) attempts {
@@ -89,114 +93,28 @@ func (c *Client) begin(ctx context.Context, call *Call) attempts {
 	if call.NoServerTimeout {
 		timeout = noTimeout
 	}
-	return attempts{client: c, call: call, ctx: ctx, began: now, over: now.Add(timeout), idle: now, class: call.Class}
+	return attempts{
+		client: c, call: call, ctx: ctx, began: now, over: now.Add(timeout), idle: now,
+		query: routing.Query{Class: call.Class, Work: call.Work, Turn: rand.Uint32()},
+	}
 }
 
 // try makes one attempt.
 func (a *attempts) try(table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
+	var few [flightsMax]routing.Candidate
+	if candidates := a.rank(table, few[:0]); len(candidates) > 0 {
+		return a.ask(candidates[0], table)
+	}
+	return a.check(table)
+}
+
+// rank begins an attempt, and appends its candidates to list.
+func (a *attempts) rank(table *routing.Table, list []routing.Candidate) []routing.Candidate {
 	a.count++
-	if a.leader == 0 {
-		a.leader = table.Leader
-	}
-	hint := a.hint
-	a.hint = 0
-	if only := a.call.only; only != "" {
-		if !slices.Contains(table.Followers(), only) {
-			return nil, routing.NotSent
-		}
-		return a.ask(only, table)
-	}
-	if endpoint := a.client.preferred(a.call, table, a.call.Large); endpoint != "" && a.count == 1 {
-		if a.class == routing.Linearizable {
-			a.class = routing.Spread
-		}
-		return a.ask(endpoint, table)
-	}
-	return a.tryByClass(table, hint)
-}
-
-// tryByClass makes the attempt at a voter.
-func (a *attempts) tryByClass(table *routing.Table, hint uint64) (*consensusv1.Answer, routing.Outcome) {
-	endpoint, ok := table.Route(a.class, hint, a.avoid)
-	if a.class == routing.Spread {
-		leader := endpoint
-		if readers := table.Readers(); a.count == 1 && len(readers) > 0 {
-			endpoint = readers[rand.N(len(readers))]
-		}
-		if endpoint == leader || a.client.lag.lagging(endpoint) {
-			a.class, endpoint = routing.Linearizable, leader
-		}
-	}
-	if a.class == routing.Serializable && a.count == 1 && a.client.lag.lagging(endpoint) {
-		endpoint, ok = table.Route(a.class, 0, endpoint)
-	}
-	if !ok {
-		return a.check(table)
-	}
-	return a.ask(endpoint, table)
-}
-
-// ask makes the attempt at one endpoint.
-func (a *attempts) ask(endpoint string, table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
-	node := a.client.node(endpoint)
-	transport, err := node.transport(a.call.Large)
-	if err != nil {
-		a.avoid = endpoint
-		return nil, routing.NotSent
-	}
-	w := a.client.waiters.Get().(*waiter) //nolint:forcetypeassert // the pool holds nothing else
-	known := a.client.config.Topology.Position()
-	id, err := a.send(node, transport, endpoint, w)
-	if err != nil {
-		a.client.waiters.Put(w)
-		a.avoid = endpoint
-		return nil, outcomeOf(err)
-	}
-	r, outcome := a.await(w, transport, id, endpoint, table)
-	if outcome == routing.Answered {
-		a.client.waiters.Put(w)
-		answer, outcome := a.judge(endpoint, r)
-		a.admission.answered(node, outcome)
-		if outcome == routing.Answered && !a.confirms(known, answer) {
-			return nil, routing.NotSent // the proxy is exiting
-		}
-		return answer, outcome
-	}
-	// Do not reuse the waiter, because its result may still arrive.
-	sent := transport.Cancel(id)
-	if outcome == routing.Lost && !sent {
-		outcome = routing.NotSent
-	}
-	return nil, outcome
-}
-
-// confirms returns false for a read barrier that is behind what the proxy knew when it was sent.
-func (a *attempts) confirms(known topology.Position, answer *consensusv1.Answer) bool {
-	if a.call.Method != consensusv1.Method_METHOD_FENCE || a.call.local || answer.GetCode() != 0 {
-		return true
-	}
-	return a.client.config.Topology.Confirm(known, topology.Position{Revision: answer.GetRevision(), Auth: access.Version(answer.GetAuthVersion())})
-}
-
-func (a *attempts) judge(endpoint string, r result) (*consensusv1.Answer, routing.Outcome) {
-	if r.err != nil {
-		a.avoid = endpoint
-		return nil, outcomeOf(r.err)
-	}
-	answer, code := r.answer, codes.Code(r.answer.GetCode())
-	a.client.countTraffic(endpoint, len(a.call.Request)+len(answer.GetResponse()))
-	a.client.config.Topology.SawAuth(access.Version(answer.GetAuthVersion()))
-	if answer.GetNotProposed() && code == codes.ResourceExhausted {
-		return nil, routing.Full
-	}
-	if routing.Refused(a.call.Class, answer.GetNotProposed(), code, answer.GetMessage(), a.call.RequireLeader && a.class != routing.Spread) {
-		a.hint, a.avoid = answer.GetLeader(), endpoint
-		return answer, routing.NotProposed
-	}
-	if anyMemberAnswers(a.class) && answer.GetCode() == 0 {
-		a.client.lag.markAnswered(endpoint, a.class, answer.GetRevision())
-	}
-	return answer, routing.Answered
+	a.leader = cmp.Or(a.leader, table.Leader)
+	list = table.Rank(&a.query, list)
+	a.query.Hint = 0
+	return list
 }
 
 // message returns a new message for each attempt, because a sent message belongs to its receiver.
@@ -210,7 +128,8 @@ func (a *attempts) message() *consensusv1.Call {
 		Method: a.call.Method, Request: a.call.Request, SpanContext: a.call.SpanContext,
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
 		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.Checked, Local: a.call.local,
-		Credentials: a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
+		Linearizable: a.call.Work == routing.Snapshot && a.call.Class == routing.Linearizable,
+		Credentials:  a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,
 	}
 }

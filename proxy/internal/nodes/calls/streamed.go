@@ -22,57 +22,42 @@ import (
 // reading. An error from it ends the call.
 type Sink func(*consensusv1.StreamPart) error
 
-// nodeTimeout is the timeout for a node's first part when other nodes could be tried.
-const nodeTimeout = 2 * time.Second
-
-// Stream performs a read with a streamed response, at one of the endpoints that route returns in
-// order of preference. Until the first part arrives, it fails over between them with the same
-// timeout as Do. After that, a node's error is returned to the client. Each call has its own gRPC
-// stream, which ends with ctx, so a slow receiver does not delay other calls.
-func (c *Client) Stream(ctx context.Context, call *Call, route func(*routing.Table) []string, sink Sink) error {
+// Stream performs a read with a streamed response. Until the first part arrives, it tries one candidate after
+// another, with the same timeout as Do. After that, a node's error is returned to the client. Each call has its
+// own gRPC stream, which ends with ctx, so a slow receiver does not delay other calls.
+func (c *Client) Stream(ctx context.Context, call *Call, sink Sink) error {
 	a := c.begin(ctx, call)
-	tried, preferred := 0, c.preferred(call, c.config.Topology.Table(), true)
 	var faulty []string // endpoints whose storage could not serve the call
 	for {
 		table, changed := c.config.Topology.Changed()
-		if a.leader == 0 {
-			a.leader = table.Leader
-		}
-		endpoints := slices.DeleteFunc(withFirst(preferred, route(table)), func(e string) bool { return slices.Contains(faulty, e) })
-		a.count++
-		if len(endpoints) > 0 {
-			endpoint := endpoints[tried%len(endpoints)]
-			begun, err := a.stream(ctx, endpoint, len(endpoints)-1-tried%len(endpoints), table.ClusterID, sink)
-			if !begun && len(endpoints) > 1 && storageFault(call, err) {
-				faulty = append(faulty, endpoint)
-				continue
+		candidates := slices.DeleteFunc(a.rank(table, nil), func(c routing.Candidate) bool { return slices.Contains(faulty, c.Endpoint) })
+		untried := len(candidates) > 1 && !slices.Contains(a.query.Failed, candidates[1].Endpoint)
+		if len(candidates) > 0 {
+			to := candidates[0]
+			if !untried {
+				to.Patience = 0
 			}
-			if err == nil || begun || !routing.Refused(call.Class, false, status.Code(err), status.Convert(err).Message(), call.RequireLeader) {
+			begun, err := a.stream(ctx, to, table.ClusterID, sink)
+			switch {
+			case err == nil || begun:
+				return err
+			case storageFault(call, err) && len(candidates) > 1 && to.Reason != routing.Local: // the client asked for the local member
+				faulty = append(faulty, to.Endpoint)
+				continue
+			case !routing.Refused(call.Class, false, status.Code(err), status.Convert(err).Message(), a.noLeaderIsFinal(to)):
 				return err
 			}
-			tried++
+			a.query.Fail(to.Endpoint)
 		} else if fault, outcome := a.check(table); outcome == routing.Answered {
 			return status.Error(codes.Code(fault.GetCode()), fault.GetMessage())
 		}
-		if call.RequireLeader && call.Class != routing.Serializable && !table.HasLeader() {
+		if call.RequireLeader && !table.HasLeader() {
 			return rpctypes.ErrGRPCNoLeader
 		}
-		step := routing.Next(call.Class, routing.NotSent, a.count, false)
-		if tried > 0 && tried < len(endpoints) {
-			step.After = 0 // try the next endpoint immediately
-		}
-		if !a.wait(step.After, changed) {
+		if !untried && !a.wait(routing.Next(call.Class, routing.NotSent, a.count, false).After, changed) {
 			return a.overtime(table)
 		}
 	}
-}
-
-// withFirst puts an endpoint, unless it is empty, before the others.
-func withFirst(first string, endpoints []string) []string {
-	if first == "" {
-		return endpoints
-	}
-	return slices.Insert(slices.DeleteFunc(endpoints, func(e string) bool { return e == first }), 0, first)
 }
 
 // storageFault reports whether a member refused a snapshot because its own database is damaged or its
@@ -83,8 +68,8 @@ func storageFault(call *Call, err error) bool {
 }
 
 // stream makes one attempt. begun means that a part has arrived, so any error goes to the client.
-// others is the number of endpoints that could be tried instead.
-func (a *attempts) stream(parent context.Context, endpoint string, others int, clusterID uint64, sink Sink) (begun bool, err error) {
+func (a *attempts) stream(parent context.Context, to routing.Candidate, clusterID uint64, sink Sink) (begun bool, err error) {
+	endpoint := to.Endpoint
 	if err := parent.Err(); err != nil {
 		return true, status.FromContextError(err).Err()
 	}
@@ -94,17 +79,14 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	noTimeout := time.Until(a.over)
-	if others > 0 {
-		noTimeout = min(noTimeout, nodeTimeout)
-	}
-	impatience := time.AfterFunc(noTimeout, func() { cancel(errSilent) })
+	timeout := time.Until(earlier(a.over, after(to.Patience)))
+	impatience := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer impatience.Stop()
 	if a.call.NoServerTimeout { // no timeout would end the wait for a node that has gone silent
 		go a.client.whileReachable(ctx, endpoint, func() { cancel(errSilent) })
 	}
 	message := a.message()
-	message.TimeoutMs = uint32(min(max(noTimeout.Milliseconds(), 1), math.MaxUint32))
+	message.TimeoutMs = uint32(min(max(timeout.Milliseconds(), 1), math.MaxUint32))
 	stream, err := consensusv1.NewConsensusClient(conn).Stream(ctx,
 		&consensusv1.StreamCall{ClusterId: clusterID, Call: message}, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	for err == nil {
@@ -132,7 +114,7 @@ func (a *attempts) stream(parent context.Context, endpoint string, others int, c
 func (c *Client) whileReachable(ctx context.Context, endpoint string, lost func()) {
 	for {
 		table, changed := c.config.Topology.Changed()
-		if endpoint != table.Own && !table.Reaches(endpoint) {
+		if endpoint != table.Own && !table.Node(endpoint).Up {
 			lost()
 			return
 		}

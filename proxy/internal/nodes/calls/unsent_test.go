@@ -30,10 +30,14 @@ type voter struct {
 func newVoter(id uint64) *voter { return &voter{id: id, reports: make(chan *consensusv1.Topology)} }
 
 func (v *voter) report(term, leader uint64) {
-	v.reports <- &consensusv1.Topology{ClusterId: 1, MemberId: v.id, Term: term, Leader: leader, Members: []*consensusv1.Member{
+	v.reports <- v.topology(term, leader)
+	synctest.Wait()
+}
+
+func (v *voter) topology(term, leader uint64) *consensusv1.Topology {
+	return &consensusv1.Topology{ClusterId: 1, MemberId: v.id, Term: term, Leader: leader, Members: []*consensusv1.Member{
 		{Id: 1, PeerUrls: []string{"old"}}, {Id: 2, PeerUrls: []string{"new"}},
 	}}
-	synctest.Wait()
 }
 
 func (v *voter) Join(stream consensusv1.Consensus_JoinServer) error {

@@ -1,7 +1,8 @@
 // Package routing decides where a call goes and what happens after each attempt. It is pure: it reads
 // no clock and opens no connection.
 //
-// A write is retried only when it is certain that it was not proposed. Linearizable calls go to the
-// leader of the highest reported term, and serializable reads never go to a learner. The caller builds
-// a Table from each cluster.State, routes by it, and calls Next after each attempt.
+// A Table is the proxy's one view of the cluster. Table.Rank lists the members that may serve a call, best
+// first, and rank.go has every rule of that choice. The caller sends the call to the first candidate, sends a
+// read to the next one too when that candidate's patience has run out, and calls Next after each attempt. A
+// write is retried only when it is certain that it was not proposed.
 package routing

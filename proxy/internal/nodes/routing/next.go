@@ -5,6 +5,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // Outcome is how one attempt at a call ended.
@@ -48,7 +50,7 @@ type Step struct {
 // Refused reports whether a response is a refusal by this node rather than an error caused by the
 // request. Only refusals are retried on another node, and a write only if the node reports that it
 // was not proposed. Member calls are never retried elsewhere, because no other member can answer
-// them. requireLeader means that the client wants to fail immediately if there is no leader.
+// them. requireLeader means that "no leader" ends the call.
 func Refused(class Class, notProposed bool, code codes.Code, message string, requireLeader bool) bool {
 	if class == Member || !notProposed && (class == Write || code == codes.OK) {
 		return false
@@ -83,11 +85,7 @@ func Next(class Class, outcome Outcome, attempt int, hinted bool) Step {
 		}
 	case NotSent:
 	}
-	wait := BackoffLongest
-	if attempt < 6 {
-		wait = min(BackoffShortest<<(attempt-1), BackoffLongest)
-	}
-	return Step{Again: true, After: wait}
+	return Step{Again: true, After: clock.Backoff{First: BackoffShortest, Max: BackoffLongest}.Delay(attempt - 1)}
 }
 
 // Expired returns the error for a call that timed out in the proxy. leaderLost means that the

@@ -1,9 +1,11 @@
 package routing_test
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
@@ -18,7 +20,7 @@ import (
 
 // Each transcript: new endpoints; heard (a node's topology); lost; routes (what the table says).
 func TestTranscripts(t *testing.T) {
-	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+	datadriven.Walk(t, "testdata/state", func(t *testing.T, path string) {
 		var state *cluster.State
 		var own string
 		var view *feedv1.View
@@ -39,7 +41,7 @@ func TestTranscripts(t *testing.T) {
 			default:
 				d.Fatalf(t, "unknown command %s", d.Cmd)
 			}
-			return describe(state, routing.NewTable(state, own, view))
+			return describe(state, (&routing.Table{Own: own, View: view}).With(state, time.Time{}))
 		})
 	})
 }
@@ -98,22 +100,25 @@ func describe(state *cluster.State, table *routing.Table) string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "leader=%d term=%d view=%d join=%v\n", table.Leader, table.Term, table.View.GetEpoch(), join)
-	route := func(class routing.Class, hint uint64, avoid string) string {
-		endpoint, ok := table.Route(class, hint, avoid)
-		if !ok {
-			return "none"
-		}
-		return endpoint
+	route := func(class routing.Class, hint uint64, failed string) string {
+		endpoint, _ := table.First(routing.Query{Class: class, Hint: hint, Failed: strings.Fields(failed)})
+		return cmp.Or(endpoint, "none")
 	}
 	fmt.Fprintf(&b, "write=%s hint2=%s read=%s serializable=%s avoiding-a=%s\n", route(routing.Write, 0, ""),
 		route(routing.Write, 2, ""), route(routing.Linearizable, 0, ""),
 		route(routing.Serializable, 0, ""), route(routing.Serializable, 0, "a:1"))
-	if table.SpareLeader {
-		fmt.Fprintf(&b, "spread over %v\n", table.Readers())
+	var spread []string
+	for _, c := range table.Rank(&routing.Query{Class: routing.Linearizable, Work: routing.Key}, nil) {
+		if c.Reason == routing.Relief {
+			spread = append(spread, c.Endpoint)
+		}
+	}
+	if len(spread) > 1 {
+		fmt.Fprintf(&b, "spread over %v\n", spread)
 	}
 	if table.Own != "" {
 		fmt.Fprintf(&b, "member=%s avoiding-a=%s serves-own=%v\n", route(routing.Member, 0, ""), route(routing.Linearizable, 0, "a:1"),
-			table.Serves(routing.Linearizable, table.Own))
+			table.Serves(routing.Linearizable, routing.Control, routing.Candidate{Endpoint: table.Own}))
 	}
 	for _, hub := range table.Hubs {
 		fmt.Fprintf(&b, "hub %s run=%d at %s\n", hub.Name, hub.Run, hub.Address)
@@ -153,19 +158,4 @@ func TestRefused(t *testing.T) {
 	require.False(t, routing.Refused(routing.Write, true, codes.ResourceExhausted, "etcdserver: too many requests", false))
 	require.True(t, routing.Refused(routing.Linearizable, false, codes.Unavailable, "etcdserver: leader changed", false), "reads always")
 	require.False(t, routing.Refused(routing.Linearizable, false, codes.OK, "", false))
-}
-
-// Members that come back and lag leave reads to the leader. Two of them do not pass one to and fro.
-func TestReadsLeaveThoseThatLag(t *testing.T) {
-	table := &routing.Table{Leader: 3, Own: "a:1"}
-	for i, endpoint := range []string{"a:1", "b:1", "c:1", "d:1", "e:1"} {
-		table.Nodes = append(table.Nodes, routing.Node{ID: uint64(i + 1), Endpoint: endpoint, Up: true, Follows: true})
-	}
-	endpoint, ok := table.Route(routing.Serializable, 3, "a:1")
-	require.True(t, ok)
-	require.Equal(t, "c:1", endpoint)
-	endpoint, _ = table.Route(routing.Serializable, 3, "c:1")
-	require.Equal(t, "a:1", endpoint)
-	require.Equal(t, []string{"a:1", "c:1"}, table.Endpoints(routing.Linearizable), "a stream")
-	require.Equal(t, []string{"c:1"}, table.Endpoints(routing.Write))
 }

@@ -3,30 +3,38 @@ package routing
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// NewTable returns the routing table for a state of the consensus tier. own is the endpoint of the node in
-// this process, if any, and view is the lease-service membership.
-func NewTable(state *cluster.State, own string, view *feedv1.View) *Table {
-	t := &Table{Own: own, ClusterID: state.ClusterID, Leader: state.Leader, Term: state.Term, View: view, Hubs: hubs(state)}
-	busy := false // whether the leader is busy
+// With returns a copy of the table for a state of the consensus tier, which began at the given time.
+func (t *Table) With(state *cluster.State, now time.Time) *Table {
+	next := *t
+	next.ClusterID, next.Leader, next.Term, next.LeaderBusy = state.ClusterID, state.Leader, state.Term, false
+	next.Nodes, next.Hubs = nil, hubs(state)
+	if t.HasLeader() {
+		next.LeaderlessSince = now
+	}
+	for _, report := range state.Reports {
+		next.View = NewerView(next.View, report.GetView())
+		next.AuthVersion = max(next.AuthVersion, access.Version(report.GetAuthVersion()))
+	}
 	for _, member := range state.Members {
 		report, up := state.Reports[member.Address]
-		t.Nodes = append(t.Nodes, Node{
-			ID: member.ID, Endpoint: member.Address, Learner: member.Learner, Up: up, Unhealthy: report.GetUnhealthy(),
-			Degraded: member.Degraded, Zone: report.GetZone(), Replica: up && report.ReplicaCurrent != nil,
-			Current: report.GetReplicaCurrent() && t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
-			Follows: up && !member.Learner && !report.GetUnhealthy() &&
-				t.Leader != 0 && report.GetTerm() == t.Term && report.GetLeader() == t.Leader,
+		knowsLeader := state.Leader != 0 && report.GetTerm() == state.Term && report.GetLeader() == state.Leader
+		next.Nodes = append(next.Nodes, Node{
+			ID: member.ID, Endpoint: member.Address, Zone: report.GetZone(), Learner: member.Learner, Up: up,
+			Replica:   up && report.ReplicaCurrent != nil,
+			Follows:   knowsLeader && !report.GetUnhealthy() && (!member.Learner || report.GetReplicaCurrent()),
+			Unhealthy: report.GetUnhealthy(), Degraded: member.Degraded,
 		})
-		busy = busy || member.ID == t.Leader && report.GetBusy()
+		next.LeaderBusy = next.LeaderBusy || member.ID == state.Leader && report.GetBusy()
 	}
-	t.SpareLeader = busy && own == "" && len(t.Readers()) > 1
-	return t
+	return &next
 }
 
 // NewerView returns the lease-service membership with the higher epoch, or known if the epochs are equal.

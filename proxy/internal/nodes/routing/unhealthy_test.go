@@ -2,6 +2,7 @@ package routing_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,13 +18,12 @@ func TestReadsAvoidUnhealthyMembers(t *testing.T) {
 		{ID: 3, Endpoint: "c:1", Up: true, Follows: true},
 	}}
 	route := func(class routing.Class) string {
-		endpoint, _ := table.Route(class, 0, "")
+		endpoint, _ := table.First(routing.Query{Class: class})
 		return endpoint
 	}
 	require.Equal(t, "b:1", route(routing.Linearizable))
 	require.Equal(t, "b:1", route(routing.Serializable))
 	require.Equal(t, "a:1", route(routing.Member))
-	require.Equal(t, []string{"c:1", "b:1", "a:1"}, table.Spare())
 
 	table.Leader, table.Nodes[1].Up, table.Nodes[2].Follows = 0, false, false
 	require.Equal(t, "c:1", route(routing.Serializable))
@@ -37,5 +37,5 @@ func TestAnUnhealthyMemberDoesNotFollow(t *testing.T) {
 		Members: []*consensusv1.Member{{Id: 1, PeerUrls: []string{"http://a:1"}}},
 	})
 	require.NoError(t, err)
-	require.Equal(t, []routing.Node{{ID: 1, Endpoint: "a:1", Up: true, Unhealthy: true}}, routing.NewTable(state, "", nil).Nodes)
+	require.Equal(t, []routing.Node{{ID: 1, Endpoint: "a:1", Up: true, Unhealthy: true}}, new(routing.Table).With(state, time.Time{}).Nodes)
 }

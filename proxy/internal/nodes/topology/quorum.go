@@ -1,37 +1,35 @@
 package topology
 
 import (
-	"context"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 )
 
-const (
-	// quorumElections is how many election timeouts an election may take before the quorum counts as lost.
-	quorumElections = 2
-	// quorumPoll is the interval at which a waiting request checks whether the quorum is lost.
-	quorumPoll = 50 * time.Millisecond
-)
-
-// QuorumLost reports whether no reachable member knows a leader, and either that state or a request that began at the given time has
-// lasted longer than an election takes. Members notice a lost leader late, so the request's wait counts too.
-func (m *Monitor) QuorumLost(began time.Time) bool {
-	leaderless := m.follower.LeaderlessFor()
-	return leaderless > 0 && max(leaderless, time.Since(began)) >= quorumElections*m.election
+// quorumAlarm closes a channel when the table's quorum counts as lost. The Follower's mutex guards it.
+type quorumAlarm struct {
+	lost  chan struct{}
+	timer *time.Timer // nil while there is a leader
 }
 
-// WhileQuorum returns a context that is cancelled once QuorumLost(began) is true.
-func (m *Monitor) WhileQuorum(ctx context.Context, began time.Time) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(quorumPoll, func() { // most requests have ended by then and need no goroutine
-		for ctx.Err() == nil && !m.QuorumLost(began) {
-			_ = clock.Pause(ctx, quorumPoll) // the loop checks ctx
+// follow starts the timer when the leader is lost, and starts afresh when there is one again.
+func (a *quorumAlarm) follow(table *routing.Table) {
+	if a.timer != nil && !a.timer.Stop() {
+		if !table.HasLeader() {
+			return // it has rung
 		}
-		cancel()
-	})
-	return ctx, func() {
-		timer.Stop()
-		cancel()
+		a.lost = make(chan struct{})
 	}
+	a.timer = nil
+	if at, leaderless := table.QuorumLostAt(); leaderless {
+		lost := a.lost
+		a.timer = time.AfterFunc(time.Until(at), func() { close(lost) })
+	}
+}
+
+// QuorumLost returns a channel that is closed when routing.Table.QuorumLostAt has come, which may be already.
+func (f *Follower) QuorumLost() <-chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.quorum.lost
 }

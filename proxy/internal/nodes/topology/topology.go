@@ -5,6 +5,7 @@ package topology
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,9 +34,10 @@ type Follower struct {
 	confirmed  atomic.Int64
 	rolledBack chan error
 
-	mu sync.Mutex
-	// leaderless is the time since which no leader has been known, or zero while there is one.
-	leaderless time.Time
+	mu     sync.Mutex
+	quorum quorumAlarm
+	// overtaken maps endpoints to the time at which they stop counting as overtaken.
+	overtaken map[string]time.Time
 }
 
 // moment pairs a table with a channel that is closed when the table is replaced.
@@ -46,13 +48,14 @@ type moment struct {
 
 // New returns a Follower with an empty table.
 func New(config Config) *Follower {
-	f := &Follower{log: config.Log, leaderless: time.Now(), rolledBack: make(chan error, 1)}
+	f := &Follower{log: config.Log, quorum: quorumAlarm{lost: make(chan struct{})}, overtaken: map[string]time.Time{}, rolledBack: make(chan error, 1)}
 	f.CrossZone = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "holdfast_proxy_cross_zone_bytes_total", Help: "Bytes of requests, responses and watch events exchanged with nodes and watch-hubs in other zones.",
 	})
-	f.now.Store(&moment{&routing.Table{Own: config.Own, Zone: config.Announcement.GetZone()}, make(chan struct{})})
+	table := &routing.Table{Own: config.Own, Zone: config.Announcement.GetZone(), Election: time.Second, LeaderlessSince: time.Now()}
+	f.now.Store(&moment{table, make(chan struct{})})
 	config.Keep = func(address string) bool { return f.Table().Lists(address) }
-	config.OnChange = func(*cluster.State) { f.update(nil, 0) }
+	config.OnChange = func(*cluster.State) { f.update(func(*routing.Table) {}) }
 	f.Client = cluster.New(config)
 	return f
 }
@@ -66,20 +69,10 @@ func (f *Follower) Changed() (*routing.Table, <-chan struct{}) {
 	return now.table, now.changed
 }
 
-// LeaderlessFor returns how long no leader has been known; 0 while there is one.
-func (f *Follower) LeaderlessFor() time.Duration {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.leaderless.IsZero() {
-		return 0
-	}
-	return max(time.Since(f.leaderless), 1)
-}
-
 // Viewed records a lease-service membership that a lease-service reported, if it is newer.
 func (f *Follower) Viewed(view *feedv1.View) {
 	if view.GetEpoch() > f.Table().View.GetEpoch() {
-		f.update(view, 0)
+		f.update(func(t *routing.Table) { t.View = routing.NewerView(t.View, view) })
 	}
 }
 
@@ -96,33 +89,41 @@ func (f *Follower) RaiseTerm(term uint64) uint64 {
 // SawAuth records an auth version that came in an answer.
 func (f *Follower) SawAuth(version access.Version) {
 	if version > f.Table().AuthVersion {
-		f.update(nil, version)
+		f.update(func(t *routing.Table) { t.AuthVersion = max(t.AuthVersion, version) })
 	}
 }
 
-// update publishes the table for the current state, the newest lease-service membership and the highest auth
-// version. view may be nil.
-func (f *Follower) update(view *feedv1.View, auth access.Version) {
+// SetElection sets the election timeout, which is 1 s until then.
+func (f *Follower) SetElection(timeout time.Duration) {
+	f.update(func(t *routing.Table) { t.Election = timeout })
+}
+
+// overtakenFor is how long a member that was overtaken gets no reads that another can answer.
+const overtakenFor = 10 * time.Second
+
+// Overtaken records that the node at the endpoint held a read that another member then answered.
+func (f *Follower) Overtaken(endpoint string) {
+	if !f.Table().Node(endpoint).Overtaken {
+		f.update(func(*routing.Table) { f.overtaken[endpoint] = time.Now().Add(overtakenFor) })
+		time.AfterFunc(overtakenFor, func() { f.update(func(*routing.Table) {}) })
+	}
+}
+
+// update publishes the table for the current state. change runs under f.mu, and may modify the new table.
+func (f *Follower) update(change func(*routing.Table)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before := f.now.Load()
+	before, now := f.now.Load(), time.Now()
 	state, _ := f.State()
-	view = routing.NewerView(before.table.View, view)
-	for _, report := range state.Reports {
-		view = routing.NewerView(view, report.GetView())
-		auth = max(auth, access.Version(report.GetAuthVersion()))
+	table := before.table.With(state, now)
+	change(table)
+	maps.DeleteFunc(f.overtaken, func(_ string, until time.Time) bool { return !now.Before(until) })
+	for i, n := range table.Nodes {
+		_, table.Nodes[i].Overtaken = f.overtaken[n.Endpoint]
 	}
-	table := routing.NewTable(state, before.table.Own, view)
-	table.Place(before.table.Zone)
-	table.AuthVersion = max(before.table.AuthVersion, auth)
 	f.RaiseTerm(table.Term)
 	f.now.Store(&moment{table, make(chan struct{})})
-	switch {
-	case table.HasLeader():
-		f.leaderless = time.Time{}
-	case f.leaderless.IsZero():
-		f.leaderless = time.Now()
-	}
+	f.quorum.follow(table)
 	if before.table.Leader != table.Leader {
 		f.log.Info("leader changed", "leader", fmt.Sprintf("%x", table.Leader), "term", table.Term)
 	}

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/services/health"
 )
 
@@ -41,7 +41,7 @@ func (c cluster) otherHistory() *statusv1.Finding {
 
 // failsClients reports whether a proxy has a problem that it cannot route around.
 func (i Instance) failsClients() bool {
-	return i.reports("RAFT NO LEADER", `leader "`, fanout.NoRoute.String(), fanout.NoHub.String(), fanout.NoQuorum.String())
+	return i.reports("RAFT NO LEADER", `leader "`, freshness.NoRoute.String(), freshness.NoHub.String(), freshness.NoQuorum.String())
 }
 
 func (c cluster) noLeader() *statusv1.Finding {
@@ -114,7 +114,7 @@ func (c cluster) noWatches() *statusv1.Finding {
 	hubs, proxies := c.withRole(statusv1.Role_ROLE_WATCH_HUB).running(), c.withRole(statusv1.Role_ROLE_PROXY).running()
 	delivers := func(hub Instance) bool {
 		receives := func(proxy Instance) bool {
-			return !proxy.reports(fanout.NoHub.String(), fmt.Sprintf("watch-hub %q at ", hub.GetName()))
+			return !proxy.reports(freshness.NoHub.String(), fmt.Sprintf("watch-hub %q at ", hub.GetName()))
 		}
 		return hub.GetHealth() != unhealthy && (len(proxies) == 0 || slices.ContainsFunc(proxies, receives))
 	}

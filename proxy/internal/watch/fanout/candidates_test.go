@@ -123,7 +123,7 @@ func TestUnresponsiveHub(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(5, c.a, c.b)
-		time.Sleep(staleAfter + time.Second)
+		time.Sleep(StaleAfter + time.Second)
 		c.hears(5, c.a)
 		require.Equal(t, []routing.Hub{c.a}, c.candidates(table, time.Now()))
 		c.hears(5, c.b)
@@ -190,10 +190,10 @@ func TestAHubThatFallsBehind(t *testing.T) {
 			c.reconcile(table)
 		}
 		require.Equal(t, []routing.Hub{c.a}, c.candidates(table, time.Now()))
-		require.Equal(t, time.Now(), c.currentAt())
-		time.Sleep(staleAfter)
+		require.Equal(t, time.Now(), c.CurrentAt())
+		time.Sleep(StaleAfter)
 		c.reconcile(table)
-		require.Equal(t, staleAfter, time.Since(c.currentAt()), "since the last message of the better hub")
+		require.Equal(t, StaleAfter, time.Since(c.CurrentAt()), "since the last message of the better hub")
 	})
 }
 

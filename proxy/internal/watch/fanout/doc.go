@@ -6,7 +6,7 @@
 // they have reached. A delivery is encoded once and shared by all of its streams. Server is the client-facing
 // gRPC side. Barriers lets watch creations on many streams share one linearizable read barrier.
 //
-// Freshness decides whether any hub follows the cluster. While none does, streams that require a leader end,
+// Package freshness decides whether any hub follows the cluster. While none does, streams that require a leader end,
 // and other streams stay open and catch up later. A slow client does not delay other clients, and the data
 // buffered for one client is limited by its watch.Limits.
 //

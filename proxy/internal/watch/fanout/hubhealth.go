@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// staleAfter is how long a hub may be silent, or lack a known revision, before watches leave it. A hub
+	// StaleAfter is how long a hub may be silent, or lack a known revision, before watches leave it. A hub
 	// sends a message every second.
-	staleAfter = 2500 * time.Millisecond
+	StaleAfter = 2500 * time.Millisecond
 	// remembered is how long revision samples are kept, and so the longest lag that can be
 	// measured.
 	remembered = time.Minute
@@ -35,9 +35,9 @@ func (h *Hubs) know(revision int64) {
 	}
 }
 
-// expect records the revision of a read barrier, which every hub must now reach. A hub that is busy sending
+// Expect records the revision of a read barrier, which every hub must now reach. A hub that is busy sending
 // reports by itself if it does not.
-func (h *Hubs) expect(revision int64) {
+func (h *Hubs) Expect(revision int64) {
 	h.want(revision)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,8 +62,8 @@ func (h *Hubs) lagAt(now time.Time, position int64) time.Duration {
 	return 0
 }
 
-// currentAt returns the last time at which a hub that watches can use had every known revision.
-func (h *Hubs) currentAt() time.Time {
+// CurrentAt returns the last time at which a hub that watches can use had every known revision.
+func (h *Hubs) CurrentAt() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.present) > 0 {

@@ -99,7 +99,7 @@ type Hubs struct {
 	steady    time.Time
 	balanced  bool
 	misplaced []placement
-	// staleSince is the result of currentAt while no hub is healthy.
+	// staleSince is the result of CurrentAt while no hub is healthy.
 	staleSince time.Time
 }
 

@@ -41,7 +41,7 @@ const (
 const silenceMax = 5 * time.Second
 
 // askAfter is how long a hub may be silent before it is sent a health check. It leaves time for the
-// response to arrive before staleAfter.
+// response to arrive before StaleAfter.
 const askAfter = time.Second
 
 var errSilent = errors.New("timed out waiting for a message")
@@ -128,14 +128,14 @@ const handling = math.MaxInt64
 // staleness returns for how long the hub has not shown that it has every known revision.
 func (l *link) staleness(now time.Time) time.Duration {
 	staleness := time.Duration(l.lag.Load()) + max(0, l.silence(now, l.heard.Load()))
-	if since := l.unfitSince.Load(); since > 0 { // a hub waits as long as staleAfter before it reports a problem
-		return max(staleness, staleAfter+max(0, l.silence(now, since)))
+	if since := l.unfitSince.Load(); since > 0 { // a hub waits as long as StaleAfter before it reports a problem
+		return max(staleness, StaleAfter+max(0, l.silence(now, since)))
 	}
 	return staleness
 }
 
 // stale reports whether watches should leave the hub.
-func (l *link) stale(now time.Time) bool { return l.staleness(now) >= staleAfter }
+func (l *link) stale(now time.Time) bool { return l.staleness(now) >= StaleAfter }
 
 // now returns the current time in the representation that heard uses.
 func (l *link) now() int64 { return max(1, int64(time.Since(l.began))) }
@@ -340,7 +340,7 @@ func (l *link) judge(r *watchv1.HubResponse) {
 		if busy {
 			lag = min(lag, was)
 		}
-		if l.lag.Store(int64(lag)); lag >= staleAfter && was < staleAfter {
+		if l.lag.Store(int64(lag)); lag >= StaleAfter && was < StaleAfter {
 			h.config.Log.Info("watch-hub is lagging", "hub", l.hub.Name, "revision", r.GetLiveTo(), "known", h.known.Load())
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 )
 
 // check is one of the checks of /livez and /readyz.
@@ -36,7 +36,7 @@ func (a *API) readyz() []check {
 		{"linearizable_read", a.checkLinearizable},
 		{"non_learner", a.checkVotes},
 	}
-	if condition, _ := a.config.Freshness.Health(); condition == fanout.NoHub {
+	if condition, _ := a.config.Freshness.Health(); condition == freshness.NoHub {
 		checks = append(checks, check{"watch", a.checkWatches})
 	}
 	if a.draining.Load() {
@@ -79,7 +79,7 @@ func (a *API) checkLinearizable(ctx context.Context) error {
 // checkWatches fails while the cluster has a quorum and hubs, but none delivers its changes to this proxy.
 func (a *API) checkWatches(context.Context) error {
 	condition, _ := a.config.Freshness.Health()
-	if condition != fanout.NoHub {
+	if condition != freshness.NoHub {
 		return nil
 	}
 	if problem := a.config.Prober.Problem(); problem != "" {
@@ -90,7 +90,7 @@ func (a *API) checkWatches(context.Context) error {
 
 func (a *API) checkVotes(ctx context.Context) error {
 	member, err := a.member(ctx)
-	if table := a.config.Topology.Table(); err == nil && member.GetIsLearner() && !table.Replica(table.Own) {
+	if table := a.config.Topology.Table(); err == nil && member.GetIsLearner() && !table.Node(table.Own).Replica {
 		err = errors.New("not supported for learner")
 	}
 	return err

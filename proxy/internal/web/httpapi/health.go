@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 )
 
 // healthResponse is etcd's: Health is the string "true" or "false".
@@ -96,7 +96,7 @@ func (a *API) warning() string {
 	if own := state.Reports[table.Own]; own != nil && own.GetLeader() == 0 && table.HasLeader() {
 		return "this member does not hear the leader, and other members serve its clients: check that they can reach its peer URLs"
 	}
-	if condition, _ := a.config.Freshness.Condition(); condition == fanout.NoHub {
+	if condition, _ := a.config.Freshness.Condition(); condition == freshness.NoHub {
 		return "no watch-hub is running: reads and writes work, but watches get no events"
 	}
 	return a.config.Prober.Problem()
@@ -105,7 +105,7 @@ func (a *API) warning() string {
 // memberFailure returns the first alarm that is not excluded, else the local member's storage fault, else "".
 // A member that does not answer counts as having neither: the checks that follow give the better reason.
 func (a *API) memberFailure(ctx context.Context, exclude []string) string {
-	if _, ok := a.config.Topology.Table().Route(routing.Serializable, 0, ""); !ok {
+	if _, ok := a.config.Topology.Table().First(routing.Query{Class: routing.Serializable}); !ok {
 		return ""
 	}
 	member, err := a.member(ctx)

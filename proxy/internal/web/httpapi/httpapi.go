@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
@@ -19,7 +19,7 @@ type Config struct {
 	Calls     *calls.Client
 	Topology  *topology.Follower
 	Prober    *topology.Prober
-	Freshness *fanout.Freshness
+	Freshness *freshness.Checker
 	Metrics   prometheus.Registerer
 }
 

@@ -16,7 +16,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -54,7 +54,7 @@ func (a *API) whileConnected(ctx context.Context) (context.Context, context.Canc
 	return ctx, cancel
 }
 
-// read reads a key the way a client would.
+// read reads a key at the local node or the leader. A replica could answer it while writes fail.
 func (a *API) read(ctx context.Context, serializable bool) error {
 	if err := a.disconnected(); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 func (a *API) unanswered() bool {
 	state, _ := a.config.Topology.State()
 	condition, _ := a.config.Freshness.Condition()
-	return state.LeaderErr() != nil || condition == fanout.NoRoute || condition == fanout.NoQuorum
+	return state.LeaderErr() != nil || condition == freshness.NoRoute || condition == freshness.NoQuorum
 }
 
 // member returns the Status of the member that the checks are about: the one in this process, or else
@@ -127,7 +127,7 @@ func (a *API) alarms(ctx context.Context, member *pb.StatusResponse) ([]pb.Alarm
 
 // describe calls the local member, or else any, preferring the one with the ID.
 func (a *API) describe(ctx context.Context, id uint64, request *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
-	endpoint, ok := a.config.Topology.Table().Route(a.memberClass(), id, "")
+	endpoint, ok := a.config.Topology.Table().First(routing.Query{Class: a.memberClass(), Hint: id})
 	if !ok {
 		return nil, status.Error(codes.Unavailable, "no member is reachable")
 	}

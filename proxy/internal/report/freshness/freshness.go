@@ -1,4 +1,6 @@
-package fanout
+// Package freshness decides what the clients of a proxy get. Its Condition is the source of the health checks, and
+// ends the watches that require a leader.
+package freshness
 
 import (
 	"context"
@@ -9,11 +11,16 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 const (
+	// checkInterval is the interval between read barriers.
+	checkInterval = 250 * time.Millisecond
 	// lostAfter is how long the source of the watches may go unconfirmed. With the time to learn of a write and
 	// to check, a watch that misses one ends within 5 s.
 	lostAfter = 3750 * time.Millisecond
@@ -79,7 +86,7 @@ func (v *verdict) update(now time.Time, e evidence) {
 		next = NoQuorum
 	case v.condition == NoQuorum:
 		v.restored = now // hubs and routes get their full time, because they may have failed with the nodes
-	case min(now.Sub(e.hub), now.Sub(v.restored)) >= lostAfter && e.quorum.Sub(e.hub) >= staleAfter:
+	case min(now.Sub(e.hub), now.Sub(v.restored)) >= lostAfter && e.quorum.Sub(e.hub) >= fanout.StaleAfter:
 		next = NoHub // otherwise the quorum went first, and the hubs have missed nothing
 	case min(now.Sub(e.routed), now.Sub(v.restored)) >= v.quorumLimit:
 		next = NoRoute
@@ -90,26 +97,22 @@ func (v *verdict) update(now time.Time, e evidence) {
 	}
 }
 
-// FreshnessConfig configures a Freshness.
-type FreshnessConfig struct {
-	Hubs    *Hubs
-	Monitor *topology.Monitor
-	// Routed returns the revision of a read barrier at the node that serves clients' linearizable reads, and
-	// Hedged that of one at any node. Both must enforce the request timeout.
-	Routed, Hedged func(context.Context) (int64, error)
-	// Election is the cluster's election timeout.
-	Election time.Duration
+// Config configures a Checker.
+type Config struct {
+	Hubs     *fanout.Hubs
+	Topology *topology.Follower
+	Calls    *calls.Client
 	Log      *slog.Logger
 }
 
-// Freshness confirms that the proxy's watches follow the cluster. Four times a second it takes a read barrier,
+// Checker confirms that the proxy's watches follow the cluster. Four times a second it takes a read barrier,
 // whose revision the hubs must then reach. The resulting Condition decides whether watches that require a
 // leader end, and what the health checks report. Its cost does not depend on the number of watches or events.
 //
 // It does nothing while no hub is announced and no client has watched, so a cluster that runs without
 // hubs is healthy. It is safe for concurrent use.
-type Freshness struct {
-	config  FreshnessConfig
+type Checker struct {
+	config  Config
 	watched atomic.Bool
 
 	mu       sync.Mutex
@@ -119,17 +122,17 @@ type Freshness struct {
 	lost     chan struct{} // closed while the condition is NoHub or NoQuorum
 }
 
-// NewFreshness returns a Freshness whose Condition is Current until it runs.
-func NewFreshness(config FreshnessConfig) *Freshness {
+// New returns a Checker whose Condition is Current until it runs.
+func New(config Config) *Checker {
 	now := time.Now()
-	return &Freshness{
+	return &Checker{
 		config: config, evidence: evidence{routed: now, quorum: now}, changed: make(chan struct{}), lost: make(chan struct{}),
-		verdict: verdict{quorumLimit: max(lostAfter, lostElections*config.Election), checked: now, quorum: now},
+		verdict: verdict{checked: now, quorum: now},
 	}
 }
 
 // Condition returns the condition, and a channel that is closed when it changes.
-func (f *Freshness) Condition() (Condition, <-chan struct{}) {
+func (f *Checker) Condition() (Condition, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.verdict.condition, f.changed
@@ -137,9 +140,9 @@ func (f *Freshness) Condition() (Condition, <-chan struct{}) {
 
 // Health is Condition for the health checks, which decide where clients go. It returns Current instead of NoHub
 // while the cluster has no hub at all: every proxy would fail, and reads and writes would stop with the watches.
-func (f *Freshness) Health() (Condition, <-chan struct{}) {
+func (f *Checker) Health() (Condition, <-chan struct{}) {
 	condition, changed := f.Condition()
-	if condition == NoHub && len(f.config.Hubs.config.Topology.Table().Hubs) == 0 {
+	if condition == NoHub && len(f.config.Topology.Table().Hubs) == 0 {
 		return Current, changed
 	}
 	return condition, changed
@@ -147,7 +150,7 @@ func (f *Freshness) Health() (Condition, <-chan struct{}) {
 
 // Lost returns a channel that is closed when watches that require a leader must end, which may be at once. It
 // first waits briefly if the cluster may have just recovered.
-func (f *Freshness) Lost(ctx context.Context) <-chan struct{} {
+func (f *Checker) Lost(ctx context.Context) <-chan struct{} {
 	f.await(ctx, recoveryTime, func(c Condition) bool { return c < NoHub })
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -155,7 +158,7 @@ func (f *Freshness) Lost(ctx context.Context) <-chan struct{} {
 }
 
 // AwaitHub waits while a new watch would miss writes. It returns etcd's timeout error after the timeout.
-func (f *Freshness) AwaitHub(ctx context.Context, timeout time.Duration) error {
+func (f *Checker) AwaitHub(ctx context.Context, timeout time.Duration) error {
 	if !f.await(ctx, timeout, func(c Condition) bool { return c != NoHub }) {
 		return rpctypes.ErrGRPCTimeout
 	}
@@ -163,7 +166,7 @@ func (f *Freshness) AwaitHub(ctx context.Context, timeout time.Duration) error {
 }
 
 // await waits on behalf of a watch, and reports whether the condition became acceptable in time.
-func (f *Freshness) await(ctx context.Context, timeout time.Duration, acceptable func(Condition) bool) bool {
+func (f *Checker) await(ctx context.Context, timeout time.Duration, acceptable func(Condition) bool) bool {
 	if !f.watched.Load() {
 		f.watched.Store(true)
 		f.check()
@@ -188,18 +191,18 @@ func (f *Freshness) await(ctx context.Context, timeout time.Duration, acceptable
 }
 
 // Run takes read barriers and updates the condition until ctx is done.
-func (f *Freshness) Run(ctx context.Context) {
+func (f *Checker) Run(ctx context.Context) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
-	var routed, hedged atomic.Bool // whether such a read is in progress
-	start := func(running *atomic.Bool, read func(context.Context) (int64, error)) bool {
+	var routed, hedged atomic.Bool // whether a barrier is in progress, at the usual node and at any voter
+	start := func(running *atomic.Bool, work routing.Work) bool {
 		if running.Swap(true) {
 			return false
 		}
 		reading.Go(func() {
 			defer running.Store(false)
-			if revision, err := read(ctx); err == nil {
-				f.confirm(revision, running == &routed)
+			if answer, err := f.config.Calls.Do(ctx, calls.Barrier(work)); err == nil {
+				f.confirm(answer.GetRevision(), work == routing.Control)
 			}
 		})
 		return true
@@ -212,15 +215,15 @@ func (f *Freshness) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if f.check() && !start(&routed, f.config.Routed) {
-			start(&hedged, f.config.Hedged)
+		if f.check() && !start(&routed, routing.Control) {
+			start(&hedged, routing.Barrier)
 		}
 	}
 }
 
 // confirm records a successful read barrier.
-func (f *Freshness) confirm(revision int64, routed bool) {
-	f.config.Hubs.expect(revision)
+func (f *Checker) confirm(revision int64, routed bool) {
+	f.config.Hubs.Expect(revision)
 	f.mu.Lock()
 	f.evidence.quorum = time.Now()
 	if routed {
@@ -231,17 +234,19 @@ func (f *Freshness) confirm(revision int64, routed bool) {
 }
 
 // check updates the condition, and reports whether the proxy has watches to confirm.
-func (f *Freshness) check() (used bool) {
-	used = f.watched.Load() || len(f.config.Hubs.config.Topology.Table().Hubs) > 0
-	hub, leaderless := f.config.Hubs.currentAt(), f.config.Monitor.Leaderless()
+func (f *Checker) check() (used bool) {
+	used = f.watched.Load() || len(f.config.Topology.Table().Hubs) > 0
+	hub, table := f.config.Hubs.CurrentAt(), f.config.Topology.Table()
+	lostAt, leaderless := table.QuorumLostAt()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now, before := time.Now(), f.verdict.condition
 	if used {
-		f.evidence.hub, f.evidence.leaderless = hub, leaderless
+		f.evidence.hub, f.evidence.leaderless = hub, leaderless && !now.Before(lostAt)
 	} else {
 		f.evidence = evidence{routed: now, quorum: now, hub: now}
 	}
+	f.verdict.quorumLimit = max(lostAfter, lostElections*table.Election)
 	f.verdict.update(now, f.evidence)
 	after := f.verdict.condition
 	switch {

@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/buffers"
+)
+
+// read serves a Range or a read-only Txn. conn may be nil.
+func (e *Edge) read(ctx context.Context, x *Request, conn *connection) error {
+	call := &x.call
+	if call.Large || call.Method == consensusv1.Method_METHOD_TXN {
+		read.Limit(call, e.clientOf(ctx, call.Credentials))
+	}
+	if call.Method == consensusv1.Method_METHOD_RANGE {
+		ticket, company := e.config.Reads.Begin(call.Request)
+		defer e.config.Reads.End(ticket)
+		if company {
+			if err := e.readShared(ctx, x, conn); !errors.Is(err, rpctypes.ErrGRPCUserEmpty) { // else auth may have just been enabled
+				return err
+			}
+		}
+	}
+	reply, err := e.config.Reads.Alone(ctx, call)
+	if err == nil {
+		x.respond(reply, conn, e.config.Buffers)
+		reply.Release()
+	}
+	return err
+}
+
+// readShared makes the read with credentials that have no more rights than the call's, and that other clients are
+// likely to have too.
+func (e *Edge) readShared(ctx context.Context, x *Request, conn *connection) (err error) {
+	call := x.call
+	switch hasToken := len(call.Credentials.GetToken()) > 0; {
+	case hasToken && call.Large && call.Class != routing.Serializable:
+		// Each login has its own token. Exchanging it for the user's session takes a small linearizable read.
+		if call.Credentials, err = e.config.Rights.Permit(ctx, &call); status.Code(err) == codes.Unavailable {
+			return err // the read itself reports a refusal, after it has validated the request
+		}
+	case !hasToken && !e.config.Rights.Enabled():
+		call.Credentials = nil
+	}
+	return e.config.Reads.Shared(ctx, call, func(reply read.Reply) { x.respond(reply, conn, nil) })
+}
+
+// respond makes the reply the call's response. conn may be nil. pool receives its data once that is sent, so it must
+// be nil if other calls use the reply too.
+func (x *Request) respond(reply read.Reply, conn *connection, pool *buffers.Pool) {
+	if conn != nil {
+		conn.saw(reply.Revision)
+	}
+	x.revision, x.Frame = reply.Revision, wire.Frame{Data: reply.Data, Buffers: pool}
+	if reply.Large != nil {
+		x.Pooled = reply.Large.Send(cmp.Or(conn, &connection{}))
+	}
+}

@@ -1,0 +1,90 @@
+package calls
+
+import (
+	"slices"
+	"time"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+)
+
+// flightsMax limits the nodes that one attempt is sent to.
+const flightsMax = 8
+
+// flight is a call that has been sent to one node.
+type flight struct {
+	routing.Candidate
+	node      node
+	transport transport
+	id        uint64
+	// known is how far the history reached when the call was sent.
+	known topology.Position
+	ended bool
+	done  chan<- result
+}
+
+type result struct {
+	flight *flight
+	answer *consensusv1.Answer
+	err    error
+}
+
+// Done implements batch.Waiter.
+func (f *flight) Done(answer *consensusv1.Answer, err error) { f.done <- result{f, answer, err} }
+
+// round holds the flights of one attempt. A write has one. A read gets another whenever the patience of the latest
+// runs out, and the first response wins.
+type round struct {
+	flights []*flight
+	first   flight
+	done    chan result
+	timer   *time.Timer
+	// abandoned is set if a result may still arrive, so that no other call can reuse the round.
+	abandoned bool
+}
+
+func newRound() *round {
+	r := &round{done: make(chan result, flightsMax), timer: time.NewTimer(time.Hour)}
+	r.timer.Stop()
+	return r
+}
+
+// next returns a flight that is not in the round yet.
+func (r *round) next(to routing.Candidate) *flight {
+	f := &r.first
+	if len(r.flights) > 0 {
+		f = &flight{}
+	}
+	*f = flight{Candidate: to, done: r.done}
+	return f
+}
+
+// live returns the oldest flight that has not ended, or nil.
+func (r *round) live() *flight {
+	if i := slices.IndexFunc(r.flights, func(f *flight) bool { return !f.ended }); i >= 0 {
+		return r.flights[i]
+	}
+	return nil
+}
+
+// has reports whether the round has a flight to the endpoint.
+func (r *round) has(endpoint string) bool {
+	return slices.ContainsFunc(r.flights, func(f *flight) bool { return f.Endpoint == endpoint })
+}
+
+// abandon ends a flight whose result has not arrived, and reports whether its node may have received the call.
+func (r *round) abandon(f *flight) (sent bool) {
+	f.ended, r.abandoned = true, true
+	return f.transport.Cancel(f.id)
+}
+
+// close abandons the remaining flights, and reports whether the round can be reused.
+func (r *round) close() bool {
+	for f := r.live(); f != nil; f = r.live() {
+		r.abandon(f)
+	}
+	clear(r.flights)
+	r.flights = r.flights[:0]
+	return !r.abandoned
+}

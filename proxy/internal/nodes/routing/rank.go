@@ -1,0 +1,217 @@
+package routing
+
+import (
+	"slices"
+	"time"
+)
+
+// Reason is why a member may serve a call. A lower one is better.
+type Reason uint8
+
+// The reasons, in order of preference.
+const (
+	// Hinted is the member of Query.Hint.
+	Hinted Reason = iota
+	// Local is the node in the proxy's process. Passing on a response would cost it more than the read.
+	Local
+	// NearReplica, NearFollower and NearLeader are in the proxy's zone.
+	NearReplica
+	NearFollower
+	// Replica is a read replica that keeps up with the leader.
+	Replica
+	NearLeader
+	// Relief is a voter that takes a snapshot off the leader, or its share of the reads of a busy one.
+	Relief
+	// Leader is the leader, for a call that depends on it anyway.
+	Leader
+	// Voter is any other healthy voter.
+	Voter
+	// Slow is a voter that is degraded or was overtaken.
+	Slow
+	// Detached is a voter that does not hear the leader.
+	Detached
+	// Unhealthy is a voter with a storage fault.
+	Unhealthy
+	// LastReplica is a replica that lags or is slow, or is not meant for the work.
+	LastReplica
+
+	excluded
+)
+
+func (r Reason) String() string {
+	return [...]string{
+		"hinted", "local", "near replica", "near follower", "replica", "near leader", "relief", "leader", "voter", "slow",
+		"detached", "unhealthy", "last replica",
+	}[r]
+}
+
+// sharesLoad reports whether the members with this reason take turns. The others keep the table's order.
+func (r Reason) sharesLoad() bool { return r >= NearReplica && r <= Relief }
+
+// Candidate is a member that may serve a call.
+type Candidate struct {
+	Endpoint string
+	Reason   Reason
+	// Patience is how long a read waits for this member before the next candidate gets it too. 0 means no limit.
+	Patience time.Duration
+
+	order int
+}
+
+// Rank appends the members that may serve the query to list, which must be empty, best first. Those that have
+// failed it come last, so that retries try each in turn.
+func (t *Table) Rank(q *Query, list []Candidate) []Candidate {
+	if q.Class == Member {
+		if t.Own != "" {
+			list = append(list, Candidate{Endpoint: t.Own, Reason: Local})
+		}
+		return list
+	}
+	for i := range t.Nodes {
+		n := &t.Nodes[i]
+		reason := t.reason(n, q)
+		if reason == excluded {
+			continue
+		}
+		failed := slices.Index(q.Failed, n.Endpoint) + 1
+		if reason == Hinted && failed < len(q.Failed) {
+			failed = 0
+		}
+		list = append(list, Candidate{n.Endpoint, reason, t.patience(n, q), failed*int(excluded) + int(reason)})
+	}
+	slices.SortStableFunc(list, func(a, b Candidate) int { return a.order - b.order })
+	equal := 0
+	for equal < len(list) && list[equal].order == list[0].order && list[0].Reason.sharesLoad() {
+		equal++
+	}
+	if equal > 1 && q.Work != Snapshot { // snapshots are too rare to be a load to share
+		turn := int(q.Turn>>1) % equal
+		list[0], list[turn] = list[turn], list[0]
+	}
+	return list
+}
+
+// First returns the endpoint of the best candidate, or false if there is none.
+func (t *Table) First(q Query) (string, bool) {
+	if list := t.Rank(&q, nil); len(list) > 0 {
+		return list[0].Endpoint, true
+	}
+	return "", false
+}
+
+// Serves reports whether a call that was sent to a candidate of an earlier table should keep waiting there. A read
+// without a limit of patience does not stay with a former leader. During an election a call stays with any reachable
+// voter, which may become the leader or learn of it.
+func (t *Table) Serves(class Class, work Work, sent Candidate) bool {
+	if class == Member {
+		return sent.Endpoint == t.Own
+	}
+	n, q := t.Node(sent.Endpoint), Query{Class: class, Work: work}
+	return t.reason(&n, &q) != excluded && (sent.Patience > 0 || t.patience(&n, &q) == 0) || n.Up && !n.Learner && !t.HasLeader()
+}
+
+func (t *Table) reason(n *Node, q *Query) Reason {
+	leads := n.ID == t.Leader
+	switch {
+	case !n.Up:
+		return excluded
+	case n.ID == q.Hint:
+		return Hinted
+	case q.Class == Write && leads:
+		return Leader
+	case q.Class == Write:
+		return excluded
+	case q.Work == Snapshot && n.Endpoint == t.Own: // the client has addressed this member
+		return Local
+	case n.Learner && !leads:
+		return t.learnerReason(n, q)
+	}
+	if reason := t.preferredVoter(n, q); reason != excluded {
+		return reason
+	}
+	return t.otherVoter(n, q)
+}
+
+func (t *Table) learnerReason(n *Node, q *Query) Reason {
+	serves := n.Replica && n.Follows && q.Work.ReadsKeys()
+	switch fit := serves && !t.slow(n, q); {
+	case fit && n.Endpoint == t.Own:
+		return Local
+	case fit && t.near(n):
+		return NearReplica
+	case fit && t.Own == "":
+		return Replica
+	case serves, n.Replica && q.Class == Serializable:
+		return LastReplica
+	}
+	return excluded
+}
+
+// preferredVoter returns the reason for which a voter comes before the leader, if there is one.
+func (t *Table) preferredVoter(n *Node, q *Query) Reason {
+	leads, near := n.ID == t.Leader, t.near(n) && q.Work >= Range
+	switch {
+	case !t.fit(n, q):
+	case n.Endpoint == t.Own:
+		return Local
+	case near && !leads:
+		return NearFollower
+	case near && !t.LeaderBusy:
+		return NearLeader
+	case q.Work == Snapshot:
+		if !leads {
+			return Relief
+		}
+	case q.Class == Linearizable && q.Work.ReadsKeys() && t.LeaderBusy && t.Own == "":
+		return Relief
+	}
+	return excluded
+}
+
+func (t *Table) otherVoter(n *Node, q *Query) Reason {
+	leads, linear := n.ID == t.Leader, q.Class == Linearizable
+	switch {
+	case linear && leads:
+		return Leader
+	case linear && (!n.Follows || q.Work == Control && n.Endpoint != t.Own):
+		return excluded
+	case t.fit(n, q):
+		return Voter
+	case n.Unhealthy && !leads:
+		return Unhealthy
+	case n.Follows || !t.HasLeader():
+		return Slow
+	}
+	return Detached
+}
+
+// fit reports whether a voter can be expected to answer the read promptly.
+func (t *Table) fit(n *Node, q *Query) bool {
+	return !n.Unhealthy && !t.slow(n, q) && (n.Follows || q.Class == Serializable && !t.HasLeader())
+}
+
+// slow reports whether other members answer the read sooner. The proxy shares the CPU and the network of its
+// local node, so a serializable read can avoid only that node's disk.
+func (t *Table) slow(n *Node, q *Query) bool {
+	return n.Overtaken || n.Degraded == "disk" || n.Degraded != "" && (n.Endpoint != t.Own || q.Class != Serializable)
+}
+
+// near reports whether a node is in the zone of a proxy that has no node of its own.
+func (t *Table) near(n *Node) bool { return t.Own == "" && t.Zone != "" && n.Zone == t.Zone }
+
+// patience returns the Candidate's Patience. An election timeout below 1 s does not shorten it, because disks and
+// processes stall for as long on any network.
+func (t *Table) patience(n *Node, q *Query) time.Duration {
+	election := max(t.Election, time.Second)
+	switch {
+	case q.Class == Write:
+		return 0
+	case q.Work == Barrier: // repeating it costs next to nothing
+		return election / 10
+	case q.Class == Linearizable && (q.Work == Control || n.ID == t.Leader): // every other member waits for the leader too
+		return 0
+	case q.Work == Key && n.Replica: // clients should not notice a replica's failure
+		return election / 2
+	}
+	return 2 * election
+}

@@ -1,0 +1,89 @@
+package read
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+// restartsMax limits how often a large read starts again after its node has failed.
+const restartsMax = 3
+
+// errUnderestimated ends a fetch whose response turned out to need more memory than is free.
+var errUnderestimated = errors.New("the response is larger than its reservation")
+
+// readLarge repeats a read whose response has about the given size, too large for an answer. Nodes hold nothing for the read
+// while it waits for memory.
+func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (Reply, error) {
+	for restarts := 0; ; {
+		response, err := r.config.Responses.Reserve(ctx, fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)})
+		if err != nil {
+			return Reply{}, err
+		}
+		f := fetch{into: response}
+		if err = r.fetch(ctx, call, &f); err == nil {
+			return Reply{Revision: f.revision, Large: response}, nil
+		}
+		response.Release()
+		switch code := status.Code(err); {
+		case errors.Is(err, errUnderestimated):
+			bytes = f.total
+		case code == codes.Unimplemented: // the node runs an earlier release
+			call.ResponseBytesMax = 0
+			return r.Alone(ctx, call)
+		case code == codes.Unavailable && f.begun && restarts < restartsMax:
+			restarts++
+		default:
+			return Reply{}, err
+		}
+	}
+}
+
+// fetch is one attempt to read a response in parts.
+type fetch struct {
+	into                      *budget.Response
+	begun                     bool
+	revision, total, received int64
+	term                      uint64
+}
+
+func (r *Reader) fetch(ctx context.Context, call *calls.Call, f *fetch) error {
+	if err := r.config.Calls.Stream(ctx, call, f.take); err != nil {
+		return err
+	}
+	if f.received == 0 || f.received != f.total {
+		return status.Errorf(codes.Internal, "holdfast: a node sent %d bytes of a response of %d", f.received, f.total)
+	}
+	if highest := r.config.Topology.RaiseTerm(f.term); highest > f.term {
+		f.into.Append(wire.WithTerm(nil, highest))
+	}
+	return nil
+}
+
+// take is a calls.Sink.
+func (f *fetch) take(part *consensusv1.StreamPart) error {
+	data := part.GetResponse()
+	if f.begun = true; len(data) == 0 {
+		return nil
+	}
+	if f.received == 0 {
+		f.revision, f.total, f.term = part.GetRevision(), part.GetTotalBytes(), wire.ResponseTerm(data)
+		if f.total > wire.MessageBytesMax {
+			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
+		}
+		if !f.into.Resize(f.total) {
+			return errUnderestimated
+		}
+	}
+	f.received += int64(len(data))
+	f.into.Append(data)
+	return nil
+}

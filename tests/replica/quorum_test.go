@@ -1,0 +1,150 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/relay"
+)
+
+// voted is a cluster with one replica, whose links can be cut.
+type voted struct {
+	*framework.Cluster
+	network *relay.Network
+	voters  []string
+	replica string
+	// url is where the replica's clients connect.
+	url string
+}
+
+// eachShape runs a test once the replica keeps up. No client has read from it.
+func eachShape(t *testing.T, test func(*testing.T, voted)) {
+	t.Helper()
+	need.That(t, relay.Identifies(), "links can be cut only on Linux")
+	for _, shape := range []string{"standalone", "split"} {
+		t.Run(shape, func(t *testing.T) {
+			t.Parallel()
+			c := voted{network: relay.New(), voters: []string{"s1"}, replica: "s2"}
+			t.Cleanup(c.network.Close)
+			options := framework.Options{Via: func(tb testing.TB, name string, port int) int {
+				tb.Helper()
+				via, err := c.network.Listen(tb.Context(), name, fmt.Sprint("127.0.0.1:", port))
+				require.NoError(tb, err)
+				return via
+			}}
+			if shape == "split" {
+				options.Extra, options.Without = map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, []string{"hub2", "lease2", "proxy2"}
+				c.Cluster, c.voters, c.replica = framework.Split(t, options), []string{"n1", "n2", "n3"}, "n4"
+				addReplica(t, c.Cluster, c.replica)
+				c.url = c.Endpoints()[0]
+			} else {
+				options.Args = []string{auto}
+				c.Cluster = framework.Standalone(t, options)
+				addReplica(t, c.Cluster, c.replica)
+				c.url = c.ClientURL(c.replica)
+			}
+			t.Cleanup(c.network.Heal)
+			require.Eventually(t, func() bool { return strings.Contains(c.Output(t), `"keeps_up_with_leader":true`) }, timeout, poll)
+			test(t, c)
+		})
+	}
+}
+
+// starve stops the voters' messages to the replica, which still reaches them.
+func (c voted) starve() {
+	for _, voter := range c.voters {
+		c.network.Inject(relay.Fault{From: voter, To: c.replica, Mode: relay.Held})
+	}
+}
+
+// metrics returns the replica's metrics.
+func (c voted) metrics(t *testing.T) string {
+	t.Helper()
+	_, page := c.Get(t, fmt.Sprintf("http://127.0.0.1:%d/metrics", cmp.Or(c.Ports[c.replica].Metrics, c.Ports[c.replica].Client)))
+	return page
+}
+
+func snapshot(t *testing.T, client *clientv3.Client) string {
+	t.Helper()
+	stream, err := client.Snapshot(bounded(t))
+	require.NoError(t, err)
+	defer stream.Close()
+	data, err := io.ReadAll(stream)
+	require.NoError(t, err)
+	return string(data)
+}
+
+// The replica lags when the voters die, and one connection has seen a revision that it lacks.
+func TestReplicaOutlivesTheVoters(t *testing.T) {
+	t.Parallel()
+	eachShape(t, func(t *testing.T, c voted) {
+		ahead := c.ClientAt(t, c.url)
+		_, err := ahead.Put(bounded(t), "k", "replicated")
+		require.NoError(t, err)
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			require.Regexp(collect, `\netcd_debugging_mvcc_current_revision 2\n`, c.metrics(t))
+		}, timeout, poll)
+		c.starve()
+		_, err = ahead.Put(bounded(t), "k", "later")
+		require.NoError(t, err)
+		for _, voter := range c.voters {
+			c.Kill(t, voter, syscall.SIGKILL)
+		}
+
+		client := c.ClientAt(t, c.url)
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			_, err := pb.NewKVClient(c.Conn(t, c.url)).Put(clientv3.WithRequireLeader(bounded(t)), &pb.PutRequest{Key: []byte("k")})
+			require.ErrorIs(collect, err, rpctypes.ErrGRPCNoLeader)
+		}, timeout, poll)
+
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for range 5 {
+			waiting.Go(func() {
+				for clock.Pause(ctx, time.Millisecond) == nil {
+					attempt, cancel := context.WithTimeout(ctx, 5*poll)
+					_, err := ahead.Get(attempt, "k", clientv3.WithSerializable(), clientv3.WithPrefix())
+					cancel()
+					assert.Error(t, err, "a connection must not go back in revision")
+				}
+			})
+		}
+		for range 20 {
+			got, err := client.Get(bounded(t), "k", clientv3.WithSerializable(), clientv3.WithPrefix())
+			require.NoError(t, err)
+			require.Equal(t, "replicated", string(got.Kvs[0].Value))
+		}
+		require.Contains(t, snapshot(t, client), "replicated")
+		require.True(t, (<-client.Watch(bounded(t), "k", clientv3.WithCreatedNotify())).Created)
+	})
+}
+
+// A new role does not change the revision, so only a read index shows that the replica lacks it.
+func TestSnapshotHasAllThatWasAcknowledged(t *testing.T) {
+	t.Parallel()
+	eachShape(t, func(t *testing.T, c voted) {
+		client := c.ClientAt(t, c.url)
+		c.starve()
+		_, err := client.RoleAdd(bounded(t), "the-latest-role")
+		require.NoError(t, err)
+		require.True(t, strings.Contains(snapshot(t, client), "the-latest-role"))
+	})
+}
