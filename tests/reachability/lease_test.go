@@ -1,11 +1,14 @@
 package reachability
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/relay"
@@ -92,6 +95,12 @@ func TestLearnerWithClosedPort(t *testing.T) {
 
 	r.network.Heal()
 	r.AwaitReady(t, "s2")
+	client := r.ClientAt(t, r.ClientURL("s1"))
+	require.EventuallyWithT(t, func(ct *assert.CollectT) { // only a voter owns leases
+		if _, err := client.MemberPromote(bounded(t), added.Member.ID); !errors.Is(err, rpctypes.ErrMemberNotLearner) {
+			require.NoError(ct, err)
+		}
+	}, leaseTimeout, poll)
 	require.Eventually(t, func() bool { return r.owned("s2") > 0 }, leaseTimeout, poll)
 	kept.survive(1)
 	kept.revoke()

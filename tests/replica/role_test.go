@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"syscall"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -44,8 +46,9 @@ func awaitLeaseOwners(t *testing.T, c *framework.Cluster, names ...string) {
 func promote(t *testing.T, client *clientv3.Client, id uint64) {
 	t.Helper()
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
-		_, err := client.MemberPromote(bounded(t), id)
-		assert.NoError(collect, err)
+		if _, err := client.MemberPromote(bounded(t), id); !errors.Is(err, rpctypes.ErrMemberNotLearner) { // an earlier attempt timed out
+			assert.NoError(collect, err)
+		}
 	}, timeout, poll)
 }
 
@@ -64,6 +67,23 @@ func TestReplicaOwnsNoLeasesUntilPromoted(t *testing.T) {
 
 	promote(t, c.ClientAt(t, c.ClientURL("s1")), id)
 	awaitLeaseOwners(t, c, "s1", "s2")
+}
+
+func TestUpgradedReplicaLeavesItsLeasesToAReleasedVoter(t *testing.T) {
+	t.Parallel()
+	firstWithReplicas := framework.Releases()[2]
+	c := framework.Standalone(t, framework.Options{Args: []string{auto}, Build: firstWithReplicas.Program})
+	addReplica(t, c, "s2")
+	awaitLeaseOwners(t, c, "s1", "s2")
+	lease, err := c.ClientAt(t, c.ClientURL("s2")).Grant(bounded(t), 600)
+	require.NoError(t, err)
+
+	c.Kill(t, "s2", syscall.SIGKILL)
+	c.UseBuild(t, "s2", framework.Program)
+	c.Start(t, "s2")
+	awaitLeaseOwners(t, c, "s1")
+	_, err = c.ClientAt(t, c.ClientURL("s2")).KeepAliveOnce(bounded(t), lease.ID)
+	require.NoError(t, err)
 }
 
 func TestKilledReplicaIsListedAsOne(t *testing.T) {
