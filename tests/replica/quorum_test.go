@@ -145,6 +145,6 @@ func TestSnapshotHasAllThatWasAcknowledged(t *testing.T) {
 		c.starve()
 		_, err := client.RoleAdd(bounded(t), "the-latest-role")
 		require.NoError(t, err)
-		require.True(t, strings.Contains(snapshot(t, client), "the-latest-role"))
+		require.Positive(t, strings.Count(snapshot(t, client), "the-latest-role")) // Contains would print the database
 	})
 }
