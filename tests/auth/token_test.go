@@ -101,20 +101,27 @@ func tokenSlidesAndStreamsOutliveIt(t *testing.T, s *system) {
 	w, id := watchPrefix(t, idle, "/idle/a/"), idle.leaseWith(t, "/idle/key", leaseSeconds)
 	keepalives := try(idle.LeaseKeepAlive(t.Context())).ok(t)
 	renew(keepalives, id).ok(t)
+	renewer, watcher := s.as(t, "idle"), s.as(t, "idle") // each uses its token only through one open stream
+	renewals, watches := try(renewer.LeaseKeepAlive(t.Context())).ok(t), watchPrefix(t, watcher, "/idle/c/")
 	_, follower := s.roles(t)
 	atFollower := s.at(t, s.memberURL(follower))
 	await(t, "the idle token to expire", func() bool {
 		expiry := time.Now().Add(tokenTTL + tokenTTL/4)
 		await(t, "the TTL to pass", func() bool {
 			useToken(t, atFollower, busy).ok(t)
+			renew(renewals, id).ok(t)
+			watches.add(t, "/idle/c/")
 			return time.Now().After(expiry)
 		})
 		return idle.get(t, "/idle/key").err != nil
 	})
 	idle.get(t, "/idle/key").fails(t, rpctypes.ErrGRPCInvalidAuthToken)
 	s.first.withToken(busy).get(t, "/idle/key").ok(t)
+	renewer.get(t, "/idle/key").ok(t)
+	watcher.get(t, "/idle/key").ok(t)
 	outlivesItsToken(t, s, w)
 	require.EqualValues(t, leaseSeconds, renew(keepalives, id).ok(t).GetTTL())
+	idle.get(t, "/idle/key").fails(t, rpctypes.ErrGRPCInvalidAuthToken) // a stream does not revive its token
 }
 
 // outlivesItsToken checks a stream of the user idle with a watch on /idle/a/, whose token has expired.

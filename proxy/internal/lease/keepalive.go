@@ -177,7 +177,9 @@ func (ks *keepStreamState) permit(r *renewal) {
 		r.done(outcome{err: err})
 		return
 	}
-	ks.credentials.Store(credentials)
+	if session := credentials.GetSession(); session != nil { // the token stays, so that each renewal extends it
+		ks.credentials.Store(&consensusv1.Credentials{Session: session, Token: ks.credentials.Load().GetToken()})
+	}
 	r.permit = nil
 	r.attempt()
 }

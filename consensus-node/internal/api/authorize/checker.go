@@ -82,6 +82,9 @@ func (c Checker) identify(applied *apply.View, credentials *consensusv1.Credenti
 			return id, rpctypes.ErrGRPCInvalidAuthToken
 		}
 		id.caller, id.byToken = state.Caller(session.GetUser()), true
+		if token := credentials.GetToken(); len(token) > 0 && c.Tokens.Simple != nil {
+			_, _ = c.Tokens.Simple.verify(state, token) // extends the token; the session outlives an expired one
+		}
 	case len(credentials.GetToken()) > 0:
 		id.caller, err = c.Tokens.verify(applied, credentials.GetToken())
 		id.byToken = true

@@ -32,13 +32,14 @@ const (
 type Stream struct {
 	authorizer  *Authorizer
 	credentials atomic.Pointer[consensusv1.Credentials]
+	token       []byte // the one that opened the stream, if any
 	changed     func()
 }
 
 // Open registers a watch stream until its Close. changed is called whenever the stream's rights may have
 // changed, and must not block.
 func (a *Authorizer) Open(credentials *consensusv1.Credentials, changed func()) *Stream {
-	s := &Stream{authorizer: a, changed: changed}
+	s := &Stream{authorizer: a, token: credentials.GetToken(), changed: changed}
 	s.credentials.Store(credentials)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -67,6 +68,15 @@ func (s *Stream) Current(rights *watch.Rights) bool {
 func (s *Stream) Confirmed() bool {
 	a := s.authorizer
 	return !a.Enabled() || time.Since(a.started)-time.Duration(a.confirmed.Load()) < confirmedFor
+}
+
+// ExtendToken presents the stream's token to a node, which extends it if it is a valid simple token. It does not
+// block. Concurrent calls for one token share a request.
+func (s *Stream) ExtendToken(ctx context.Context) {
+	if a := s.authorizer; len(s.token) > 0 && a.Enabled() {
+		call := &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: &consensusv1.Credentials{Token: s.token}}
+		a.fetches.DoChan("extend "+string(s.token), func() (any, error) { return a.read(context.WithoutCancel(ctx), Question(call)) })
+	}
 }
 
 // fetched is the result of one request for rights.

@@ -20,6 +20,8 @@ type Guard interface {
 	Confirmed() bool
 	// Fetch returns current rights, or an error if no node answers in time.
 	Fetch(context.Context) (*watch.Rights, error)
+	// ExtendToken counts as a use of the client's token. It does not block.
+	ExtendToken(context.Context)
 	Close()
 }
 

@@ -35,6 +35,7 @@ func unguarded(func()) Guard { return &fakeGuard{} }
 func (g *fakeGuard) Current(held *watch.Rights) bool              { return held == g.rights.Load() }
 func (g *fakeGuard) Confirmed() bool                              { return !g.unconfirmed.Load() }
 func (g *fakeGuard) Fetch(context.Context) (*watch.Rights, error) { return g.rights.Load(), nil }
+func (g *fakeGuard) ExtendToken(context.Context)                  {}
 func (g *fakeGuard) Close()                                       {}
 
 // guarded is a stream with watches on the keys a and b.

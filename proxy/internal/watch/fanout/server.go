@@ -198,6 +198,9 @@ func (cs *clientStream) request() (asked bool, err error) {
 
 // admit passes a request to the Core. The caller holds cs.mu.
 func (cs *clientStream) admit(request *pb.WatchRequest) {
+	if request.GetCreateRequest() != nil {
+		cs.guard.ExtendToken(cs.grpc.Context())
+	}
 	cs.core.Request(request)
 	cs.settle(false)
 	if cs.ticker == nil && request.GetCreateRequest().GetProgressNotify() {
