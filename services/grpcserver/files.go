@@ -160,6 +160,9 @@ type placed struct {
 	once sync.Once
 }
 
+// NetConn returns the wrapped connection.
+func (c *placed) NetConn() net.Conn { return c.Conn }
+
 // Close closes the connection and releases its slot. It may be called more than once.
 func (c *placed) Close() error {
 	err := c.Conn.Close()

@@ -38,6 +38,9 @@ type revocable struct {
 	closed bool
 }
 
+// NetConn returns the wrapped connection.
+func (c *revocable) NetConn() net.Conn { return c.Conn }
+
 func (c *revocable) schedule(state tls.ConnectionState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"io"
 	"net"
 	"sync/atomic"
 
@@ -24,13 +23,16 @@ type connection struct {
 	// unrecorded keeps the calls out of the load statistics.
 	unrecorded bool
 	// socket is nil if the connection is shared.
-	socket io.Closer
+	socket net.Conn
 	closed atomic.Bool
 	sent   atomic.Int64
 }
 
 // Sent implements budget.Connection.
 func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
+
+// Drained implements budget.Connection.
+func (c *connection) Drained() int64 { return drained(c.socket) }
 
 // Closed implements budget.Connection.
 func (c *connection) Closed() bool { return c.closed.Load() }

@@ -5,8 +5,9 @@
 // exceeds its queue's capacity is sent alone.
 //
 // A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate allowance of
-// the same size as the budget. While that is used up and other clients wait, connections that have read less than
-// stalledBelow in the last stallWindow are closed. gRPC has no other way to drop a response that it has accepted.
+// the same size as the budget. While that is used up and other clients wait, connections that have stopped
+// reading are closed. gRPC has no other way to drop a response that it has accepted. A client that reads, however
+// slowly, is never closed.
 package budget
 
 import (
@@ -27,9 +28,11 @@ const (
 	pageShare    = 5
 
 	overdueAfter  = 2 * time.Second
-	stallWindow   = 5 * time.Second
-	stalledBelow  = 5 << 20
 	checkInterval = 250 * time.Millisecond
+
+	// A client has stopped if it has read nothing for as long as it had been reading, within these bounds. Slow clients
+	// read in bursts, and a lossy link pauses for its retransmissions.
+	pauseLeast, pauseMost = 5 * time.Second, 30 * time.Second
 )
 
 // Budget is the memory for large responses of one proxy. It is safe for concurrent use.

@@ -21,12 +21,13 @@ func newBudget() *Budget { return New(50*mib, nil) }
 type connection struct {
 	id              uint64
 	closed, evicted atomic.Bool
-	sent            atomic.Int64
+	sent, drained   atomic.Int64
 }
 
 func (c *connection) Closed() bool           { return c.closed.Load() || c.evicted.Load() }
 func (c *connection) Evict()                 { c.evicted.Store(true) }
 func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
+func (c *connection) Drained() int64         { return c.drained.Load() }
 
 func (c *connection) claim(mibs int) fair.Claim {
 	return fair.Claim{Client: fair.Client{Identity: c.id, Connection: c.id}, Cost: int64(mibs) * mib}
@@ -123,11 +124,46 @@ func TestAConnectionThatReadsIsNotClosed(t *testing.T) {
 			}
 		}()
 		parts, waited := other.send(t, b, 40)
-		require.Greater(t, waited, 2*stallWindow)
+		require.Greater(t, waited, 2*pauseLeast)
 		require.False(t, slow.evicted.Load())
 		parts.Free()
 		time.Sleep(time.Minute)
 	})
+}
+
+func TestOnlyAReaderThatHasStoppedIsClosed(t *testing.T) {
+	for name, read := range map[string]func(c *connection, step int, parts mem.BufferSlice){
+		"a part at a time": func(c *connection, step int, parts mem.BufferSlice) {
+			if c.drained.Store(0); step == 0 { // a backlog that ends
+				c.drained.Store(1 << 40)
+			}
+			parts[step].Free()
+			parts[step] = mem.SliceBuffer(nil)
+		},
+		"only from the socket's buffer": func(c *connection, _ int, _ mem.BufferSlice) { c.drained.Add(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				b, slow := newBudget(), &connection{id: 1}
+				require.True(t, b.overdue.TryAcquire(b.overdue.Capacity()))
+				parts, _ := slow.send(t, b, 40)
+				defer parts.Free()
+				go func() {
+					if r, err := b.Reserve(t.Context(), (&connection{id: 2}).claim(40)); err == nil {
+						r.Release()
+					}
+				}()
+				for step, pauseS := range []int{4, 4, 7, 14, 28, 29, 1} {
+					time.Sleep(time.Duration(pauseS) * time.Second)
+					read(slow, step, parts)
+				}
+				time.Sleep(pauseMost - time.Second)
+				require.False(t, slow.evicted.Load())
+				time.Sleep(2 * time.Second)
+				require.True(t, slow.evicted.Load())
+			})
+		})
+	}
 }
 
 func TestASharedResponseIsReservedOnce(t *testing.T) {

@@ -17,6 +17,9 @@ type Connection interface {
 	Evict()
 	// Sent adds to the bytes of large responses that the connection has taken, and returns their total.
 	Sent(bytes int64) (total int64)
+	// Drained returns a count that grows while the client reads a backlog from the socket's send buffer. That buffer
+	// holds megabytes, so Sent alone can stand still for minutes on a thin link. It returns 0 without a backlog.
+	Drained() int64
 }
 
 // delivery is the sending of a response to one caller. The response's mutex guards it.
@@ -25,11 +28,9 @@ type delivery struct {
 	conn     Connection
 	unsent   map[*part]struct{}
 	timer    *time.Timer
-	// window is when the current stallWindow began, and sentBefore the connection's total then. stalled is the result
-	// of the previous window.
-	window     time.Time
-	sentBefore int64
-	stalled    bool
+	// sent and drained are the connection's highest counts so far, and progressAt the time since Send at which one rose.
+	sent, drained int64
+	progressAt    time.Duration
 }
 
 // Send returns the parts for one call. A part stays reserved until gRPC has freed it for every call.
@@ -37,7 +38,7 @@ func (r *Response) Send(conn Connection) mem.BufferSlice {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	began := time.Now()
-	d := &delivery{response: r, conn: conn, unsent: make(map[*part]struct{}, len(r.parts)), window: began, sentBefore: conn.Sent(0)}
+	d := &delivery{response: r, conn: conn, unsent: make(map[*part]struct{}, len(r.parts)), sent: conn.Sent(0)}
 	out, pools := make(mem.BufferSlice, len(r.parts)), make([]partPool, len(r.parts))
 	for i, p := range r.parts {
 		if mem.IsBelowBufferPoolingThreshold(cap(p.data)) { // gRPC does not return it
@@ -84,7 +85,7 @@ func (d *delivery) finish(p *part) {
 
 // check applies the rules for slow clients, and reports whether to close the connection.
 func (d *delivery) check(elapsed time.Duration) (evict bool) {
-	r := d.response
+	r, drained := d.response, d.conn.Drained()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	b, now := r.budget, time.Now()
@@ -98,10 +99,11 @@ func (d *delivery) check(elapsed time.Duration) (evict bool) {
 	case r.queue.OthersWait(r.client):
 		b.blockedAt.Store(&now)
 	}
-	if sent := d.conn.Sent(0); now.Sub(d.window) >= stallWindow {
-		d.window, d.sentBefore, d.stalled = now, sent, sent-d.sentBefore < stalledBelow
+	if sent := d.conn.Sent(0); sent > d.sent || drained > d.drained {
+		d.sent, d.drained, d.progressAt = sent, max(drained, d.drained), elapsed
 	}
-	if blocked := b.blockedAt.Load(); d.stalled && blocked != nil && now.Sub(*blocked) <= 2*checkInterval {
+	stopped := elapsed-d.progressAt >= min(max(d.progressAt, pauseLeast), pauseMost)
+	if blocked := b.blockedAt.Load(); stopped && blocked != nil && now.Sub(*blocked) <= 2*checkInterval {
 		return true
 	}
 	d.timer.Reset(checkInterval)
