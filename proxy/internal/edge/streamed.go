@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -12,28 +11,22 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/audit"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // streamed describes a server-streaming method of etcd's API. Messages pass through unchanged, each
 // once the client has taken the previous one, so the proxy buffers only one message plus gRPC's
-// flow control windows.
+// flow control windows. A client may pause for as long as the node allows.
 type streamed struct {
 	method consensusv1.Method
 	// describe is like route.describe, but may ask the cluster.
 	describe func(context.Context, *calls.Call) error
-	// sendTimeout is the timeout for a client that stops reading. 0 means no timeout.
-	sendTimeout time.Duration
 }
-
-// snapshotSendTimeout is longer than the node's timeout, so that the client gets the node's error.
-const snapshotSendTimeout = 2 * time.Minute
 
 func (e *Edge) streamed() []streamed {
 	return []streamed{
 		{method: consensusv1.Method_METHOD_RANGE_STREAM, describe: describeRangeStream},
-		{method: consensusv1.Method_METHOD_SNAPSHOT, describe: e.describeSnapshot, sendTimeout: snapshotSendTimeout},
+		{method: consensusv1.Method_METHOD_SNAPSHOT, describe: e.describeSnapshot},
 	}
 }
 
@@ -85,18 +78,14 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	}
 	conn := identify(ctx, call)
 	call.Client = e.clientOf(ctx, call.Credentials)
-	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, r.sendTimeout, part) })
+	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, part) })
 }
 
 // sendPart sends one message. It records the revision as seen first, because the client may send
 // its next request before SendMsg returns.
-func (e *Edge) sendPart(stream grpc.ServerStream, conn *connection, sendTimeout time.Duration, part *consensusv1.StreamPart) error {
+func (e *Edge) sendPart(stream grpc.ServerStream, conn *connection, part *consensusv1.StreamPart) error {
 	if conn != nil {
 		conn.saw(part.GetRevision())
 	}
-	send := func() error { return stream.SendMsg(&wire.Frame{Data: part.GetResponse(), Buffers: e.config.Buffers}) }
-	if sendTimeout == 0 {
-		return send()
-	}
-	return grpcserver.SendWithin(sendTimeout, send)
+	return stream.SendMsg(&wire.Frame{Data: part.GetResponse(), Buffers: e.config.Buffers})
 }

@@ -33,9 +33,9 @@ const (
 	pauseMax        = 30 * time.Millisecond
 )
 
-// snapshotStallMax is how long a snapshot's client may read nothing. Pages freed during a snapshot
-// cannot be reused, so one backup to a hung disk would otherwise exhaust the quota.
-const snapshotStallMax = time.Minute
+// stallCheckInterval is how long a snapshot's client may read nothing while space is short. Pages freed during a
+// snapshot cannot be reused, so one backup to a hung disk would otherwise fill the member's disk.
+const stallCheckInterval = time.Minute
 
 // Snapshot streams the database as of one transaction, followed by its SHA-256. Concurrent writes are
 // neither included nor blocked. It needs the memory of one chunk, and disk space for the pages that are
@@ -65,7 +65,7 @@ func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send bac
 			if err := check.failure(); err != nil {
 				return err
 			}
-			return grpcserver.SendWithin(snapshotStallMax, func() error { return send(message, revision) })
+			return s.sendWhileSpaceLasts(snapshot.Size, func() error { return send(message, revision) })
 		},
 		hash: sha256.New(), left: snapshot.Size, version: snapshot.StorageVersion,
 		applied: s.appliedIndex, index: s.appliedIndex(), pause: func(d time.Duration) error { return clock.Pause(ctx, d) }, since: time.Now(),
@@ -77,14 +77,49 @@ func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send bac
 		err = w.finish()
 	}
 	if errors.Is(err, grpcserver.ErrStalled) {
-		s.backend.Logger.WarnContext(ctx, "database snapshot ended: its client had stopped reading",
-			"total_bytes", snapshot.Size, "waited", snapshotStallMax.String())
+		s.backend.Logger.WarnContext(ctx, "database snapshot ended: its client had stopped reading, and space is short",
+			"total_bytes", snapshot.Size, "database_bytes", s.backend.Store.Size())
 	}
 	if err != nil {
 		return err
 	}
 	s.backend.Logger.InfoContext(ctx, "sent database snapshot", "total_bytes", snapshot.Size, "index", snapshot.Index)
 	return nil
+}
+
+// sendWhileSpaceLasts calls send, which blocks while the client is not reading. It returns send's error, or
+// grpcserver.ErrStalled once space is short. The handler must then return, which unblocks send.
+func (s *Service) sendWhileSpaceLasts(snapshotBytes int64, send func() error) error {
+	sent := make(chan error, 1)
+	go func() { sent <- send() }()
+	check := time.NewTicker(stallCheckInterval)
+	defer check.Stop()
+	for {
+		select {
+		case err := <-sent:
+			return err
+		case <-check.C:
+			if s.spaceIsShort(snapshotBytes) {
+				return grpcserver.ErrStalled
+			}
+		}
+	}
+}
+
+// spaceIsShort reports whether the database file has grown beyond the quota since it had snapshotBytes, or could not
+// grow by as much again.
+func (s *Service) spaceIsShort(snapshotBytes int64) bool {
+	size := s.backend.Store.Size()
+	growth := max(size-snapshotBytes, 0)
+	overQuota := growth > 0 && s.quotaBytes >= 0 && size > s.quotaBytes
+	if overQuota || size+growth > s.backend.Store.SizeMax() || errors.Is(s.backend.Raft.Fault(), space.ErrLow) {
+		return true
+	}
+	release, err := s.claimCopy(growth)
+	if err == nil {
+		release()
+	}
+	return err != nil
 }
 
 // awaitAcknowledged waits for the revision that the client has seen, and then for all writes

@@ -3,6 +3,7 @@ package request
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
@@ -142,24 +143,30 @@ func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
 	})
 }
 
-// A client that stops reading, for example because its disk hangs, must not keep the snapshot open:
-// pages freed in the meantime could never be reused.
-func TestAHungClientEndsItsSnapshot(t *testing.T) {
+// A client that stops reading, for example because its disk hangs, keeps its snapshot open only while there is
+// space: pages freed in the meantime cannot be reused.
+func TestAnUnreadSnapshotEndsWhenSpaceIsShort(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		closed := 0
 		n, database := newNode(t, store.Options{ObserveSnapshot: func(time.Duration) { closed++ }}, func(db node.Store) node.Store { return db })
 		var log bytes.Buffer
-		d := newDispatcher(backend.Backend{
+		b := &backend.Backend{
 			Raft: &raftnode.Node{}, Node: n, Store: database, Limits: backend.Limits{RequestTimeout: time.Second}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-		})
+		}
 		ended, began := make(chan struct{}), time.Now()
+		d := New(Config{Backend: b, Auth: &authorize.Service{Backend: b}, Maintenance: maintenance.New(b, 1, func(int64) (func(), error) {
+			if time.Since(began) < time.Hour { // nor does the quota end it, because the file has not grown
+				return func() {}, nil
+			}
+			return nil, errors.New("the disk is full")
+		})})
 		err := d.ServeStream(t.Context(), &consensusv1.Call{Method: consensusv1.Method_METHOD_SNAPSHOT}, func(proto.Message, int64) error {
 			<-ended // as gRPC's streams wait, until their handler has returned
 			return context.Canceled
 		})
 		close(ended)
 		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
-		require.Equal(t, time.Minute, time.Since(began))
+		require.Equal(t, time.Hour, time.Since(began))
 		require.Equal(t, 1, closed)
 		require.Contains(t, log.String(), "its client had stopped reading")
 	})
