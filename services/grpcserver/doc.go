@@ -2,8 +2,8 @@
 //
 // The first bytes of a connection select the server: the HTTP/2 preface goes to the gRPC server,
 // and anything else to an HTTP/1 server. gRPC never passes through net/http, whose HTTP/2 server
-// starved watch streams in etcd (etcd issue 15402). Protocol detection is limited in time and
-// memory, so clients that connect and send nothing cost little and do not block others.
+// starved watch streams in etcd (etcd issue 15402). Clients that connect and send nothing cost little
+// and do not block others: idle connections stay open until their slots are needed.
 //
 // A listener may return *tls.Conn values, whose handshakes share those limits. Over TLS, an HTTP/2
 // connection whose first request is not gRPC moves to the HTTP server, so that curl and browsers work

@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"container/list"
 	"context"
 	"log/slog"
 	"math"
@@ -23,8 +24,8 @@ const (
 	filesPerAddress = 16
 )
 
-// Files limits accepted connections to a share of the process's file descriptors. Connections over
-// the limit wait until others close. Create one Files per process.
+// Files limits accepted connections to a share of the process's file descriptors. At the limit, idle
+// connections are closed, and new ones wait until others close. Create one Files per process.
 type Files struct {
 	// ReusePort sets SO_REUSEPORT on the TCP listeners that are bound from now on.
 	ReusePort bool
@@ -36,6 +37,7 @@ type Files struct {
 	mu      sync.Mutex
 	waiting int       // listeners waiting because the connection limit is reached
 	waited  time.Time // when the last wait ended
+	idle    list.List // *placed values without a request, longest idle first
 }
 
 // places is a semaphore with one slot for each connection that may be open.
@@ -120,7 +122,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		<-from
 		return nil, err
 	}
-	return &placed{Conn: c, from: from}, nil
+	return &placed{Conn: c, files: l.files, from: from}, nil
 }
 
 // place acquires a slot and returns the semaphore it came from. It returns false if the listener is
@@ -137,13 +139,17 @@ func (l *listener) place() (places, bool) {
 	default:
 	}
 	defer l.files.wait(l.Addr())()
-	select {
-	case l.own <- struct{}{}:
-		return l.own, true
-	case l.shared <- struct{}{}:
-		return l.shared, true
-	case <-l.closed:
-		return nil, false
+	for {
+		l.closeIdle()
+		select {
+		case l.own <- struct{}{}:
+			return l.own, true
+		case l.shared <- struct{}{}:
+			return l.shared, true
+		case <-l.closed:
+			return nil, false
+		case <-time.After(idleCheckInterval):
+		}
 	}
 }
 
@@ -156,8 +162,13 @@ func (l *listener) Close() error {
 // placed is a connection that holds a slot.
 type placed struct {
 	net.Conn
-	from places
-	once sync.Once
+	files *Files
+	from  places
+
+	// files.mu guards the fields below.
+	idle      *list.Element // in files.idle, or nil
+	idleSince time.Time
+	closed    bool
 }
 
 // NetConn returns the wrapped connection.
@@ -166,6 +177,11 @@ func (c *placed) NetConn() net.Conn { return c.Conn }
 // Close closes the connection and releases its slot. It may be called more than once.
 func (c *placed) Close() error {
 	err := c.Conn.Close()
-	c.once.Do(func() { <-c.from })
+	c.files.mu.Lock()
+	defer c.files.mu.Unlock()
+	if c.leaveIdle(); !c.closed {
+		c.closed = true
+		<-c.from
+	}
 	return err
 }

@@ -102,6 +102,7 @@ func (m *mux) admit(c net.Conn) {
 	}
 	place := m.sniffing.PushBack(transportOf(c))
 	m.mu.Unlock()
+	setIdle(c, true)
 	m.pending.Go(func() {
 		c := startOptionalTLS(m.under, c)
 		conn, to, err := m.route(c)
@@ -112,6 +113,7 @@ func (m *mux) admit(c net.Conn) {
 			_ = transportOf(c).Close()
 			return
 		}
+		setIdle(c, false)
 		to.give(conn)
 	})
 }

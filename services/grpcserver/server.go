@@ -66,10 +66,9 @@ type Config struct {
 	Options []grpc.ServerOption
 }
 
-// Limits for HTTP clients, which only fetch small pages.
+// Limits for the header of an HTTP request. The time counts from its first bytes.
 const (
-	httpHeaderWithin   = 5 * time.Second
-	httpIdleMax        = time.Minute
+	httpHeaderWithin   = 30 * time.Second
 	httpHeaderBytesMax = 64 << 10
 )
 
@@ -99,7 +98,7 @@ func New(config Config, listeners ...net.Listener) *Server {
 			Protocols:         new(http.Protocols),
 			HTTP2:             httpSettings(config),
 			ReadHeaderTimeout: httpHeaderWithin,
-			IdleTimeout:       httpIdleMax,
+			ConnState:         trackIdle,
 			MaxHeaderBytes:    httpHeaderBytesMax,
 			ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 		},
@@ -168,7 +167,7 @@ func options(c Config) []grpc.ServerOption {
 		}),
 		grpc.MaxConcurrentStreams(or(c.StreamsMax, math.MaxUint32)),
 		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.ConnectionTimeout(sniffWithin),
+		grpc.ConnectionTimeout(httpHeaderWithin),
 		grpc.ChainUnaryInterceptor(c.Unary...),
 		grpc.ChainStreamInterceptor(c.Stream...),
 	}

@@ -202,7 +202,7 @@ func TestStopIsBounded(t *testing.T) {
 
 	begin := time.Now()
 	s.Stop(t.Context())
-	require.Less(t, time.Since(begin), 4*time.Second, "less than the time to sniff")
+	require.Less(t, time.Since(begin), 4*time.Second, "Stop waits for no client")
 	_, err = stream.Recv()
 	require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 	_, err = silent.Read(make([]byte, 1))

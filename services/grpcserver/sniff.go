@@ -8,9 +8,6 @@ import (
 // preface is what every HTTP/2 client sends first (RFC 9113, section 3.4).
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// sniffWithin is the time a new connection has to send enough bytes to identify its protocol.
-const sniffWithin = 5 * time.Second
-
 // sniffsMax is the maximum number of connections in the TLS handshake or in protocol detection. Each
 // further connection evicts the oldest.
 const sniffsMax = 4096
@@ -21,14 +18,15 @@ const settingsBytesMax = 4 << 10
 // sniff reads from c until it can report whether the client uses HTTP/2. An HTTP/1 method differs
 // from the preface within three bytes. For HTTP/2 it also reads the whole first frame, because gRPC
 // would wait for that frame indefinitely and cannot stop while it waits. The returned connection
-// replays the bytes that were read.
+// replays the bytes that were read. The wait for the first byte has no limit, because load balancers
+// open connections in advance.
 func sniff(c net.Conn) (conn *replayed, http2 bool, err error) {
-	if err := c.SetReadDeadline(time.Now().Add(sniffWithin)); err != nil {
-		return nil, false, err
-	}
 	buf := make([]byte, 0, len(preface))
 	for len(buf) < len(preface) {
 		n, err := c.Read(buf[len(buf):cap(buf)])
+		if err == nil && len(buf) == 0 {
+			err = c.SetReadDeadline(time.Now().Add(httpHeaderWithin))
+		}
 		buf = buf[:len(buf)+n]
 		if string(buf) != preface[:len(buf)] {
 			break
@@ -51,15 +49,13 @@ func sniff(c net.Conn) (conn *replayed, http2 bool, err error) {
 }
 
 // startOptionalTLS adds TLS to c if its listener leaves the choice to the client and c begins with a TLS
-// handshake. It closes a connection of such a listener that stays silent.
+// handshake.
 func startOptionalTLS(l net.Listener, c net.Conn) net.Conn {
 	const handshakeRecord = 0x16 // RFC 8446, section 5.1; no HTTP request starts with it
 	optional, ok := l.(interface{ StartTLS(net.Conn) net.Conn })
 	if !ok {
 		return c
 	}
-	silent := time.AfterFunc(sniffWithin, func() { _ = c.Close() })
-	defer silent.Stop()
 	first := make([]byte, 1)
 	n, _ := c.Read(first) // the next read fails too
 	conn := &replayed{Conn: c, head: first[:n]}

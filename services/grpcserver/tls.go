@@ -40,15 +40,18 @@ func transportOf(c net.Conn) net.Conn {
 }
 
 // tlsOf returns the TLS connection that c wraps, or nil.
-func tlsOf(c net.Conn) *tls.Conn {
+func tlsOf(c net.Conn) *tls.Conn { return unwrap[*tls.Conn](c) }
+
+// unwrap returns the connection of type T that c is or wraps, or T's zero value.
+func unwrap[T net.Conn](c net.Conn) (none T) {
 	for {
 		switch conn := c.(type) {
-		case *tls.Conn:
+		case T:
 			return conn
 		case interface{ NetConn() net.Conn }:
 			c = conn.NetConn()
 		default:
-			return nil
+			return none
 		}
 	}
 }
