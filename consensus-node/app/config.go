@@ -62,7 +62,8 @@ type Config struct {
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
 	// avoidDegraded enables the detection of members that are much slower than the others.
-	avoidDegraded bool
+	avoidDegraded  bool
+	leaderPriority leaderPriority
 	// logSegmentBytes is the size of the log's segments; 0 means the default. Tests use small ones.
 	logSegmentBytes int64
 	// onSnapshot is called at each step of installing a received snapshot. Tests crash the node there.
@@ -134,6 +135,8 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "Time in milliseconds without a heartbeat before an election starts.")
 		f.BoolVar(&c.avoidDegraded, "avoid-degraded-members", true,
 			"Move leadership, reads, watches and leases off a member whose disk, CPU or network is much slower than the others'.")
+		f.Var(&c.leaderPriority, "leader-priority",
+			"Leadership moves to the healthy voter with the highest priority. A number, or KEY=NUMBER,... in which the member looks up its name, then its zone.")
 		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "Maximum number of applied entries between truncations of the Raft log.")
 		f.Uint64Var(&c.CatchUpEntries, "snapshot-catchup-entries", 5_000, "Entries kept for lagging members; entries that all members have are dropped sooner.")
 		c.SnapshotBytesPerSecond = autoRate

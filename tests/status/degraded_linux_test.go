@@ -3,13 +3,13 @@ package status
 import (
 	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -23,8 +23,8 @@ import (
 // slowSync stands out even on an overloaded machine.
 const slowSync = 700 * time.Millisecond
 
-// ledFromDisk returns a standalone cluster that takes writes, and whose leader s1 runs the current build on the disk.
-func ledFromDisk(t *testing.T, options framework.Options) (c *framework.Cluster, disk *impair.Disk, s1 uint64) {
+// ledFromDisk returns a standalone cluster that takes writes, and whose leader name (not s2) runs the current build on the disk.
+func ledFromDisk(t *testing.T, name string, options framework.Options) (c *framework.Cluster, disk *impair.Disk, id uint64) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "disk")
 	require.NoError(t, err)
@@ -32,16 +32,13 @@ func ledFromDisk(t *testing.T, options framework.Options) (c *framework.Cluster,
 	require.NoError(t, err)
 	t.Cleanup(func() { disk.Close(); os.RemoveAll(dir) })
 	c = framework.StandaloneCluster(t, options)
-	c.Kill(t, "s1", syscall.SIGTERM)
-	c.Wait(t, "s1")
-	c.Redefine("s1", func(p *runner.Process) { p.Path, p.Args = disk.Wrap(framework.Program(t, "holdfast"), p.Args) })
-	c.Start(t, "s1")
+	c.Kill(t, name, syscall.SIGTERM)
+	c.Wait(t, name)
+	c.Redefine(name, func(p *runner.Process) { p.Path, p.Args = disk.Wrap(framework.Program(t, "holdfast"), p.Args) })
+	c.Start(t, name)
 
 	client := c.ClientAt(t, c.ClientURL("s2"))
-	status, err := client.Status(t.Context(), c.ClientURL("s1"))
-	require.NoError(t, err)
-	s1 = status.Header.MemberId
-	require.EventuallyWithT(t, func(ct *assert.CollectT) { require.Contains(ct, moveLeader(t, c, s1), nil) }, timeout, poll)
+	id = makeLeader(t, c, name)
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		for clock.Pause(t.Context(), poll) == nil {
@@ -49,32 +46,12 @@ func ledFromDisk(t *testing.T, options framework.Options) (c *framework.Cluster,
 		}
 	})
 	t.Cleanup(func() { disk.Slow(0, 1); writing.Wait() })
-	return c, disk, s1
-}
-
-// moveLeader asks each member to hand over to the target, and returns their errors.
-func moveLeader(t *testing.T, c *framework.Cluster, target uint64) (errs []error) {
-	t.Helper()
-	for _, endpoint := range c.Endpoints() {
-		_, err := c.ClientAt(t, endpoint).MoveLeader(t.Context(), target)
-		errs = append(errs, err)
-	}
-	return errs
-}
-
-func awaitMetrics(t *testing.T, url string, lines ...string) {
-	t.Helper()
-	require.EventuallyWithT(t, func(ct *assert.CollectT) {
-		_, body := framework.Get(t, url+"/metrics")
-		for _, line := range lines {
-			require.Regexp(ct, "(?m)^"+line+"$", body)
-		}
-	}, timeout, poll)
+	return c, disk, id
 }
 
 func TestADegradedMemberGivesUpItsWork(t *testing.T) {
 	t.Parallel()
-	c, disk, s1 := ledFromDisk(t, framework.Options{})
+	c, disk, s1 := ledFromDisk(t, "s1", framework.Options{})
 	ill := c.ClientURL("s1")
 	client := c.ClientAt(t, ill)
 	ctx, cancel := context.WithTimeout(t.Context(), 6*timeout)
@@ -120,11 +97,26 @@ func TestADegradedMemberGivesUpItsWork(t *testing.T) {
 	awaitMetrics(t, ill, `holdfast_member_degraded{cause="disk"} 1`)
 }
 
+func TestResizeHandsOverToAMemberThatIsNotDegraded(t *testing.T) {
+	t.Parallel()
+	c, disk, _ := ledFromDisk(t, "s3", framework.Options{Args: []string{"--auto-membership"}})
+	disk.Slow(slowSync, 1)
+	awaitMetrics(t, c.ClientURL("s3"), `holdfast_member_degraded{cause="disk"} 1`)
+	disk.Slow(slowSync/6, 1) // a resize waits while a member that stays lags by half an election timeout
+	makeLeader(t, c, "s1")
+	stay := "--initial-cluster=s2=" + c.PeerURL("s2") + ",s3=" + c.PeerURL("s3")
+	output, err := exec.CommandContext(t.Context(), framework.Program(t, "holdfast"), "resize", "--initial-cluster-token=holdfast-tests", stay).CombinedOutput()
+	require.NoError(t, err, string(output))
+	list, err := c.ClientAt(t, c.ClientURL("s2")).MemberList(t.Context())
+	require.NoError(t, err)
+	require.Len(t, list.Members, 2)
+}
+
 func TestASlowLeaderGivesWayToReleasedMembers(t *testing.T) {
 	t.Parallel()
 	for _, release := range framework.Releases() {
 		t.Run(release.Commit, func(t *testing.T) {
-			c, disk, _ := ledFromDisk(t, framework.Options{Build: release.Program})
+			c, disk, _ := ledFromDisk(t, "s1", framework.Options{Build: release.Program})
 			disk.Slow(slowSync, 1)
 			awaitMetrics(t, c.ClientURL("s1"), `holdfast_member_degraded{cause="disk"} 1`, "etcd_server_is_leader 0", "holdfast_raft_has_leader 1")
 			requireProbesPass(t, c, c.ClientURL("s1"))

@@ -252,8 +252,8 @@ func (h *host) commitEmpty(m *machine, leads func() bool) bool {
 
 // execute carries out a decision for which this leader has observed the cluster since began.
 func (h *host) execute(d automember.Decision, began uint64) {
-	if d.Successor != 0 {
-		if _, err := h.m.stepper.TransferLeader(d.Successor); err != nil {
+	if len(d.Successors) > 0 {
+		if err := h.m.stepper.HandOverTo(d.Stays); err != nil {
 			h.m.ended(err)
 		}
 	}

@@ -157,11 +157,12 @@ func TestLeadershipStays(t *testing.T) {
 	}
 }
 
-// Verdicts, right or wrong, endanger nothing when they meet all other faults.
+// Priorities and verdicts, right or wrong, endanger nothing when they meet all other faults.
 func TestIllnessAmongOtherFaults(t *testing.T) {
 	eachSeed(t, 100, func(seed uint64) {
 		r := simulate(seed, none, func(f *Faults) {
 			f.AvoidDegraded, f.Illness, f.Voters, f.DelayMax = true, 10, max(f.Voters, 3), min(f.DelayMax, 10)
+			f.Priority = int64(seed%3) - 1
 		}, inMemory)
 		require.Empty(t, r.failure, r.tail)
 	})

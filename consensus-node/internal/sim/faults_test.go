@@ -27,6 +27,8 @@ type Faults struct {
 	SyncFail, WriteFail, Full, StoreFail, Flip int
 	// Transfer moves leadership, Members changes the membership, Stop ends a process in good order.
 	Transfer, Members, Stop int
+	// Priority times its ID is a member's leader priority. It needs AvoidDegraded.
+	Priority int64
 	// Illness makes one machine slow. The nodes react if AvoidDegraded is set, and measure a moment as Moment.
 	Illness       int
 	AvoidDegraded bool

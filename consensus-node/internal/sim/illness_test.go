@@ -47,7 +47,7 @@ func (m *machine) clockOffset() time.Duration { return time.Duration(m.id) * tim
 
 // reportDue returns when the process sends its next latency reports.
 func (m *machine) reportDue() uint64 {
-	if due, ok := m.stepper.ReportDue(); ok {
+	if due, ok := m.stepper.ReportDue(); ok && m.w.faults.AvoidDegraded {
 		return m.w.moments(max(0, due-m.clockOffset()))
 	}
 	return math.MaxUint64

@@ -157,7 +157,7 @@ func (m *machine) open() error {
 		LogBytesMax: w.faults.LogBytesMax, CommitDelay: w.faults.CommitDelay, UncommittedBytesMax: 64 << 10,
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: view.Index, AppliedTerm: view.Term, ConfState: meta.ConfState, Bootstrap: bootstrap,
-		Log: m.log, AvoidDegraded: w.faults.AvoidDegraded, Now: m.raftClock,
+		Log: m.log, AvoidDegraded: w.faults.AvoidDegraded, Priority: w.faults.Priority * int64(m.id), Now: m.raftClock,
 		Eager: func() bool { return (m.clock()/time.Second+time.Duration(m.id))%2 == 0 }, // now and then
 	})
 	if err != nil {

@@ -84,9 +84,6 @@ func (s *Service) MoveLeader(ctx context.Context, request *pb.MoveLeaderRequest,
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
 	response := &pb.MoveLeaderResponse{} // etcd sets no header either
-	if target.ID == raft.ID {
-		return response, nil
-	}
 	bounded, cancel := context.WithTimeout(ctx, s.backend.Limits.RequestTimeout)
 	defer cancel()
 	switch err := s.backend.Raft.TransferLeader(bounded, target.ID); {
@@ -94,6 +91,8 @@ func (s *Service) MoveLeader(ctx context.Context, request *pb.MoveLeaderRequest,
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	case err != nil:
 		return nil, errTransferTimeout
+	case target.ID == raft.ID:
+		return response, nil
 	}
 	if next, err := s.backend.Raft.NextLeader(bounded, raft.Term); err != nil || next != target.ID { // the target may have lost the election
 		return nil, errTransferTimeout

@@ -94,8 +94,8 @@ var errOutdated = errors.New("the member list or the leader has changed")
 func (a *Auto) execute(ctx context.Context, o *observation, d automember.Decision) error {
 	m, b := a.Manager, a.Manager.backend
 	switch {
-	case d.Successor != 0:
-		return b.Raft.TransferLeader(ctx, d.Successor)
+	case len(d.Successors) > 0:
+		return b.Raft.HandOverTo(ctx, d.Stays)
 	case d.Barrier:
 		return a.barrier(ctx, o)
 	case d.Member == nil:

@@ -66,7 +66,7 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 	}
 	if change.kind == member.Remove && change.context.GetMemberId() == m.backend.MemberID {
 		// Transfer leadership first to avoid an election. The next leader removes this member.
-		if err := m.backend.Raft.HandOver(bounded); err != nil {
+		if err := m.backend.Raft.HandOverTo(bounded, func(id uint64) bool { return id != m.backend.MemberID }); err != nil {
 			m.backend.Logger.Info("failed to transfer leadership before removing this member", "error", err)
 		}
 		if !m.backend.Leads() {

@@ -26,6 +26,11 @@ type Local struct {
 	CPU time.Duration
 	// Faulty is set if it must not lead because of a storage fault.
 	Faulty bool
+	// Priority is its preference for leading, and Yielding is set while it does not want to lead.
+	Priority int64
+	Yielding bool
+	// Neutral is set if it only measures, and suspects no member.
+	Neutral bool
 }
 
 // Verdict says that a member is degraded.
@@ -66,7 +71,7 @@ func New(self uint64, heartbeat time.Duration) *Detector {
 
 // SetVoters sets the current voters.
 func (d *Detector) SetVoters(ids []uint64) {
-	if len(ids) < votersLeast || !slices.Contains(ids, d.self.id) {
+	if len(ids) < 2 || !slices.Contains(ids, d.self.id) {
 		*d = Detector{self: &voter{id: d.self.id}, interval: d.interval}
 		return
 	}
@@ -93,7 +98,7 @@ func (d *Detector) voter(id uint64) *voter {
 
 func (d *Detector) quorum() int { return len(d.voters)/2 + 1 }
 
-// Active reports whether rounds are needed: this member is one of at least three voters.
+// Active reports whether rounds are needed: this member is one of at least two voters.
 func (d *Detector) Active() bool { return len(d.voters) > 0 }
 
 // Due returns the time of the next round.
@@ -113,9 +118,12 @@ func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, re
 	d.self.report = report
 	for _, v := range d.voters {
 		v.suspicion.expire(now)
-		if v == d.self {
+		switch {
+		case local.Neutral || len(d.voters) < votersLeast:
+			v.suspicion = suspicion{}
+		case v == d.self:
 			d.judgeSelf(now, local.Commit)
-		} else {
+		default:
 			d.judgePeer(now, v)
 		}
 		if s := v.suspicion.message(); s != nil {
@@ -145,7 +153,8 @@ func (d *Detector) measure(now time.Duration, local Local) *peerv1.LatencyReport
 	return &peerv1.LatencyReport{
 		SentNs: int64(now), SyncNs: int64(local.Sync.Took), SyncAgeNs: int64(local.Sync.Age),
 		StallNs: int64(typical(d.stalls)), BusyPercent: uint32(min(max(busy, 0), 100)),
-		Faulty: local.Faulty, Isolated: d.isolated(now),
+		Faulty: local.Faulty, Isolated: local.Neutral || d.isolated(now),
+		Distances: d.distances(now), Priority: local.Priority, Yielding: local.Yielding,
 	}
 }
 

@@ -33,6 +33,8 @@ type network struct {
 	faults faults
 	nodes  map[uint64]*member
 	cut    map[[2]uint64]bool
+	// far holds the extra delay of each message to or from a member.
+	far map[uint64]time.Duration
 	// filter, if set, sees each message before it is sent; false takes it out.
 	filter func(m *raftpb.Message) bool
 	// dbSnapshot, if set, decides the outcome of each snapshot transfer.
@@ -75,7 +77,7 @@ func (w *network) send(from uint64, m *raftpb.Message) {
 	}
 	for range copies {
 		delay := w.faults.delayMin + time.Duration(w.rand.Int64N(int64(w.faults.delayMax-w.faults.delayMin)+1))
-		time.AfterFunc(delay, func() { w.deliver(m.GetTo(), b) })
+		time.AfterFunc(delay+w.far[from]+w.far[m.GetTo()], func() { w.deliver(m.GetTo(), b) })
 	}
 }
 

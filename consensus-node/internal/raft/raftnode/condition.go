@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/successor"
 )
 
 // Condition is the state of a member's own storage. The zero value is a healthy member. DESIGN.md
@@ -162,6 +164,12 @@ func (c *conditions) note(peer, flags uint64) {
 // has reports whether a peer's last report has the flag.
 func (c *conditions) has(peer, flag uint64) bool { return c.reports[peer].flags&flag != 0 }
 
+// justHeard reports whether a peer has answered one of this leader's last heartbeats.
+func (c *conditions) justHeard(peer uint64) bool {
+	r, ok := c.reports[peer]
+	return ok && c.leadTicks-r.at <= quietTicks
+}
+
 // spaceRegained returns a channel that is closed when a peer is no longer low on space.
 func (c *conditions) spaceRegained() <-chan struct{} {
 	if c.regained == nil {
@@ -257,8 +265,8 @@ func (c *conditions) updateRestriction() {
 	}
 }
 
-// stepDown makes a faulty or degraded leader hand over to a voter that has reported itself healthy and holds
-// all that is committed. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
+// stepDown makes a faulty or degraded leader hand over to a voter that has reported itself healthy and is
+// caught up. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
 func (c *conditions) stepDown() {
 	if !c.unfit() || c.leadTicks < c.nextHandOver || c.l.raw.BasicStatus().LeadTransferee != 0 {
 		return
@@ -266,9 +274,9 @@ func (c *conditions) stepDown() {
 	// A degraded successor is better only than a leader that cannot work at all.
 	fault := c.n.Fault()
 	desperate := fault != nil || c.l.outliers.hung()
-	to, _ := c.l.successor(func(id uint64, p Peer) bool {
-		_, reported := c.reports[id]
-		return reported && p.Match >= c.l.commit && (desperate || !c.l.outliers.degraded(id))
+	to, _ := c.l.successors.choose(c.l.voters, func(v successor.Voter) bool {
+		_, reported := c.reports[v.ID]
+		return reported && !v.Behind && (desperate || !c.l.outliers.degraded(v.ID))
 	})
 	if to == 0 {
 		return
@@ -276,6 +284,6 @@ func (c *conditions) stepDown() {
 	if fault != nil {
 		c.n.cfg.Logger.Warn("this member is unhealthy: transferring leadership", "member", fmt.Sprintf("%x", to), "cause", fault)
 	}
-	c.l.raw.TransferLeader(to)
+	c.l.transfers.begin(to, chosenByLeader)
 	c.nextHandOver = c.leadTicks + 2*c.n.cfg.ElectionTicks
 }

@@ -75,6 +75,8 @@ type Config struct {
 	// AvoidDegraded makes the voters compare their latencies, and keeps one that is much slower than the
 	// others from leading.
 	AvoidDegraded bool
+	// Priority makes a leader hand over to a healthy voter that has a higher one, unless TransferLeader chose that leader.
+	Priority int64
 	// CPU returns the CPU time of the process, divided by the number of CPUs that it may use. Nil means 0.
 	CPU func() time.Duration
 	// DegradedChanged, if set, is called when the result of Node.Degraded has changed. It must not block.

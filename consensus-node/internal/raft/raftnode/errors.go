@@ -27,6 +27,8 @@ var (
 	ErrSnapshotIgnored = fmt.Errorf("%w: it is not newer than the log, or its sender is no longer the leader", ErrSnapshotRefused)
 	// ErrSnapshotBusy is an ErrSnapshotRefused returned while another snapshot is being installed.
 	ErrSnapshotBusy = fmt.Errorf("%w: another one is being installed", ErrSnapshotRefused)
+	// ErrNoSuccessor means that no voter that stays can take over.
+	ErrNoSuccessor = errors.New("raft: no member that stays is healthy enough to lead")
 	// ErrFaultyTransferee is returned for a transfer to a member that has reported a fault or is degraded.
 	ErrFaultyTransferee = errors.New("raft: the member is unhealthy and must not lead")
 	// ErrTransferFailed is returned if leadership did not move within one election timeout.

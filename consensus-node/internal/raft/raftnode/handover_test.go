@@ -33,7 +33,8 @@ func TestHandOverWaitsUntilSomebodyWasHeardOf(t *testing.T) {
 		time.Sleep(time.Second)
 		old := c.leader()
 		require.NoError(t, old.node.do(t.Context(), func() {
-			for to := uint64(1); to != 0; to, _ = old.node.loop.successor(func(uint64, Peer) bool { return true }) {
+			clear(old.node.loop.conditions.reports)
+			for old.node.loop.peers()[old.id%3+1].Active {
 				old.node.loop.raw.Tick()
 			}
 		}))

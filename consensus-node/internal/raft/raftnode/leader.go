@@ -2,12 +2,13 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/successor"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -16,19 +17,24 @@ type transfers struct {
 	n *Node
 	l *loop
 
-	pending []chan<- error // buffered; each receives the outcome
-	ticks   int            // ticks since the leadership transfer began
+	pending  []chan<- error // buffered; each receives the outcome
+	ticks    int            // ticks since the leadership transfer began
+	chosenBy string         // chosenByOperator or chosenByLeader
 }
 
-// TransferLeader transfers leadership to member to, and returns once this node is no longer the
-// leader. Proposals are dropped meanwhile. It returns [*NotLeaderError], [ErrFaultyTransferee],
-// [ErrTransferFailed] after one election timeout, or the context's error on failure.
+// TransferLeader transfers leadership to member to, an operator's choice, and returns once this node is no
+// longer the leader. Proposals are dropped meanwhile. That member, which may be this one, then leads whatever
+// the priorities are. It returns [*NotLeaderError], [ErrFaultyTransferee], [ErrTransferFailed] after one
+// election timeout, or the context's error on failure.
 func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	done := make(chan error, 1)
-	err := n.do(ctx, func() { n.loop.transfers.start(done, to) })
-	if err != nil {
+	if err := n.do(ctx, func() { n.loop.transfers.start(done, to) }); err != nil {
 		return err
 	}
+	return n.awaitTransfer(ctx, done)
+}
+
+func (n *Node) awaitTransfer(ctx context.Context, done <-chan error) error {
 	select {
 	case err := <-done:
 		return err
@@ -62,36 +68,54 @@ func (ts *transfers) start(done chan<- error, to uint64) {
 	case ts.l.raw.BasicStatus().RaftState != raft.StateLeader:
 		done <- &NotLeaderError{Leader: ts.l.leader}
 	case to == ts.n.cfg.ID:
+		ts.l.priorities.pinned, ts.l.priorities.pinnedBy = ts.l.term, 0
 		done <- nil
 	case !slices.Contains(ts.l.voters, to):
 		done <- fmt.Errorf("raft: member %x is not a voter", to)
 	case ts.l.conditions.has(to, flagFaulty), ts.l.outliers.degraded(to):
 		done <- ErrFaultyTransferee
 	default:
-		ts.l.raw.TransferLeader(to)
+		ts.begin(to, chosenByOperator)
 		ts.pending = append(ts.pending, done)
 	}
 }
 
-// HandOver transfers leadership to the active voter with the longest log. Call it before stopping
-// Run, to spare the others an election timeout. It returns nil if this node is not the leader or
-// there is no candidate.
-//
-// Raft resets its activity flags once per election timeout, so all peers appear inactive for a
-// heartbeat interval, or longer if they are busy. HandOver therefore polls for half an election
-// timeout.
+func (ts *transfers) begin(to uint64, chosenBy string) {
+	ts.chosenBy = chosenBy
+	ts.l.raw.TransferLeader(to)
+}
+
+// HandOver transfers leadership to the best successor, which as a last resort is a degraded one. Call it
+// before stopping Run, to spare the others an election timeout. It returns nil if this node is not the leader
+// or there is no candidate.
 func (n *Node) HandOver(ctx context.Context) error {
+	if err := n.handOver(ctx, nil); !errors.Is(err, ErrNoSuccessor) {
+		return err
+	}
+	return nil
+}
+
+// HandOverTo transfers leadership to the best of the voters that stay when this one and perhaps others are
+// removed. It returns [ErrNoSuccessor] if none of them is healthy or this node is not the leader, and otherwise
+// fails like TransferLeader.
+func (n *Node) HandOverTo(ctx context.Context, stays func(id uint64) bool) error {
+	return n.handOver(ctx, stays)
+}
+
+// handOver polls for half an election timeout, because busy peers may appear inactive.
+func (n *Node) handOver(ctx context.Context, stays func(id uint64) bool) error {
 	checks := max(4, n.cfg.ElectionTicks/2)
 	for check := 1; ; check++ {
-		to, others := uint64(0), false
-		err := n.do(ctx, func() { to, others = n.loop.successor(func(uint64, Peer) bool { return true }) })
+		done := make(chan error, 1)
+		var started, others bool
+		err := n.do(ctx, func() { started, others = n.loop.transfers.leave(done, stays) })
 		switch {
 		case err != nil:
 			return err
-		case to != 0:
-			return n.TransferLeader(ctx, to)
+		case started:
+			return n.awaitTransfer(ctx, done)
 		case !others || check == checks:
-			return nil
+			return ErrNoSuccessor
 		}
 		if err := clock.Pause(ctx, n.cfg.Tick); err != nil {
 			return err
@@ -99,30 +123,18 @@ func (n *Node) HandOver(ctx context.Context) error {
 	}
 }
 
-// successor returns the active, eligible voter without a fault that has the longest log, or 0. A degraded one
-// is the last resort. others reports whether any other voter without a fault exists. A node that is not the
-// leader has no successor.
-func (l *loop) successor(eligible func(id uint64, p Peer) bool) (to uint64, others bool) {
-	if l.raw.BasicStatus().RaftState != raft.StateLeader {
-		return 0, false
+// leave starts the transfer of HandOverTo, or of HandOver if stays is nil. others is as in successors.choose.
+func (ts *transfers) leave(done chan<- error, stays func(id uint64) bool) (started, others bool) {
+	l := ts.l
+	l.priorities.yield()
+	voters := slices.DeleteFunc(slices.Clone(l.voters), func(id uint64) bool { return stays != nil && !stays(id) })
+	// A degraded successor would hand back to a member that has yet to be removed.
+	to, others := l.successors.choose(voters, func(v successor.Voter) bool { return stays == nil || !l.outliers.degraded(v.ID) })
+	if to != 0 {
+		ts.begin(to, chosenByLeader)
+		ts.pending = append(ts.pending, done)
 	}
-	peers := l.peers()
-	better := func(id uint64) bool {
-		if degraded := l.outliers.degraded(id); degraded != l.outliers.degraded(to) {
-			return !degraded
-		}
-		return peers[id].Match > peers[to].Match
-	}
-	for _, id := range l.voters {
-		if id == l.n.cfg.ID || l.conditions.has(id, flagFaulty) {
-			continue
-		}
-		others = true
-		if p := peers[id]; p.Active && p.State == tracker.StateReplicate && eligible(id, p) && (to == 0 || better(id)) {
-			to = id
-		}
-	}
-	return to, others
+	return to != 0, others
 }
 
 // repeat resends MsgTimeoutNow on the first ticks of a leadership transfer. Raft sends it

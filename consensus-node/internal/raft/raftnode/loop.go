@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/successor"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -41,6 +42,8 @@ type loop struct {
 	succession     succession
 	called         called
 	outliers       outliers
+	successors     successors
+	priorities     priorities
 }
 
 // init connects the loop and its parts to n.
@@ -53,6 +56,8 @@ func (l *loop) init(n *Node) {
 		n: n, l: l, byMember: map[uint64]*raftpb.Message{}, beaten: map[uint64]uint64{}, eager: map[uint64]bool{},
 	}
 	l.conditions = conditions{n: n, l: l, reports: map[uint64]report{}}
+	l.successors = successors{n: n, l: l}
+	l.priorities = priorities{n: n, l: l, probations: map[uint64]*successor.Probation{}}
 	l.outliers.init(l)
 }
 
@@ -225,7 +230,9 @@ func (l *loop) storageBusy() bool {
 
 func (l *loop) tick() {
 	if !l.storageBusy() { // skip Raft's tick behind a hung disk: heartbeats would pile up, and the others should elect a leader
+		l.successors.tick()
 		l.conditions.tick()
+		l.priorities.tick()
 		l.raw.Tick()
 		l.countHeartbeat()
 		l.succession.tick(l)
@@ -275,6 +282,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	}
 	_ = l.raw.Step(m)
 	if m.GetType() == raftpb.MsgTimeoutNow {
+		l.priorities.called(m)
 		l.called = called{by: m, last: l.lastIndex}
 	}
 }
@@ -364,6 +372,9 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 		case m.GetType() == raftpb.MsgHeartbeat:
 			m.Index = new(l.everywhere) // Raft does not use this field in heartbeats
 			l.delayedCommits.beats(m)
+			out = append(out, m)
+		case m.GetType() == raftpb.MsgTimeoutNow:
+			m.Context = []byte(l.transfers.chosenBy)
 			out = append(out, m)
 		case m.GetType() == raftpb.MsgReadIndexResp:
 			out = l.delayedCommits.answers(out, m)

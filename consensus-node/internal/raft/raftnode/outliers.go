@@ -60,12 +60,10 @@ func (n *Node) Degraded() map[uint64]string {
 }
 
 func (o *outliers) setVoters(voters []uint64) {
-	if o.n.cfg.AvoidDegraded {
-		o.detector.SetVoters(voters)
-		now := o.n.cfg.Now()
-		o.update(now)
-		o.schedule(now)
-	}
+	o.detector.SetVoters(voters)
+	now := o.n.cfg.Now()
+	o.update(now)
+	o.schedule(now)
 }
 
 func (o *outliers) schedule(now time.Duration) {
@@ -80,7 +78,10 @@ func (o *outliers) round() {
 		return
 	}
 	now := o.n.cfg.Now()
-	local := outlier.Local{Sync: o.log.latency(now), Commit: o.commits.Latency(now), CPU: o.n.cfg.CPU(), Faulty: o.n.Fault() != nil}
+	local := outlier.Local{
+		Sync: o.log.latency(now), Commit: o.commits.Latency(now), CPU: o.n.cfg.CPU(), Faulty: o.n.Fault() != nil,
+		Priority: o.n.cfg.Priority, Yielding: o.l.priorities.yielding(), Neutral: !o.n.cfg.AvoidDegraded,
+	}
 	var out []*raftpb.Message
 	o.detector.Round(now, local, func(to uint64, report *peerv1.LatencyReport) {
 		if data, err := report.MarshalVT(); err == nil {
@@ -130,6 +131,10 @@ func (o *outliers) verdict(id uint64) outlier.Verdict {
 
 func (o *outliers) degraded(id uint64) bool { return o.verdict(id).Member != 0 }
 
+func (o *outliers) standing(id uint64) outlier.Standing {
+	return o.detector.Standing(o.n.cfg.Now(), id)
+}
+
 // hung reports whether this member is degraded and its log has all but stopped.
 func (o *outliers) hung() bool {
 	cfg := &o.n.cfg
@@ -138,6 +143,9 @@ func (o *outliers) hung() bool {
 
 // update takes the current verdicts, and logs and publishes a change.
 func (o *outliers) update(now time.Duration) {
+	if !o.n.cfg.AvoidDegraded {
+		return
+	}
 	before := o.verdicts
 	o.verdicts = o.detector.Verdicts(now)
 	if slices.EqualFunc(before, o.verdicts, func(a, b outlier.Verdict) bool { return a.Member == b.Member && a.Cause == b.Cause }) {

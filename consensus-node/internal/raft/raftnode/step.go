@@ -285,6 +285,11 @@ func (s *Stepper) TransferLeader(to uint64) (<-chan error, error) {
 	return done, s.input(func() { s.n.loop.transfers.start(done, to) })
 }
 
+// HandOverTo starts a transfer like [Node.HandOverTo] if there is a successor now.
+func (s *Stepper) HandOverTo(stays func(id uint64) bool) error {
+	return s.input(func() { s.n.loop.transfers.leave(make(chan error, 1), stays) })
+}
+
 // Receive offers a snapshot like [Node.ReceiveSnapshot]. The result is sent on the channel.
 func (s *Stepper) Receive(m *raftpb.Message, path string) (<-chan error, error) {
 	r, err := s.n.newReceived(m, path)

@@ -63,7 +63,7 @@ func (s *succession) heard(l *loop, m *raftpb.Message) {
 }
 
 // tick makes Raft forget a leader whose process has exited, and campaigns when it is this node's turn. The
-// remaining voters take turns of one tick, in ID order.
+// remaining voters take turns of one tick, best successor first.
 func (s *succession) tick(l *loop) {
 	s.quiet++
 	if s.quiet > l.n.cfg.ElectionTicks || s.gone == l.leader && s.quiet >= quietTicks {
@@ -81,15 +81,14 @@ func (s *succession) tick(l *loop) {
 		s.gone, s.deposing = 0, false
 		return
 	}
-	rank, ranks := l.rankOf(s.gone)
-	if rank < 0 {
+	if l.joint || !l.votes() { // the normal election timeout applies
 		return
 	}
 	if l.leader == s.gone {
 		l.n.cfg.Logger.Info("the leader's process has exited", "leader", fmt.Sprintf("%x", s.gone))
 		_ = l.raw.ForgetLeader()
 	}
-	if (s.quiet-quietTicks)%ranks == rank {
+	if l.successors.hasTurn(s.gone, s.quiet-quietTicks) {
 		_ = l.raw.Campaign() // starts a pre-vote; refused while membership changes are unapplied
 	}
 }
@@ -123,15 +122,4 @@ func (c *called) answer(l *loop) {
 		return
 	}
 	_ = l.raw.Step(c.by)
-}
-
-// rankOf returns this node's position among the voters other than gone, and their number. rank is
-// negative if this node is not one of them or the configuration is joint; the normal election
-// timeout applies then.
-func (l *loop) rankOf(gone uint64) (rank, ranks int) {
-	if l.joint {
-		return -1, 0
-	}
-	others := slices.DeleteFunc(slices.Sorted(slices.Values(l.voters)), func(id uint64) bool { return id == gone })
-	return slices.Index(others, l.n.cfg.ID), len(others)
 }

@@ -49,8 +49,8 @@ type Decision struct {
 	Kind   member.Kind
 	Member *journalv1.MemberContext
 	Why    string
-	// Successor, if not 0, must become the leader first.
-	Successor uint64
+	// Successors, if not empty, are the voters that stay. One of them must become the leader first.
+	Successors []uint64
 	// Barrier means that the goal is reached only if List is unchanged once a new entry has been applied. A change of
 	// an interrupted request may still be in the log.
 	Barrier bool
@@ -64,6 +64,9 @@ func waitf(format string, args ...any) Decision { return Decision{Wait: fmt.Spri
 func remove(m member.Member, why string) Decision {
 	return Decision{Kind: member.Remove, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name}, Why: why}
 }
+
+// Stays reports whether a voter is one of the Successors.
+func (d Decision) Stays(id uint64) bool { return slices.Contains(d.Successors, id) }
 
 // Refusal returns why the caller has no business with this cluster, or "". It reads only Token, Generation
 // and StartedEmpty.

@@ -49,7 +49,7 @@ func (c *Cluster) resize(keep []string) Decision {
 			leaving = append(leaving, m)
 		}
 	}
-	successor, check := c.checkStaying(keep)
+	staying, check := c.checkStaying(keep)
 	if len(leaving) > 0 && check.Wait != "" {
 		return check
 	}
@@ -64,33 +64,33 @@ func (c *Cluster) resize(keep []string) Decision {
 			return c.mark(name, "a resize retires the name "+name)
 		}
 	}
-	return c.removeNext(leaving, successor)
+	return c.removeNext(leaving, staying)
 }
 
-// checkStaying returns one of the named members if all are healthy voters, and otherwise a reason to wait. That also
+// checkStaying returns the named members if all are healthy voters, and otherwise a reason to wait. That also
 // keeps a misspelled name from removing its member.
-func (c *Cluster) checkStaying(keep []string) (voter uint64, _ Decision) {
+func (c *Cluster) checkStaying(keep []string) (voters []uint64, _ Decision) {
 	if len(keep) == 0 {
-		return 0, waitf("a cluster needs at least one member")
+		return nil, waitf("a cluster needs at least one member")
 	}
 	members := c.List.Members()
 	for _, name := range keep {
 		i := slices.IndexFunc(members, func(m member.Member) bool { return m.Name == name && !m.Learner && c.healthy(m) })
 		if i < 0 {
-			return 0, waitf("%s is not a healthy voter, and no member is removed until all that stay are", name)
+			return nil, waitf("%s is not a healthy voter, and no member is removed until all that stay are", name)
 		}
-		voter = members[i].ID
+		voters = append(voters, members[i].ID)
 	}
-	return voter, Decision{}
+	return voters, Decision{}
 }
 
 // removeNext removes unhealthy members first, so that the healthy ones stay a quorum.
-func (c *Cluster) removeNext(leaving []member.Member, successor uint64) Decision {
+func (c *Cluster) removeNext(leaving []member.Member, staying []uint64) Decision {
 	if len(leaving) == 0 {
 		return Decision{Barrier: true}
 	}
 	if slices.ContainsFunc(leaving, func(m member.Member) bool { return m.ID == c.Leader }) {
-		return Decision{Successor: successor, Wait: "leadership is moving to a member that stays"}
+		return Decision{Successors: staying, Wait: "leadership is moving to a member that stays"}
 	}
 	unhealthy := slices.IndexFunc(leaving, func(m member.Member) bool { return !c.healthy(m) })
 	return remove(leaving[max(unhealthy, 0)], "a resize does not list it")

@@ -625,7 +625,13 @@ type LatencyReport struct {
 	// Empty in a healthy cluster.
 	Suspicions []*Suspicion `protobuf:"bytes,8,rep,name=suspicions,proto3" json:"suspicions,omitempty"`
 	// The sender hears too few voters to judge any of them.
-	Isolated      bool `protobuf:"varint,9,opt,name=isolated,proto3" json:"isolated,omitempty"`
+	Isolated bool `protobuf:"varint,9,opt,name=isolated,proto3" json:"isolated,omitempty"`
+	// One for each other voter. Empty if the sender's release knows neither this field nor those below.
+	Distances []*Distance `protobuf:"bytes,10,rep,name=distances,proto3" json:"distances,omitempty"`
+	// The sender's --leader-priority.
+	Priority int64 `protobuf:"zigzag64,11,opt,name=priority,proto3" json:"priority,omitempty"`
+	// The sender does not want to lead now: it is stopping, being removed, or applying a backlog.
+	Yielding      bool `protobuf:"varint,12,opt,name=yielding,proto3" json:"yielding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -723,6 +729,90 @@ func (x *LatencyReport) GetIsolated() bool {
 	return false
 }
 
+func (x *LatencyReport) GetDistances() []*Distance {
+	if x != nil {
+		return x.Distances
+	}
+	return nil
+}
+
+func (x *LatencyReport) GetPriority() int64 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *LatencyReport) GetYielding() bool {
+	if x != nil {
+		return x.Yielding
+	}
+	return false
+}
+
+// Distance describes the link from one voter to another.
+type Distance struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// The fastest recent round trip, or 0 if there has been none.
+	RoundTripNs int64 `protobuf:"varint,2,opt,name=round_trip_ns,json=roundTripNs,proto3" json:"round_trip_ns,omitempty"`
+	// The member has answered before, and does not now.
+	Silent        bool `protobuf:"varint,3,opt,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Distance) Reset() {
+	*x = Distance{}
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Distance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Distance) ProtoMessage() {}
+
+func (x *Distance) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Distance.ProtoReflect.Descriptor instead.
+func (*Distance) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Distance) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *Distance) GetRoundTripNs() int64 {
+	if x != nil {
+		return x.RoundTripNs
+	}
+	return 0
+}
+
+func (x *Distance) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
 type LatencyEcho struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	SentNs int64                  `protobuf:"varint,1,opt,name=sent_ns,json=sentNs,proto3" json:"sent_ns,omitempty"`
@@ -734,7 +824,7 @@ type LatencyEcho struct {
 
 func (x *LatencyEcho) Reset() {
 	*x = LatencyEcho{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +836,7 @@ func (x *LatencyEcho) String() string {
 func (*LatencyEcho) ProtoMessage() {}
 
 func (x *LatencyEcho) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +849,7 @@ func (x *LatencyEcho) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyEcho.ProtoReflect.Descriptor instead.
 func (*LatencyEcho) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LatencyEcho) GetSentNs() int64 {
@@ -795,7 +885,7 @@ type Suspicion struct {
 
 func (x *Suspicion) Reset() {
 	*x = Suspicion{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +897,7 @@ func (x *Suspicion) String() string {
 func (*Suspicion) ProtoMessage() {}
 
 func (x *Suspicion) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +910,7 @@ func (x *Suspicion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
 func (*Suspicion) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Suspicion) GetMemberId() uint64 {
@@ -914,7 +1004,7 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
 	"\x0fSilenceResponse\x12\x1b\n" +
-	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xc7\x02\n" +
+	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xb9\x03\n" +
 	"\rLatencyReport\x12\x17\n" +
 	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x125\n" +
 	"\x06echoes\x18\x02 \x03(\v2\x1d.holdfast.peer.v1.LatencyEchoR\x06echoes\x12\x17\n" +
@@ -926,7 +1016,15 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"suspicions\x18\b \x03(\v2\x1b.holdfast.peer.v1.SuspicionR\n" +
 	"suspicions\x12\x1a\n" +
-	"\bisolated\x18\t \x01(\bR\bisolated\"?\n" +
+	"\bisolated\x18\t \x01(\bR\bisolated\x128\n" +
+	"\tdistances\x18\n" +
+	" \x03(\v2\x1a.holdfast.peer.v1.DistanceR\tdistances\x12\x1a\n" +
+	"\bpriority\x18\v \x01(\x12R\bpriority\x12\x1a\n" +
+	"\byielding\x18\f \x01(\bR\byielding\"c\n" +
+	"\bDistance\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\"\n" +
+	"\rround_trip_ns\x18\x02 \x01(\x03R\vroundTripNs\x12\x16\n" +
+	"\x06silent\x18\x03 \x01(\bR\x06silent\"?\n" +
 	"\vLatencyEcho\x12\x17\n" +
 	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x12\x17\n" +
 	"\aheld_ns\x18\x02 \x01(\x03R\x06heldNs\"\xb0\x01\n" +
@@ -955,7 +1053,7 @@ func file_holdfast_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_holdfast_peer_v1_peer_proto_rawDescData
 }
 
-var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*Hello)(nil),            // 0: holdfast.peer.v1.Hello
 	(*MessageBatch)(nil),     // 1: holdfast.peer.v1.MessageBatch
@@ -967,31 +1065,33 @@ var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*SilenceRequest)(nil),   // 7: holdfast.peer.v1.SilenceRequest
 	(*SilenceResponse)(nil),  // 8: holdfast.peer.v1.SilenceResponse
 	(*LatencyReport)(nil),    // 9: holdfast.peer.v1.LatencyReport
-	(*LatencyEcho)(nil),      // 10: holdfast.peer.v1.LatencyEcho
-	(*Suspicion)(nil),        // 11: holdfast.peer.v1.Suspicion
-	(*History)(nil),          // 12: holdfast.peer.v1.History
+	(*Distance)(nil),         // 10: holdfast.peer.v1.Distance
+	(*LatencyEcho)(nil),      // 11: holdfast.peer.v1.LatencyEcho
+	(*Suspicion)(nil),        // 12: holdfast.peer.v1.Suspicion
+	(*History)(nil),          // 13: holdfast.peer.v1.History
 }
 var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 2: holdfast.peer.v1.IdentifyRequest.hello:type_name -> holdfast.peer.v1.Hello
-	12, // 3: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
+	13, // 3: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
 	0,  // 4: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
-	10, // 5: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
-	11, // 6: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
-	1,  // 7: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
-	3,  // 8: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
-	5,  // 9: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	7,  // 10: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2,  // 11: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4,  // 12: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6,  // 13: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	8,  // 14: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 5: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
+	12, // 6: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
+	10, // 7: holdfast.peer.v1.LatencyReport.distances:type_name -> holdfast.peer.v1.Distance
+	1,  // 8: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
+	3,  // 9: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
+	5,  // 10: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
+	7,  // 11: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 12: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 13: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 14: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	8,  // 15: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	12, // [12:16] is the sub-list for method output_type
+	8,  // [8:12] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_peer_proto_init() }
@@ -1007,7 +1107,7 @@ func file_holdfast_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_peer_v1_peer_proto_rawDesc), len(file_holdfast_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,81 @@
+package outlier
+
+import (
+	"time"
+
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+// Standing is what the reports say about a voter's fitness to lead, apart from a Verdict. It is the zero value for a
+// voter that has sent none.
+type Standing struct {
+	// Answers is set if the voter has just echoed a report, and Silent if it has only done so earlier.
+	Answers, Silent bool
+	// CutOff is set if too many voters have stopped answering it to leave it a quorum.
+	CutOff bool
+	// Suspected is set if this member has evidence that it is slow, which may become a Verdict.
+	Suspected bool
+	// Ranks is set if its release reports distances and a priority.
+	Ranks bool
+	// Faulty, Yielding and Priority are from its Local.
+	Faulty, Yielding bool
+	Priority         int64
+}
+
+// Standing returns the standing of a voter, which may be this member.
+func (d *Detector) Standing(now time.Duration, id uint64) Standing {
+	v := d.voter(id)
+	if v == nil || v.report == nil {
+		return Standing{}
+	}
+	reached := len(d.voters)
+	for _, link := range v.report.GetDistances() {
+		if link.GetSilent() {
+			reached--
+		}
+	}
+	return Standing{
+		Answers: v == d.self || v.link.answered(now, silentRounds*d.interval), Silent: d.silent(now, v),
+		CutOff: reached < d.quorum(), Suspected: v.suspicion.score >= scoreLikely, Ranks: len(v.report.GetDistances()) > 0,
+		Faulty: v.report.GetFaulty(), Yielding: v.report.GetYielding(), Priority: v.report.GetPriority(),
+	}
+}
+
+func (d *Detector) silent(now time.Duration, v *voter) bool {
+	return v.link.echoed && !v.link.answered(now, silentRounds*d.interval)
+}
+
+// distances returns this member's links for its report.
+func (d *Detector) distances(now time.Duration) []*peerv1.Distance {
+	links := make([]*peerv1.Distance, 0, len(d.voters))
+	for _, v := range d.voters {
+		if v != d.self {
+			links = append(links, &peerv1.Distance{MemberId: v.id, RoundTripNs: int64(v.link.distance()), Silent: d.silent(now, v)})
+		}
+	}
+	return links
+}
+
+// RoundTrip returns the distance between two voters, as either has reported it. If neither has, it returns the
+// distance by way of this member, in which a link that has not been measured counts as 0.
+func (d *Detector) RoundTrip(a, b uint64) time.Duration {
+	ab, ba := d.reported(a, b), d.reported(b, a)
+	switch {
+	case ab != 0 && ba != 0:
+		return min(ab, ba)
+	case ab != 0 || ba != 0:
+		return ab + ba
+	}
+	return d.reported(d.self.id, a) + d.reported(d.self.id, b)
+}
+
+func (d *Detector) reported(from, to uint64) time.Duration {
+	if v := d.voter(from); v != nil {
+		for _, link := range v.report.GetDistances() {
+			if link.GetMemberId() == to {
+				return time.Duration(link.GetRoundTripNs())
+			}
+		}
+	}
+	return 0
+}
