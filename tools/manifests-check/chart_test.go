@@ -30,6 +30,7 @@ env: {ETCD_LOG_LEVEL: debug, ETCD_LISTEN_METRICS_URLS: "http://[::]:9100"}
 members:
   replicas: 5
   antiAffinity: preferred
+  leaderPriority: {ordinals: {0: 2, "4": -1}, zones: {east: 1000000}}
   storage: {size: 1Ti, className: fast}
   resources: {limits: {memory: 8Gi}}
   disruptionBudget: {maxUnavailable: 2}
@@ -44,7 +45,7 @@ members:
   extraVolumeMounts: [{name: jwt, mountPath: /jwt}]
 podSecurityContext: {runAsNonRoot: true}
 securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, runAsUser: 7}
-zones: {spread: preferred}
+zones: {spread: preferred, routing: true}
 audit: {enabled: true}
 readReplicas: {replicas: 2, disruptionBudget: {enabled: false}}
 proxy: {replicas: 7, autoscaling: {enabled: false}, disruptionBudget: {enabled: false}}
@@ -252,6 +253,7 @@ func TestChartValuesTakeEffect(t *testing.T) {
 		{"consensus endpoints", strings.Count(environment(proxy)["HOLDFAST_CONSENSUS_ENDPOINTS"], "://"), 5},
 		{"storage", claim.Resources.Requests.Storage().String() + " " + *claim.StorageClassName, "1Ti fast"},
 		{"automatic defragmentation", environment(members)["HOLDFAST_AUTO_DEFRAG"], true},
+		{"leader priority", environment(members)["HOLDFAST_LEADER_PRIORITY"], "db-consensus-0=2,db-consensus-4=-1,east=1000000"},
 		{"GOMEMLIMIT", environment(members)["GOMEMLIMIT"], "6144MiB"},
 		{"a shared variable", environment(proxy)["ETCD_LOG_LEVEL"], "debug"},
 		{"a shared variable over the chart's", environment(proxy)["ETCD_LISTEN_METRICS_URLS"], "http://[::]:9100"},
@@ -294,6 +296,8 @@ func TestChartRejectsBadValues(t *testing.T) {
 		"replicas: 3":                                   "replicas",
 		"members: {replicas: 0}":                        "replicas",
 		"members: {dataDir: /tmp/holdfast}":             "dataDir",
+		"members: {leaderPriority: {zones: {a: 1}}}":    "zones.routing",
+		"members: {leaderPriority: {ordinals: {a: 1}}}": "propertyName",
 		"tls: {mode: yes}":                              "mode",
 		"env: {ETCD_QUOTA_BACKEND_BYTES: 8589934592}":   "ETCD_QUOTA_BACKEND_BYTES",
 		"proxy: {resources: {limits: {memory: 1.5Gi}}}": "memory",

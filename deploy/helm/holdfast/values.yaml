@@ -83,6 +83,11 @@ members:
   dataDir: /data/holdfast
   # Defragment one member at a time, and clear NOSPACE when there is space again.
   autoDefrag: true
+  # Leadership moves to the healthy member with the highest number; the default is 0. An ordinal takes
+  # precedence over a zone, and zones need zones.routing.
+  leaderPriority:
+    ordinals: {} # for example {"0": 2, "1": 1}
+    zones: {} # for example {eu-west-1a: 1}
   # required: one member per Kubernetes node. preferred: members may share a node.
   antiAffinity: required
   storage:

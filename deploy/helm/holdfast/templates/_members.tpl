@@ -24,7 +24,18 @@
 {{- $_ := set $env "ETCD_ADVERTISE_CLIENT_URLS" (printf "%s://$(ETCD_NAME).%s.%s.svc:2379" $scheme $name $.Release.Namespace) }}
 {{- $_ := set $env "ETCD_LISTEN_CLIENT_URLS" (print $scheme "://0.0.0.0:2379") }}
 {{- end }}
-{{- if eq .app "replica" }}{{ $_ := set $env "HOLDFAST_REPLICA" "true" }}{{ end }}
+{{- if eq .app "replica" }}{{ $_ := set $env "HOLDFAST_REPLICA" "true" }}
+{{- else }}
+{{- $priorities := list }}
+{{- range $ordinal, $priority := ($values.leaderPriority).ordinals }}
+{{- $priorities = append $priorities (printf "%s-%s=%d" $name $ordinal (int64 $priority)) }}
+{{- end }}
+{{- range $zone, $priority := ($values.leaderPriority).zones }}
+{{- if not ($.Values.zones).routing }}{{ fail "members.leaderPriority.zones needs zones.routing=true, which tells each member its zone" }}{{ end }}
+{{- $priorities = append $priorities (printf "%s=%d" $zone (int64 $priority)) }}
+{{- end }}
+{{- with $priorities }}{{ $_ := set $env "HOLDFAST_LEADER_PRIORITY" (join "," .) }}{{ end }}
+{{- end }}
 {{- range $more := list $.Values.env $values.env }}
 {{- range $key, $value := $more }}{{ $_ := set $env $key $value }}{{ end }}
 {{- end }}
