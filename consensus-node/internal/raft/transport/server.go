@@ -112,7 +112,8 @@ func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, pe
 			failed.Inc()
 			return err
 		}
-		if unacked.sent(size); unacked.due() {
+		// The hello is acknowledged at once, because nginx with TLS holds back a header until a message follows it.
+		if unacked.sent(size); taken == 1 || unacked.due() {
 			unacked.ack(taken)
 			if err := stream.Send(&peerv1.MessageAck{Taken: taken}); err != nil {
 				return err

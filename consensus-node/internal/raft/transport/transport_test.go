@@ -410,6 +410,18 @@ func TestMalformedMessagesEndTheStream(t *testing.T) {
 	require.Empty(t, n.messages())
 }
 
+// A reverse proxy may hold back a response's header, for which the sender waits, until a message follows.
+func TestTheHelloIsAcknowledged(t *testing.T) {
+	url, _ := serve(t, Config{ID: 2, ClusterID: cluster}, &fakeNode{}, "127.0.0.1:0")
+	stream, err := client(t, url).Messages(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, stream.Send(&peerv1.MessageBatch{Hello: &peerv1.Hello{Version: 1, ClusterId: cluster, From: 1, To: 2}}))
+	require.NoError(t, stream.CloseSend())
+	ack, err := stream.Recv()
+	require.NoError(t, err)
+	require.EqualValues(t, 1, ack.GetTaken())
+}
+
 func TestRemovedMemberLearnsIt(t *testing.T) {
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Removed: func(uint64) bool { return true }}, &fakeNode{}, "127.0.0.1:0")
 	notified := make(chan struct{}, 16)
