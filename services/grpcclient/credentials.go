@@ -70,15 +70,18 @@ func (p perAddress) ClientHandshake(ctx context.Context, authority string, raw n
 	case err != nil:
 		return nil, nil, err
 	case !socket.TLS:
-		return p.TransportCredentials.ClientHandshake(ctx, authority, raw)
+		return p.TransportCredentials.ClientHandshake(ctx, authority, &http2Only{Conn: raw})
 	}
 	conn := p.client(raw, socket.ServerName())
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = conn.NetConn().Close()
+		if refusesHTTP2(err) {
+			err = fmt.Errorf("%w: %w", err, errHTTP1)
+		}
 		return nil, nil, fmt.Errorf("TLS with %s: %w", socket.Address, err)
 	}
 	level := credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}
-	return conn, credentials.TLSInfo{State: conn.ConnectionState(), CommonAuthInfo: level}, nil
+	return &http2Only{Conn: conn}, credentials.TLSInfo{State: conn.ConnectionState(), CommonAuthInfo: level}, nil
 }
 
 // Clone returns p, which is immutable.

@@ -88,6 +88,9 @@ func New(config Config, listeners ...net.Listener) *Server {
 	if config.HTTP == nil {
 		config.HTTP = http.NotFoundHandler()
 	}
+	if config.Internal {
+		config.HTTP = refuseDowngraded(config.Logger, config.HTTP)
+	}
 	s := &Server{
 		config: config,
 		grpc:   grpc.NewServer(options(config)...),
