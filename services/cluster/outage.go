@@ -55,7 +55,7 @@ func Cause(err error) error {
 		switch {
 		case strings.HasSuffix(detail, net.ErrClosed.Error()): // gRPC closed it at the connect timeout
 			text = "connected, but no response to the gRPC handshake"
-		case strings.HasPrefix(detail, "http2: "):
+		case strings.HasPrefix(detail, "http2: "), strings.Contains(detail, "HTTP/1"):
 			text = "not a gRPC server: " + detail
 		}
 	}
