@@ -124,7 +124,7 @@ func (ks *keepStreamState) receive(ctx context.Context) {
 		ks.mu.Lock()
 		ks.waiting[request.GetID()] = requests{covered: 1}
 		ks.mu.Unlock()
-		ks.renew(request.GetID()) //nolint:contextcheck // it uses the stream's context
+		ks.renew(request.GetID())
 	}
 }
 
