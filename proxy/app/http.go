@@ -47,7 +47,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	}
 	if c.Gateway {
 		handler, err = gateway.New(ctx, gateway.Config{
-			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.SharedConnection(), Origins: origins, Refused: refused,
+			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused,
 			CertAuth: func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
 		}, handler)
 		if err != nil {
@@ -60,7 +60,9 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	}
 	listeners, err := deps.listen(ctx, c.ListenURLs)
 	if err == nil {
-		p.httpServer = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)
+		p.httpServer = deps.Network.Serve(grpcserver.Config{
+			Logger: deps.Logger, HTTP: handler, HTTPConnContext: edge.HTTPConnections(), GraceMax: p.config.DrainTimeout,
+		}, listeners...)
 	}
 	return nil, err
 }

@@ -2,6 +2,9 @@ package app_test
 
 import (
 	"context"
+	"io"
+	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -53,5 +56,39 @@ func TestAReaderThatIsAheadDelaysNoOther(t *testing.T) {
 		readAhead()
 		_, err = pb.NewKVClient(r.proxy.Client()).Range(ctx, request)
 		require.NoError(t, err)
+	})
+}
+
+// JSON clients often open a connection per call, so they read each other's writes while a leader can supply those.
+func TestJSONClientsShareTheirRevisionOnlyWithALeader(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		r.addNodes(1)
+		r.ready()
+		var asked atomic.Int64
+		r.nodes[0].on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
+			if call.GetMethod() == consensusv1.Method_METHOD_RANGE {
+				asked.Store(call.GetMinRevision())
+				return ok(&pb.RangeResponse{}, 5), true
+			}
+			return ok(&pb.PutResponse{}, 9), call.GetMethod() == consensusv1.Method_METHOD_PUT
+		})
+		post := func(over *http.Transport, path string) (minRevision int64) {
+			url := "http://" + r.proxy.Addresses()[0].String() + "/v3/kv/" + path
+			request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(`{"key":"YQ==","serializable":true}`))
+			require.NoError(t, err)
+			response, err := over.RoundTrip(request)
+			require.NoError(t, err)
+			defer response.Body.Close()
+			body, _ := io.ReadAll(response.Body)
+			require.Equal(t, http.StatusOK, response.StatusCode, string(body))
+			return asked.Load()
+		}
+		writer, others := &http.Transport{MaxConnsPerHost: 1}, &http.Transport{DisableKeepAlives: true}
+		defer writer.CloseIdleConnections()
+		post(writer, "put")
+		require.EqualValues(t, 9, post(others, "range"))
+		r.world.update(func(topology *consensusv1.Topology) { topology.Leader = 0 })
+		require.Eventually(t, func() bool { return post(others, "range") == 0 }, within, 10*time.Millisecond)
+		require.EqualValues(t, 9, post(writer, "range"))
 	})
 }

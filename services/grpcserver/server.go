@@ -26,6 +26,8 @@ type Config struct {
 	Logger *slog.Logger
 	// HTTP handles the requests that are not gRPC. If nil, they get 404.
 	HTTP http.Handler
+	// HTTPConnContext, if not nil, is the http.Server.ConnContext of those requests.
+	HTTPConnContext func(context.Context, net.Conn) context.Context
 	// RecvBytesMax is the maximum size of a received message; larger ones fail with
 	// ResourceExhausted. 0 means gRPC's default of 4 MiB.
 	RecvBytesMax int
@@ -105,6 +107,9 @@ func New(config Config, listeners ...net.Listener) *Server {
 			MaxHeaderBytes:    httpHeaderBytesMax,
 			ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 		},
+	}
+	if also := config.HTTPConnContext; also != nil {
+		s.http.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return also(rememberTLS(ctx, c), c) }
 	}
 	s.http.Protocols.SetHTTP1(true)
 	s.http.Protocols.SetUnencryptedHTTP2(true) // net/http cannot see the TLS of connections handed over by gRPC

@@ -132,9 +132,32 @@ func TestReplicaOutlivesTheVoters(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "replicated", string(got.Kvs[0].Value))
 		}
-		require.Contains(t, snapshot(t, client), "replicated")
+		require.Positive(t, strings.Count(snapshot(t, ahead), "replicated"), "whatever its connection has seen")
 		require.True(t, (<-client.Watch(bounded(t), "k", clientv3.WithCreatedNotify())).Created)
 	})
+}
+
+// The voter that a proxy prefers returns with old data, after the others have died.
+func TestTheNewestCopyAnswersWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	c := voted{replica: "n4", Cluster: framework.Split(t, framework.Options{
+		Extra: map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, Without: []string{"hub2", "lease2", "proxy2"},
+	})}
+	addReplica(t, c.Cluster, c.replica)
+	c.Kill(t, "n1", syscall.SIGKILL)
+	writer := c.ClientAt(t, c.Endpoints()[0])
+	require.Eventually(t, func() bool { _, err := writer.Put(bounded(t), "k", "the-latest-value"); return err == nil }, timeout, poll)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		require.Regexp(collect, `\netcd_debugging_mvcc_current_revision [2-9]\n`, c.metrics(t))
+	}, timeout, poll)
+	c.Kill(t, "n2", syscall.SIGKILL)
+	c.Kill(t, "n3", syscall.SIGKILL)
+	c.Launch(t, "n1")
+	require.Eventually(t, func() bool {
+		status, err := writer.Status(bounded(t), c.Endpoints()[0])
+		return err == nil && status.Leader == 0 && !strings.Contains(fmt.Sprint(status.Errors), `"n1"`)
+	}, timeout, poll)
+	require.Positive(t, strings.Count(snapshot(t, c.ClientAt(t, c.Endpoints()[0])), "the-latest-value"))
 }
 
 // A new role does not change the revision, so only a read index shows that the replica lacks it.

@@ -1,8 +1,10 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"net"
+	"net/http"
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
@@ -16,6 +18,8 @@ import (
 type connection struct {
 	net.Addr
 	highest atomic.Int64
+	// group, if not nil, sees every revision that this connection sees.
+	group *connection
 	// commonName names the user of a client that has a verified certificate.
 	commonName []byte
 	// remote is the client's address, or empty if the connection is shared.
@@ -48,6 +52,9 @@ func (c *connection) Evict() {
 func (c *connection) seen() int64 { return c.highest.Load() }
 
 func (c *connection) saw(revision int64) {
+	if c.group != nil {
+		c.group.saw(revision)
+	}
 	for {
 		old := c.highest.Load()
 		if revision <= old || c.highest.CompareAndSwap(old, revision) {
@@ -56,10 +63,10 @@ func (c *connection) saw(revision int64) {
 	}
 }
 
-// raise records revision as sent and returns the highest revision sent on this connection.
+// raise records revision as sent and returns the highest revision sent on this connection or in its group.
 func (c *connection) raise(revision int64) int64 {
 	c.saw(revision)
-	return c.seen()
+	return cmp.Or(c.group, c).seen()
 }
 
 // raiseOf returns the raise method of a call's connection. For a call without a connection it
@@ -81,10 +88,21 @@ func connectionOf(ctx context.Context) *connection {
 	return c
 }
 
-// SharedConnection returns the state of a connection, for use as the local address of in-process calls. Their
-// serializable reads then never go back in revision.
-func SharedConnection() net.Addr {
-	return &connection{Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}}
+// HTTPConnections returns an http.Server.ConnContext that attaches state to each connection.
+// HTTP clients often open a connection per call, so all of them form one group.
+func HTTPConnections() func(context.Context, net.Conn) context.Context {
+	group := &connection{}
+	return func(ctx context.Context, _ net.Conn) context.Context {
+		return context.WithValue(ctx, httpConnectionKey{}, &connection{Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}, group: group})
+	}
+}
+
+type httpConnectionKey struct{}
+
+// HTTPConnection returns the state that HTTPConnections has attached, for use as the local address of in-process calls.
+func HTTPConnection(r *http.Request) net.Addr {
+	state, _ := r.Context().Value(httpConnectionKey{}).(net.Addr)
+	return state
 }
 
 // Connections wraps server credentials to attach state to each connection. gRPC passes only the

@@ -144,7 +144,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 
 // call performs the call.
 func (e *Edge) call(ctx context.Context, x *Request, serve answering) error {
-	conn := identify(ctx, &x.call)
+	conn := e.identify(ctx, &x.call)
 	if x.call.Work.ReadsKeys() {
 		return e.read(ctx, x, conn)
 	}
@@ -156,12 +156,16 @@ func (e *Edge) call(ctx context.Context, x *Request, serve answering) error {
 }
 
 // identify adds what depends on the client to a call, and returns the client's connection, which may be nil. A
-// serializable read is served at or after the highest revision that the connection has seen.
-func identify(ctx context.Context, call *calls.Call) *connection {
+// serializable read is served at or after the highest revision that the connection has seen, except a snapshot: an old one
+// is better than none.
+func (e *Edge) identify(ctx context.Context, call *calls.Call) *connection {
 	conn := connectionOf(ctx)
 	call.Credentials = credentialsOf(ctx, conn)
-	if call.Class == routing.Serializable && conn != nil {
+	if call.Class == routing.Serializable && call.Work != routing.Snapshot && conn != nil {
 		call.MinRevision = conn.seen()
+		if conn.group != nil && e.config.Topology.Table().HasLeader() { // otherwise no member may ever reach it
+			call.MinRevision = conn.group.seen()
+		}
 	}
 	return conn
 }

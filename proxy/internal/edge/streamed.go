@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -38,15 +39,17 @@ func describeRangeStream(_ context.Context, call *calls.Call) error {
 	return nil
 }
 
-// describeSnapshot makes a snapshot a linearizable read if a barrier shows that there is a quorum. Without one, any
+// describeSnapshot makes a snapshot a linearizable read unless a barrier shows that there is no quorum. Then any
 // member serves its current state, because that is when a snapshot is needed most.
 func (e *Edge) describeSnapshot(ctx context.Context, call *calls.Call) error {
-	call.Class, call.Work = routing.Serializable, routing.Snapshot
+	call.Class, call.Work = routing.Linearizable, routing.Snapshot
 	barrier := calls.Barrier(routing.Barrier)
 	barrier.RequireLeader = call.RequireLeader
 	switch answer, err := e.config.Calls.DoWithQuorum(ctx, barrier); {
 	case err == nil:
-		call.Class, call.MinRevision = routing.Linearizable, answer.GetRevision() // a node of an earlier release knows only the latter
+		call.MinRevision = answer.GetRevision() // for a node of an earlier release, which may send its state without a read index
+	case errors.Is(err, calls.ErrQuorumLost), errors.Is(err, rpctypes.ErrGRPCCorrupt): // members that differ have no quorum either
+		call.Class = routing.Serializable
 	case ctx.Err() != nil || call.RequireLeader:
 		return err
 	}
@@ -76,7 +79,7 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	if err := r.describe(ctx, call); err != nil {
 		return err
 	}
-	conn := identify(ctx, call)
+	conn := e.identify(ctx, call)
 	call.Client = e.clientOf(ctx, call.Credentials)
 	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, part) })
 }

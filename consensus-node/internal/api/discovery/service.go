@@ -124,6 +124,9 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 	}
+	if raft.Leader == 0 {
+		topology.Applied = view.Index
+	}
 	if s.backend.Replica && raft.Learner {
 		topology.ReplicaCurrent = new(s.registry.isCurrent() && !topology.GetUnhealthy())
 	}

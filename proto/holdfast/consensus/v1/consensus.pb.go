@@ -1641,7 +1641,9 @@ type Topology struct {
 	// Describes a listed peer that belongs to another cluster or history, or is empty.
 	Conflict string `protobuf:"bytes,19,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	// That history has a leader, and runs on at least as many of the listed peers as the node's own.
-	Outnumbered   bool `protobuf:"varint,20,opt,name=outnumbered,proto3" json:"outnumbered,omitempty"`
+	Outnumbered bool `protobuf:"varint,20,opt,name=outnumbered,proto3" json:"outnumbered,omitempty"`
+	// The index that the node has applied. Set only while it knows no leader, when members may be far apart.
+	Applied       uint64 `protobuf:"varint,21,opt,name=applied,proto3" json:"applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1793,6 +1795,13 @@ func (x *Topology) GetOutnumbered() bool {
 		return x.Outnumbered
 	}
 	return false
+}
+
+func (x *Topology) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
 }
 
 type Member struct {
@@ -3080,7 +3089,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xdb\x05\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xf5\x05\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3100,7 +3109,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0freplica_current\x18\x11 \x01(\bH\x00R\x0ereplicaCurrent\x88\x01\x01\x12\x12\n" +
 	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x1a\n" +
 	"\bconflict\x18\x13 \x01(\tR\bconflict\x12 \n" +
-	"\voutnumbered\x18\x14 \x01(\bR\voutnumbered\x1a;\n" +
+	"\voutnumbered\x18\x14 \x01(\bR\voutnumbered\x12\x18\n" +
+	"\aapplied\x18\x15 \x01(\x04R\aapplied\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +

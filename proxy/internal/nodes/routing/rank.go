@@ -1,6 +1,8 @@
 package routing
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"time"
 )
@@ -55,7 +57,13 @@ type Candidate struct {
 	// Patience is how long a read waits for this member before the next candidate gets it too. 0 means no limit.
 	Patience time.Duration
 
-	order int
+	// failed is the candidate's place in Query.Failed, counted from 1, and behind the result of Table.behind.
+	failed int
+	behind uint64
+}
+
+func compare(a, b Candidate) int {
+	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.behind, b.behind), cmp.Compare(a.Reason, b.Reason))
 }
 
 // Rank appends the members that may serve the query to list, which must be empty, best first. Those that have
@@ -77,11 +85,11 @@ func (t *Table) Rank(q *Query, list []Candidate) []Candidate {
 		if reason == Hinted && failed < len(q.Failed) {
 			failed = 0
 		}
-		list = append(list, Candidate{n.Endpoint, reason, t.patience(n, q), failed*int(excluded) + int(reason)})
+		list = append(list, Candidate{n.Endpoint, reason, t.patience(n, q), failed, t.behind(n, q, reason)})
 	}
-	slices.SortStableFunc(list, func(a, b Candidate) int { return a.order - b.order })
+	slices.SortStableFunc(list, compare)
 	equal := 0
-	for equal < len(list) && list[equal].order == list[0].order && list[0].Reason.sharesLoad() {
+	for equal < len(list) && compare(list[equal], list[0]) == 0 && list[0].Reason.sharesLoad() {
 		equal++
 	}
 	if equal > 1 && q.Work != Snapshot { // snapshots are too rare to be a load to share
@@ -183,6 +191,23 @@ func (t *Table) otherVoter(n *Node, q *Query) Reason {
 		return Slow
 	}
 	return Detached
+}
+
+// behind returns by how many entries a member's data is older than the newest that is reachable. Without a leader no
+// member catches up, so that comes before the reasons, unless the client has addressed the member.
+func (t *Table) behind(n *Node, q *Query, reason Reason) (entries uint64) {
+	switch {
+	case t.HasLeader() || !q.Work.ReadsKeys() || reason <= Local:
+		return 0
+	case n.Unhealthy:
+		return math.MaxUint64
+	}
+	for i := range t.Nodes {
+		if other := &t.Nodes[i]; n.Applied != 0 && other.Applied > n.Applied && !other.Unhealthy {
+			entries = max(entries, other.Applied-n.Applied)
+		}
+	}
+	return entries
 }
 
 // fit reports whether a voter can be expected to answer the read promptly.

@@ -47,8 +47,10 @@ func parseTable(t *testing.T, d *datadriven.TestData) *Table {
 	for line := range strings.Lines(d.Input) {
 		words := strings.Fields(line)
 		is := func(word string) bool { return slices.Contains(words, word) }
+		applied, _ := strconv.ParseUint(option(words, "applied"), 10, 64)
 		table.Nodes = append(table.Nodes, Node{
-			ID: uint64(len(table.Nodes) + 1), Endpoint: words[0], Zone: option(words, "zone"), Degraded: option(words, "degraded"),
+			Applied: applied,
+			ID:      uint64(len(table.Nodes) + 1), Endpoint: words[0], Zone: option(words, "zone"), Degraded: option(words, "degraded"),
 			Learner: is("learner") || is("replica"), Replica: is("replica"), Up: !is("down"), Unhealthy: is("unhealthy"), Overtaken: is("overtaken"),
 			Follows: table.HasLeader() && !is("down") && !is("unhealthy") && !is("lags") && !is("learner"),
 		})
@@ -108,7 +110,8 @@ func TestAReplicaOnlyAddsACandidate(t *testing.T) {
 		with := table.Rank(q, nil)
 		if at := slices.IndexFunc(with, func(c Candidate) bool { return c.Endpoint == replica.Endpoint }); at >= 0 {
 			require.Positive(t, with[at].Patience, "a read that hangs there moves on")
-			require.True(t, at == len(with)-1 || replica.Follows && !replica.Overtaken && replica.Degraded == "", "%+v %+v", table, q)
+			require.True(t, at == len(with)-1 || !table.HasLeader() && table.Node(with[at+1].Endpoint).Unhealthy ||
+				replica.Follows && !replica.Overtaken && replica.Degraded == "", "%+v %+v", table, q)
 			with = slices.Delete(with, at, at+1)
 		}
 		table.Nodes = table.Nodes[:3]

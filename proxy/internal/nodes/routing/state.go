@@ -30,7 +30,7 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 			ID: member.ID, Endpoint: member.Address, Zone: report.GetZone(), Learner: member.Learner, Up: up,
 			Replica:   up && report.ReplicaCurrent != nil,
 			Follows:   knowsLeader && !report.GetUnhealthy() && (!member.Learner || report.GetReplicaCurrent()),
-			Unhealthy: report.GetUnhealthy(), Degraded: member.Degraded,
+			Unhealthy: report.GetUnhealthy(), Degraded: member.Degraded, Applied: report.GetApplied(),
 		})
 		next.LeaderBusy = next.LeaderBusy || member.ID == state.Leader && report.GetBusy()
 	}

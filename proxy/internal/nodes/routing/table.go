@@ -53,6 +53,8 @@ type Node struct {
 	Degraded string
 	// Overtaken is set if it has recently held a read that another member then answered.
 	Overtaken bool
+	// Applied is the index that it has applied, or 0. Only a node that knows no leader reports it.
+	Applied uint64
 }
 
 // Hub is one announced watch-hub. Run changes at each start of its process.
