@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"runtime"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -48,6 +49,7 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 	}, e.config.Unary)
 	audited := e.config.Audit.Covers(methodNamed(m.MethodName))
 	return func(impl any, ctx context.Context, decode func(any) error, ofServer grpc.UnaryServerInterceptor) (any, error) {
+		growStack(false)
 		start := counts.begin()
 		if audited {
 			decode = e.auditingUnread(ctx, m.MethodName, decode)
@@ -55,6 +57,17 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 		response, err := m.Handler(impl, ctx, decode, nest(ofServer, chain))
 		counts.handled(start, err)
 		return response, err
+	}
+}
+
+// growStack gives a new goroutine the stack that a call needs, while there are few frames to move. It would otherwise
+// grow deep inside gRPC's receive. The argument is always false, so only the function's prologue runs.
+//
+//go:noinline
+func growStack(use bool) {
+	if use {
+		var frame [3 << 10]byte
+		runtime.KeepAlive(frame)
 	}
 }
 
