@@ -113,7 +113,7 @@ func (p *Process) Run(ctx context.Context, stopWithin time.Duration, parts ...li
 	return lifecycle.NewGroup(p.Logger, stopWithin, parts...).Run(ctx)
 }
 
-// NotifyReady tells systemd that the program serves, if a unit of Type=notify started it. It only logs a
+// NotifyReady reports to systemd that the program serves, if a unit of Type=notify started it. It only logs a
 // failure, and may be called from any goroutine.
 func (p *Process) NotifyReady() {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {

@@ -3,7 +3,7 @@ package watch
 import "github.com/holdfastdb/holdfast/proxy/internal/wire"
 
 // withheld is a revision that a watch was not sent because it lacks a previous value. It waits for a read
-// barrier, which tells whether and where the history was compacted.
+// barrier, which shows whether and where the history was compacted.
 type withheld struct {
 	wire.Incomplete
 

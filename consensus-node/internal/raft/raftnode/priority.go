@@ -18,7 +18,7 @@ const (
 	chosenByLeader   = "leader"
 )
 
-// yieldTimeouts is for how many election timeouts a member that was told to hand over does not take leadership back.
+// yieldTimeouts is for how many election timeouts a member that was asked to hand over does not take leadership back.
 // It has stopped or been removed by then, unless the operator has given that up.
 const yieldTimeouts = 30
 

@@ -31,7 +31,7 @@
 {{- $priorities = append $priorities (printf "%s-%s=%d" $name $ordinal (int64 $priority)) }}
 {{- end }}
 {{- range $zone, $priority := ($values.leaderPriority).zones }}
-{{- if not ($.Values.zones).routing }}{{ fail "members.leaderPriority.zones needs zones.routing=true, which tells each member its zone" }}{{ end }}
+{{- if not ($.Values.zones).routing }}{{ fail "members.leaderPriority.zones needs zones.routing=true, which gives each member its zone" }}{{ end }}
 {{- $priorities = append $priorities (printf "%s=%d" $zone (int64 $priority)) }}
 {{- end }}
 {{- with $priorities }}{{ $_ := set $env "HOLDFAST_LEADER_PRIORITY" (join "," .) }}{{ end }}

@@ -53,7 +53,7 @@ func (a *attempts) launch(r *round, to routing.Candidate) (err error) {
 func (a *attempts) await(r *round, table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
 	defer r.timer.Stop()
 	// Either time may be zero, for never.
-	hedgeAt, settleBy := after(r.first.Patience), time.Time{}
+	hedgeAt, settleBy := after(r.first.HedgeAfter), time.Time{}
 	for {
 		current, changed := a.client.config.Topology.Changed()
 		if current != table {
@@ -96,7 +96,7 @@ func (a *attempts) land(r *round, result result) (_ *consensusv1.Answer, _ routi
 		return answer, outcome, r.live() == nil
 	}
 	for _, f := range r.flights[:slices.Index(r.flights, result.flight)] {
-		if !f.ended && a.call.Work != routing.Barrier && answer.GetCode() == 0 { // a barrier's patience is too short to judge a node
+		if !f.ended && a.call.Work != routing.Barrier && answer.GetCode() == 0 { // a barrier's hedge delay is too short to judge a node
 			a.client.config.Topology.Overtaken(f.Endpoint)
 		}
 	}
@@ -144,10 +144,10 @@ func (a *attempts) hedge(r *round, table *routing.Table) time.Duration {
 	}
 	for _, to := range table.Rank(&a.query, nil) {
 		if !r.has(to.Endpoint) && a.launch(r, to) == nil {
-			return to.Patience
+			return to.HedgeAfter
 		}
 	}
-	return waiting.Patience
+	return waiting.HedgeAfter
 }
 
 // judge returns the outcome of a flight.
@@ -162,7 +162,7 @@ func (a *attempts) judge(r result) (*consensusv1.Answer, routing.Outcome) {
 		outcome = routing.Full
 	case routing.Refused(a.call.Class, answer.GetNotProposed(), code, answer.GetMessage(), a.noLeaderIsFinal(f.Candidate)):
 		a.query.Hint, outcome = answer.GetLeader(), routing.NotProposed
-	case code == codes.OK && f.Patience > 0:
+	case code == codes.OK && f.HedgeAfter > 0:
 		a.client.answers.record(f.Endpoint, a.call.Class, answer.GetRevision())
 	}
 	a.client.countTraffic(f.Endpoint, len(a.call.Request)+len(answer.GetResponse()))

@@ -26,7 +26,7 @@ func newClient() *Client {
 // attempt makes one attempt at the node "own", which no table lists, and returns its outcome and duration.
 func attempt(ctx context.Context, c *Client, call *Call, table *routing.Table) (routing.Outcome, time.Duration) {
 	a := c.begin(ctx, call)
-	_, outcome := a.ask(routing.Candidate{Endpoint: "own", Patience: time.Second}, table)
+	_, outcome := a.ask(routing.Candidate{Endpoint: "own", HedgeAfter: time.Second}, table)
 	return outcome, time.Since(a.began)
 }
 

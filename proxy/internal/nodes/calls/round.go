@@ -33,8 +33,8 @@ type result struct {
 // Done implements batch.Waiter.
 func (f *flight) Done(answer *consensusv1.Answer, err error) { f.done <- result{f, answer, err} }
 
-// round holds the flights of one attempt. A write has one. A read gets another whenever the patience of the latest
-// runs out, and the first response wins.
+// round holds the flights of one attempt. A write has one. A read gets another whenever the hedge delay of the latest
+// has passed, and the first response wins.
 type round struct {
 	flights []*flight
 	first   flight

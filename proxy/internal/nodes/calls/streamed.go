@@ -35,7 +35,7 @@ func (c *Client) Stream(ctx context.Context, call *Call, sink Sink) error {
 		if len(candidates) > 0 {
 			to := candidates[0]
 			if !untried {
-				to.Patience = 0
+				to.HedgeAfter = 0
 			}
 			begun, err := a.stream(ctx, to, table.ClusterID, sink)
 			switch {
@@ -79,9 +79,9 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, clusterI
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	timeout := time.Until(earlier(a.over, after(to.Patience)))
-	impatience := time.AfterFunc(timeout, func() { cancel(errSilent) })
-	defer impatience.Stop()
+	timeout := time.Until(earlier(a.over, after(to.HedgeAfter)))
+	firstPart := time.AfterFunc(timeout, func() { cancel(errSilent) })
+	defer firstPart.Stop()
 	if a.call.NoServerTimeout { // no timeout would end the wait for a node that has gone silent
 		go a.client.whileReachable(ctx, endpoint, func() { cancel(errSilent) })
 	}
@@ -94,7 +94,7 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, clusterI
 		if part, err = stream.Recv(); err != nil {
 			break
 		}
-		if !begun && !impatience.Stop() {
+		if !begun && !firstPart.Stop() {
 			err = errSilent
 			break
 		}

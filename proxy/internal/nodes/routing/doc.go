@@ -3,6 +3,6 @@
 //
 // A Table is the proxy's one view of the cluster. Table.Rank lists the members that may serve a call, best
 // first, and rank.go has every rule of that choice. The caller sends the call to the first candidate, sends a
-// read to the next one too when that candidate's patience has run out, and calls Next after each attempt. A
+// read to the next one too after that candidate's hedge delay, and calls Next after each attempt. A
 // write is retried only when it is certain that it was not proposed.
 package routing

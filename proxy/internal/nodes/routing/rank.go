@@ -54,8 +54,8 @@ func (r Reason) sharesLoad() bool { return r >= NearReplica && r <= Relief }
 type Candidate struct {
 	Endpoint string
 	Reason   Reason
-	// Patience is how long a read waits for this member before the next candidate gets it too. 0 means no limit.
-	Patience time.Duration
+	// HedgeAfter is how long a read waits for this member before the next candidate gets it too. 0 means no limit.
+	HedgeAfter time.Duration
 
 	// failed is the candidate's place in Query.Failed, counted from 1, and behind the result of Table.behind.
 	failed int
@@ -85,7 +85,7 @@ func (t *Table) Rank(q *Query, list []Candidate) []Candidate {
 		if reason == Hinted && failed < len(q.Failed) {
 			failed = 0
 		}
-		list = append(list, Candidate{n.Endpoint, reason, t.patience(n, q), failed, t.behind(n, q, reason)})
+		list = append(list, Candidate{n.Endpoint, reason, t.hedgeAfter(n, q), failed, t.behind(n, q, reason)})
 	}
 	slices.SortStableFunc(list, compare)
 	equal := 0
@@ -108,14 +108,14 @@ func (t *Table) First(q Query) (string, bool) {
 }
 
 // Serves reports whether a call that was sent to a candidate of an earlier table should keep waiting there. A read
-// without a limit of patience does not stay with a former leader. During an election a call stays with any reachable
+// that is never hedged does not stay with a former leader. During an election a call stays with any reachable
 // voter, which may become the leader or learn of it.
 func (t *Table) Serves(class Class, work Work, sent Candidate) bool {
 	if class == Member {
 		return sent.Endpoint == t.Own
 	}
 	n, q := t.Node(sent.Endpoint), Query{Class: class, Work: work}
-	return t.reason(&n, &q) != excluded && (sent.Patience > 0 || t.patience(&n, &q) == 0) || n.Up && !n.Learner && !t.HasLeader()
+	return t.reason(&n, &q) != excluded && (sent.HedgeAfter > 0 || t.hedgeAfter(&n, &q) == 0) || n.Up && !n.Learner && !t.HasLeader()
 }
 
 func (t *Table) reason(n *Node, q *Query) Reason {
@@ -224,9 +224,9 @@ func (t *Table) slow(n *Node, q *Query) bool {
 // near reports whether a node is in the zone of a proxy that has no node of its own.
 func (t *Table) near(n *Node) bool { return t.Own == "" && t.Zone != "" && n.Zone == t.Zone }
 
-// patience returns the Candidate's Patience. An election timeout below 1 s does not shorten it, because disks and
+// hedgeAfter returns the Candidate's HedgeAfter. An election timeout below 1 s does not shorten it, because disks and
 // processes stall for as long on any network.
-func (t *Table) patience(n *Node, q *Query) time.Duration {
+func (t *Table) hedgeAfter(n *Node, q *Query) time.Duration {
 	election := max(t.Election, time.Second)
 	switch {
 	case q.Class == Write:

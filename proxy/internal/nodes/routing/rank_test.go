@@ -17,7 +17,7 @@ import (
 )
 
 // TestRank runs testdata/rank. "table" takes one member per line, with its endpoint and state; the first is
-// the leader unless there is none. "rank" prints the candidates of each line's query, with their patience.
+// the leader unless there is none. "rank" prints the candidates of each line's query, with their hedge delays.
 func TestRank(t *testing.T) {
 	var table *Table
 	datadriven.RunTest(t, "testdata/rank", func(t *testing.T, d *datadriven.TestData) string {
@@ -29,7 +29,7 @@ func TestRank(t *testing.T) {
 		for line := range strings.Lines(d.Input) {
 			var candidates []string
 			for _, c := range table.Rank(parseQuery(t, strings.Fields(line)), nil) {
-				candidates = append(candidates, fmt.Sprintf("%s (%v, %v)", c.Endpoint, c.Reason, c.Patience))
+				candidates = append(candidates, fmt.Sprintf("%s (%v, %v)", c.Endpoint, c.Reason, c.HedgeAfter))
 			}
 			fmt.Fprintf(&out, "%s: %s\n", strings.TrimSpace(line), cmp.Or(strings.Join(candidates, " "), "none"))
 		}
@@ -109,7 +109,7 @@ func TestAReplicaOnlyAddsACandidate(t *testing.T) {
 		q, replica := &Query{Class: Class(random.IntN(4)), Work: Work(random.IntN(5))}, table.Nodes[3]
 		with := table.Rank(q, nil)
 		if at := slices.IndexFunc(with, func(c Candidate) bool { return c.Endpoint == replica.Endpoint }); at >= 0 {
-			require.Positive(t, with[at].Patience, "a read that hangs there moves on")
+			require.Positive(t, with[at].HedgeAfter, "a read that hangs there moves on")
 			require.True(t, at == len(with)-1 || !table.HasLeader() && table.Node(with[at+1].Endpoint).Unhealthy ||
 				replica.Follows && !replica.Overtaken && replica.Degraded == "", "%+v %+v", table, q)
 			with = slices.Delete(with, at, at+1)
