@@ -7,7 +7,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
@@ -39,9 +38,10 @@ type Local struct {
 
 // Storage implements [Member].
 func (m Local) Storage() Storage {
+	const noQuota = -1
 	return Storage{
 		Size: m.Store.Size(), InUse: m.Store.SizeInUse(), Damaged: m.Store.Damage() != nil,
-		Urgent: m.Disk.State().Low || !m.Guard.Usage().Recovered(quota.None, m.RequestBytesMax),
+		Urgent: m.Disk.State().Low || !m.Guard.Usage().Recovered(noQuota, m.RequestBytesMax),
 	}
 }
 
