@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -106,7 +105,9 @@ func read(t *testing.T, c *Client, call Call, takes string) string {
 	call.Request, call.Large, call.NoServerTimeout = []byte(takes), call.Work == routing.Range, true
 	began := time.Now()
 	answer, err := c.Do(t.Context(), &call)
-	assert.NoError(t, err)
+	if err != nil {
+		return err.Error()
+	}
 	return fmt.Sprint([]string{"none", "leader", "follower"}[answer.GetId()], " ", time.Since(began))
 }
 

@@ -97,13 +97,14 @@ func TestReplicasTakeTurns(t *testing.T) {
 func TestAReplicaOnlyAddsACandidate(t *testing.T) {
 	random := rand.New(rand.NewPCG(testseed.For(t), 0))
 	coin := func() bool { return random.IntN(2) == 0 }
+	rarely := func() bool { return random.IntN(4) == 0 }
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
 	for range 20000 {
 		table := Table{Leader: random.Uint64N(4), LeaderBusy: coin(), Own: pick("", "1", "2"), Zone: pick("", "a")}
 		for id := uint64(1); id <= 4; id++ {
-			n := Node{ID: id, Endpoint: fmt.Sprint(id), Up: coin() || coin(), Zone: pick("a", "b"), Degraded: pick("", "", "disk", "cpu")}
-			n.Unhealthy, n.Overtaken, n.Learner, n.Replica = coin() && coin(), coin() && coin(), id == 4, id == 4 && n.Up
-			n.Follows = n.Up && !n.Unhealthy && table.HasLeader() && (coin() || coin())
+			n := Node{ID: id, Endpoint: fmt.Sprint(id), Up: !rarely(), Zone: pick("a", "b"), Degraded: pick("", "", "disk", "cpu")}
+			n.Unhealthy, n.Overtaken, n.Learner, n.Replica = rarely(), rarely(), id == 4, id == 4 && n.Up
+			n.Follows = n.Up && !n.Unhealthy && table.HasLeader() && !rarely()
 			table.Nodes = append(table.Nodes, n)
 		}
 		q, replica := &Query{Class: Class(random.IntN(4)), Work: Work(random.IntN(5))}, table.Nodes[3]
