@@ -92,6 +92,10 @@ func TestPriorityDoesNotFollowAMemberThatKeepsFailing(t *testing.T) {
 		for range 10 {
 			require.NoError(t, preferred.crash())
 			time.Sleep(4 * time.Second)
+			for waited := 0; c.leader().id != 2; waited++ { // it could win an election that is still open, whatever its priority
+				require.Less(t, waited, 60)
+				time.Sleep(time.Second)
+			}
 			preferred.start(nil)
 			if time.Sleep(5 * time.Second); c.leader() == preferred {
 				led++

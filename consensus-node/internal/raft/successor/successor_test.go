@@ -69,3 +69,17 @@ func TestProbationDoublesWithEachRelapse(t *testing.T) {
 	p.Observe(now, false) // no failure
 	require.InDelta(t, 3, serve(), 0)
 }
+
+// A member is usually suspected before it counts as failed.
+func TestProbationDoublesAfterASuspicionToo(t *testing.T) {
+	var p Probation
+	for _, began := range []float64{0, 100} {
+		p.Observe(began, true)
+		p.Observe(began+50, true)
+		p.Observe(began+51, false)
+		p.Fail(began + 52)
+	}
+	p.Observe(200, true)
+	require.False(t, p.Passed(205))
+	require.True(t, p.Passed(206))
+}
