@@ -74,8 +74,12 @@ func strandWrite(t *testing.T, members []*member3, partition func(*member3, []*m
 		answers := make(chan *consensusv1.Answer, 1)
 		partition(old, without(members, old))
 		go func() { answers <- c.do(write)[0] }()
+		taken := false // a write is also pending for a moment at a member that has stepped down and refuses it
 		require.Eventually(t, func() bool {
-			return len(answers) > 0 || old.node.raft.Status().Leader != old.node.memberID && old.node.packer.Pending() > 0
+			pending := old.node.packer.Pending() > 0
+			leads := old.node.raft.Status().Leader == old.node.memberID
+			taken = taken || pending && leads
+			return len(answers) > 0 || taken && pending && !leads
 		}, 20*time.Second, time.Millisecond)
 		if len(answers) == 0 {
 			return old, answers
