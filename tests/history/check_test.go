@@ -277,6 +277,14 @@ func TestChecksAllow(t *testing.T) {
 			s.kept.Revoke(200 * ms)
 			s.kept.Went(Gone{201 * ms, "keepalive"})
 		},
+		"a previous value that an earlier release omits after a compaction": func(s *sample) {
+			s.CompactsPrevious = true
+			s.AddCompaction(Compaction{Revision: 3, Call: 30 * ms})
+			event(s.all, 1).Prev = nil
+			first, second := &s.all.deliveries[0], s.all.deliveries[1]
+			first.At, first.Revision, first.Events = second.At, second.Revision, append(first.Events, second.Events...)
+			s.all.deliveries = slices.Delete(s.all.deliveries, 1, 2)
+		},
 		"no previous value where a watch resumes at the compact revision": func(s *sample) {
 			s.AddCompaction(Compaction{Revision: 3, Call: 30 * ms})
 			event(s.all, 1).Prev = nil

@@ -8,6 +8,10 @@ import (
 
 // Record holds the observations of all clients of a cluster. It is safe for concurrent use.
 type Record struct {
+	// CompactsPrevious is set before the check if etcd or an earlier release has served watches. Those omit any previous
+	// value that a compaction has removed.
+	CompactsPrevious bool
+
 	mu          sync.Mutex
 	ops         []Op
 	watches     []*Watch

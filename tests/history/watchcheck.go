@@ -137,7 +137,7 @@ func (c *watchCheck) previous(e Event, d Delivery, number int, resumable int64) 
 	}
 	kv, there := before.Get(e.Key)
 	switch {
-	case e.Prev == nil && there && (e.Mod != resumable || c.r.compacted(d.At) < e.Mod):
+	case e.Prev == nil && there && (e.Mod != resumable && !c.r.CompactsPrevious || c.r.compacted(d.At) < e.Mod):
 		c.f.add("%s, response %d: %v lacks its previous value %v", c.w.Name, number, e, kv)
 	case e.Prev != nil && (!there || kv != *e.Prev):
 		c.f.add("%s, response %d: %v has the previous value %v instead of %v", c.w.Name, number, e, *e.Prev, kv)

@@ -43,6 +43,7 @@ func (s *system) upgradeOrder(t *testing.T) []string {
 // replace restarts one process with another build, and waits until clients make progress again.
 func (r *run) replace(t *testing.T, name string, build func(testing.TB, string) string) {
 	t.Helper()
+	r.CompactsPrevious = true // the build before or after is a release
 	r.during(func() {
 		r.Kill(t, name, syscall.SIGTERM)
 		r.Wait(t, name)
