@@ -7,7 +7,7 @@
 // packets: data is delayed, and arrives after the link is restored if both ends are still
 // connected. A Refused link closes its existing connections, and new ones immediately.
 //
-// A Fault instead affects the connections that one side dials, and can also delay or misdirect them.
+// A Fault instead affects the connections that one side dials, and can also delay, limit or misdirect them.
 //
 // The relay does not interpret the traffic. It identifies child processes of the current process by
 // their --name flag; all other connections come from "".

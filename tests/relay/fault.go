@@ -20,6 +20,8 @@ type Fault struct {
 	// Distance is the time that data travels in each direction. Unlike Delay, it does not limit the
 	// throughput. A connection keeps the distance that it began with.
 	Distance time.Duration
+	// BytesPerSecond, if positive, limits each direction. All affected connections share the limit.
+	BytesPerSecond int
 	// Loss is the share of reads, below 1, that wait for a retransmission as after a lost packet.
 	Loss float64
 	// Target, if set, is the address that new connections reach instead of To.
@@ -30,6 +32,8 @@ type Fault struct {
 type injected struct {
 	Fault
 	established int // the number of the last connection before the fault
+	// busyOut and busyBack are when the data so far has passed the limit, from and to the dialler.
+	busyOut, busyBack time.Time
 }
 
 func (f *injected) affects(p *pair) bool {
@@ -54,7 +58,7 @@ func (f *injected) latency() time.Duration {
 func (n *Network) Inject(fault Fault) (end func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f := &injected{fault, n.accepted}
+	f := &injected{Fault: fault, established: n.accepted}
 	n.faults = append(n.faults, f)
 	n.notify()
 	return func() {

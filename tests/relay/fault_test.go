@@ -2,6 +2,7 @@ package relay
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,4 +87,21 @@ func TestDistance(t *testing.T) {
 		require.GreaterOrEqual(t, time.Since(begun), 2*distance)
 	}
 	require.Empty(t, hear(t, c.lines), "the end arrives after the data")
+}
+
+func TestConnectionsShareTheBandwidth(t *testing.T) {
+	const rate, connections = 200_000, 4
+	line := strings.Repeat("x", rate/10)
+	n, port, _ := start(t, "a")
+	n.Inject(Fault{To: "b", BytesPerSecond: rate})
+	begun := time.Now()
+	var clients []*client
+	for range connections {
+		clients = append(clients, dial(t, port))
+		clients[len(clients)-1].say(t, line)
+	}
+	for _, c := range clients {
+		require.Equal(t, line, hear(t, c.lines))
+	}
+	require.GreaterOrEqual(t, time.Since(begun), connections*time.Second/10)
 }

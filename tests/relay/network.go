@@ -209,9 +209,9 @@ const chunkBytes = 64 << 10
 // carry copies from source to sink until either closes or the link breaks. A held link also delays
 // EOF.
 func (n *Network) carry(p *pair, source, sink net.Conn, direction Link, distance time.Duration) {
-	var arriving io.Reader = source
+	var arriving io.Reader = limited{source, n, p, source == p.onward}
 	if distance > 0 {
-		far := n.distant(source, distance)
+		far := n.distant(arriving, distance)
 		defer far.Close()
 		arriving = far
 	}

@@ -1,0 +1,46 @@
+package relay
+
+import (
+	"io"
+	"time"
+)
+
+// burst is the idle time for which a limited link has credit. It makes up for sleeps that end late.
+const burst = 5 * time.Millisecond
+
+// limited reads one direction of a connection no faster than its faults' BytesPerSecond.
+type limited struct {
+	source  io.Reader
+	network *Network
+	pair    *pair
+	// back is set for the direction towards the dialler.
+	back bool
+}
+
+func (l limited) Read(buffer []byte) (int, error) {
+	count, err := l.source.Read(buffer)
+	time.Sleep(time.Until(l.reserve(count)))
+	return count, err
+}
+
+// reserve queues count bytes behind those of all connections that share a limit, and returns when they have passed.
+func (l limited) reserve(count int) (passed time.Time) {
+	l.network.mu.Lock()
+	defer l.network.mu.Unlock()
+	for _, f := range l.network.faults {
+		if f.BytesPerSecond <= 0 || !f.affects(l.pair) {
+			continue
+		}
+		busy := &f.busyOut
+		if l.back {
+			busy = &f.busyBack
+		}
+		if idle := time.Now().Add(-burst); busy.Before(idle) {
+			*busy = idle
+		}
+		if *busy = busy.Add(time.Duration(count) * time.Second / time.Duration(f.BytesPerSecond)); busy.After(passed) {
+			passed = *busy
+		}
+	}
+	return passed
+}
