@@ -8,6 +8,13 @@ import (
 // burst is the idle time for which a limited link has credit. It makes up for sleeps that end late.
 const burst = 5 * time.Millisecond
 
+// Received returns the number of bytes that the relays have taken for the named process.
+func (n *Network) Received(name string) int64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.received[name]
+}
+
 // limited reads one direction of a connection no faster than its faults' BytesPerSecond.
 type limited struct {
 	source  io.Reader
@@ -27,12 +34,17 @@ func (l limited) Read(buffer []byte) (int, error) {
 func (l limited) reserve(count int) (passed time.Time) {
 	l.network.mu.Lock()
 	defer l.network.mu.Unlock()
+	receiver := l.pair.to
+	if l.back {
+		receiver = l.pair.from
+	}
+	l.network.received[receiver] += int64(count)
 	for _, f := range l.network.faults {
 		if f.BytesPerSecond <= 0 || !f.affects(l.pair) {
 			continue
 		}
 		busy := &f.busyOut
-		if l.back {
+		if receiver != f.To {
 			busy = &f.busyBack
 		}
 		if idle := time.Now().Add(-burst); busy.Before(idle) {

@@ -11,6 +11,8 @@ import (
 // empty From matches every caller, like a firewall in front of To.
 type Fault struct {
 	From, To string
+	// Mutual adds the connections that To dials to From. With an empty From, those are all of To's connections.
+	Mutual bool
 	// OnlyNew spares the connections that exist when the fault begins. OnlyEstablished spares later ones.
 	OnlyNew, OnlyEstablished bool
 	// Mode holds or refuses the connections.
@@ -32,7 +34,7 @@ type Fault struct {
 type injected struct {
 	Fault
 	established int // the number of the last connection before the fault
-	// busyOut and busyBack are when the data so far has passed the limit, from and to the dialler.
+	// busyOut and busyBack are when the data so far has passed the limit, towards To and away from it.
 	busyOut, busyBack time.Time
 }
 
@@ -41,7 +43,8 @@ func (f *injected) affects(p *pair) bool {
 	if p.number <= f.established {
 		spared = f.OnlyNew
 	}
-	return !spared && f.To == p.to && (f.From == "" || f.From == p.from)
+	dials := func(from, to string) bool { return f.To == to && (f.From == "" || f.From == from) }
+	return !spared && (dials(p.from, p.to) || f.Mutual && dials(p.to, p.from))
 }
 
 // latency returns the time that the fault adds to one read.

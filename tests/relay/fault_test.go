@@ -24,6 +24,7 @@ func TestFaultSelectsConnections(t *testing.T) {
 		"any dialler":   {Fault{To: "b"}, true, true},
 		"other dialler": {Fault{From: "c", To: "b"}, false, false},
 		"reverse":       {Fault{From: "b", To: "a"}, false, false},
+		"mutual":        {Fault{To: "a", Mutual: true}, true, true},
 		"new":           {Fault{To: "b", OnlyNew: true}, false, true},
 		"established":   {Fault{To: "b", OnlyEstablished: true}, true, false},
 	} {
@@ -104,4 +105,5 @@ func TestConnectionsShareTheBandwidth(t *testing.T) {
 		require.Equal(t, line, hear(t, c.lines))
 	}
 	require.GreaterOrEqual(t, time.Since(begun), connections*time.Second/10)
+	require.EqualValues(t, connections*(len(line)+1), n.Received("a"))
 }

@@ -32,6 +32,7 @@ type Network struct {
 	links     map[Link]Mode
 	faults    []*injected
 	dialled   map[Link]bool
+	received  map[string]int64
 	accepted  int           // connections so far
 	changed   chan struct{} // closed and replaced when links change
 	listeners []net.Listener
@@ -44,7 +45,10 @@ type Network struct {
 func New() *Network { return newNetwork(newNames().of) }
 
 func newNetwork(name func(net.Addr) string) *Network {
-	return &Network{name: name, links: map[Link]Mode{}, dialled: map[Link]bool{}, changed: make(chan struct{}), conns: map[*pair]bool{}}
+	return &Network{
+		name: name, links: map[Link]Mode{}, dialled: map[Link]bool{}, received: map[string]int64{},
+		changed: make(chan struct{}), conns: map[*pair]bool{},
+	}
 }
 
 // Listen starts a relay to the named process, which listens on target, and returns the relay's port
