@@ -5,9 +5,9 @@
 // starved watch streams in etcd (etcd issue 15402). Clients that connect and send nothing cost little
 // and do not block others: idle connections stay open until their slots are needed.
 //
-// A listener may return *tls.Conn values, whose handshakes share those limits. Over TLS, an HTTP/2
-// connection whose first request is not gRPC moves to the HTTP server, so that curl and browsers work
-// on the same port. A connection carries one kind of request; in plaintext, HTTP/2 is always gRPC.
+// A listener may return *tls.Conn values, whose handshakes share those limits. Over TLS, one HTTP/2
+// connection can carry both gRPC and plain HTTP, as load balancers require; package h2split gives
+// each stream to its server. In plaintext, HTTP/2 is always gRPC, as in etcd.
 //
 // No port is bound before Listen, which reports a port in use as a one-line error. Connections
 // cannot exhaust the process's file descriptors. Stop allows a short grace period, limited by its

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"golang.org/x/time/rate"
+
+	"github.com/holdfastdb/holdfast/services/grpcserver/internal/h2split"
 )
 
 const downgraded = "a gRPC call arrived over HTTP/1, but members and services need HTTP/2: " +
@@ -15,7 +17,7 @@ const downgraded = "a gRPC call arrived over HTTP/1, but members and services ne
 func refuseDowngraded(logger *slog.Logger, next http.Handler) http.Handler {
 	warnings := &rate.Sometimes{Interval: warnEvery}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ProtoMajor != 1 || !isGRPC(r.Header.Get("Content-Type")) {
+		if r.ProtoMajor != 1 || !h2split.IsGRPC(r.Header.Get("Content-Type")) {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -22,8 +22,8 @@ type mux struct {
 	http2  *branch
 	http1  *branch
 
-	// grpcOnly leaves every HTTP/2 connection with gRPC, even over TLS.
-	grpcOnly   bool
+	// share, if not nil, wraps the HTTP/2 connections that have TLS, so that they can also carry plain HTTP.
+	share      func(net.Conn) net.Conn
 	rejections logging.Limiter // warnings about failed TLS handshakes
 
 	open   context.Context // ends when the mux is closed
@@ -50,7 +50,7 @@ func newMux(logger *slog.Logger, under net.Listener) *mux {
 	if l, ok := under.(*listener); ok { // silent connections may hold at most half of the slots
 		m.sniffsMax = min(sniffsMax, max((cap(l.own)+cap(l.shared))/2, 1))
 	}
-	m.http2, m.http1 = newBranch(m), newBranch(m)
+	m.http2, m.http1 = newBranch(under.Addr(), m.quit), newBranch(under.Addr(), m.quit)
 	return m
 }
 
@@ -130,10 +130,10 @@ func (m *mux) route(c net.Conn) (net.Conn, *branch, error) {
 		return nil, nil, err
 	case !http2:
 		return conn, m.http1, nil
-	case m.grpcOnly || tlsOf(c) == nil:
+	case m.share == nil || tlsOf(c) == nil:
 		return conn, m.http2, nil
 	}
-	return newProvisional(conn, m.http1.give), m.http2, nil
+	return m.share(conn), m.http2, nil
 }
 
 // close stops accepting and closes the connections that are still in protocol detection.
@@ -151,25 +151,27 @@ func (m *mux) close() {
 
 // branch is the listener for one protocol's server.
 type branch struct {
-	mux    *mux
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
+	address net.Addr
+	quit    <-chan struct{} // closes the branch too
+	conns   chan net.Conn
+	closed  chan struct{}
+	once    sync.Once
 }
 
-func newBranch(m *mux) *branch {
-	return &branch{mux: m, conns: make(chan net.Conn), closed: make(chan struct{})}
+func newBranch(address net.Addr, quit <-chan struct{}) *branch {
+	return &branch{address: address, quit: quit, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// give passes c to the server, or closes it if the server has stopped.
-func (b *branch) give(c net.Conn) {
+// give passes c to the server. If the server has stopped, it closes c and returns false.
+func (b *branch) give(c net.Conn) bool {
 	select {
 	case b.conns <- c:
+		return true
 	case <-b.closed:
-		_ = c.Close()
-	case <-b.mux.quit:
-		_ = c.Close()
+	case <-b.quit:
 	}
+	_ = c.Close()
+	return false
 }
 
 // Accept waits for the next connection of this branch's protocol.
@@ -179,7 +181,7 @@ func (b *branch) Accept() (net.Conn, error) {
 		return c, nil
 	case <-b.closed:
 		return nil, net.ErrClosed
-	case <-b.mux.quit:
+	case <-b.quit:
 		return nil, net.ErrClosed
 	}
 }
@@ -191,4 +193,4 @@ func (b *branch) Close() error {
 }
 
 // Addr returns the address of the underlying listener.
-func (b *branch) Addr() net.Addr { return b.mux.under.Addr() }
+func (b *branch) Addr() net.Addr { return b.address }

@@ -74,11 +74,12 @@ const (
 	httpHeaderBytesMax = 64 << 10
 )
 
-// Server is one gRPC server and one HTTP server on shared listeners.
+// Server serves gRPC and plain HTTP on the same listeners.
 type Server struct {
 	config Config
 	grpc   *grpc.Server
-	http   *http.Server
+	http   *http.Server // for HTTP/1
+	shared *sharedHTTP
 	health *health.Server
 	muxes  []*mux
 	served atomic.Bool
@@ -94,33 +95,37 @@ func New(config Config, listeners ...net.Listener) *Server {
 		config.HTTP = refuseDowngraded(config.Logger, config.HTTP)
 	}
 	s := &Server{
-		config: config,
-		grpc:   grpc.NewServer(options(config)...),
-		health: health.NewServer(),
-		http: &http.Server{
-			Handler:           refuseGRPC(withTLSState(config.HTTP)),
-			ConnContext:       rememberTLS,
-			Protocols:         new(http.Protocols),
-			HTTP2:             httpSettings(config),
-			ReadHeaderTimeout: httpHeaderWithin,
-			ConnState:         trackIdle,
-			MaxHeaderBytes:    httpHeaderBytesMax,
-			ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
-		},
-	}
-	if also := config.HTTPConnContext; also != nil {
-		s.http.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return also(rememberTLS(ctx, c), c) }
+		config: config, grpc: grpc.NewServer(options(config)...), health: health.NewServer(),
+		http: newHTTPServer(config), shared: newSharedHTTP(config),
 	}
 	s.http.Protocols.SetHTTP1(true)
-	s.http.Protocols.SetUnencryptedHTTP2(true) // net/http cannot see the TLS of connections handed over by gRPC
+	s.http.ConnState = trackIdle
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 	s.SetServing(false)
 	for _, l := range listeners {
 		m := newMux(config.Logger, l)
-		m.grpcOnly = config.Internal
+		if !config.Internal {
+			m.share = s.shared.share
+		}
 		s.muxes = append(s.muxes, m)
 	}
 	return s
+}
+
+// newHTTPServer returns a server for config.HTTP on which no protocol is enabled.
+func newHTTPServer(config Config) *http.Server {
+	server := &http.Server{
+		Handler:           withTLSState(config.HTTP),
+		ConnContext:       rememberTLS,
+		Protocols:         new(http.Protocols),
+		ReadHeaderTimeout: httpHeaderWithin,
+		MaxHeaderBytes:    httpHeaderBytesMax,
+		ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
+	}
+	if also := config.HTTPConnContext; also != nil {
+		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return also(rememberTLS(ctx, c), c) }
+	}
+	return server
 }
 
 // or returns value, or fallback if value is zero.
@@ -220,6 +225,9 @@ func (s *Server) Addresses() []net.Addr {
 func (s *Server) Serve() error {
 	s.served.Store(true)
 	var group errgroup.Group
+	if len(s.muxes) > 0 {
+		group.Go(func() error { return ended(s.shared.server.Serve(s.shared.conns)) })
+	}
 	for _, m := range s.muxes {
 		group.Go(func() error {
 			err := m.serve()
@@ -253,7 +261,7 @@ func (s *Server) Stop(ctx context.Context) {
 	grace, cancel := context.WithTimeout(ctx, or(s.config.GraceMax, time.Second))
 	defer cancel()
 	graceful := make(chan struct{})
-	go func() { defer close(graceful); s.grpc.GracefulStop() }()
+	go func() { defer close(graceful); s.grpc.GracefulStop(); s.shared.open.Wait() }()
 	_ = s.http.Shutdown(grace)
 	select {
 	case <-graceful:
@@ -275,6 +283,7 @@ func (s *Server) close() {
 	for _, m := range s.muxes {
 		m.close()
 	}
+	s.shared.close()
 	s.grpc.Stop()
 	_ = s.http.Close()
 }

@@ -3,6 +3,8 @@ package grpcserver
 import (
 	"net"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/grpcserver/internal/h2split"
 )
 
 // preface is what every HTTP/2 client sends first (RFC 9113, section 3.4).
@@ -11,9 +13,6 @@ const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 // sniffsMax is the maximum number of connections in the TLS handshake or in protocol detection. Each
 // further connection evicts the oldest.
 const sniffsMax = 4096
-
-// settingsBytesMax limits a client's first frame, which holds its settings and is far smaller.
-const settingsBytesMax = 4 << 10
 
 // sniff reads from c until it can report whether the client uses HTTP/2. An HTTP/1 method differs
 // from the preface within three bytes. For HTTP/2 it also reads the whole first frame, because gRPC
@@ -36,11 +35,9 @@ func sniff(c net.Conn) (conn *replayed, http2 bool, err error) {
 		}
 	}
 	if http2 = string(buf) == preface; http2 {
-		settings, err := readFrame(c, settingsBytesMax)
-		if err != nil {
+		if buf, err = h2split.AppendFrame(buf, c); err != nil {
 			return nil, false, err
 		}
-		buf = append(buf, settings...)
 	}
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		return nil, false, err

@@ -78,7 +78,7 @@ func TestGRPCOverTLS(t *testing.T) {
 
 func TestHTTPOverTLS(t *testing.T) {
 	address := serveTLS(t, Config{})
-	large := strings.Repeat("x", 2*connWindow) // needs flow control to work after the handover
+	large := strings.Repeat("x", 2*connWindow) // needs flow control
 	for _, c := range []struct {
 		http1, http2 bool
 		want         string
@@ -98,6 +98,12 @@ func TestHTTPOverTLS(t *testing.T) {
 	}
 }
 
+// setupKind identifies a kind of frame that concerns the whole connection.
+type setupKind struct {
+	kind http2.FrameType
+	ack  bool
+}
+
 // rawClient is an HTTP/2 client that counts the connection-level frames it receives.
 type rawClient struct {
 	*http2.Framer
@@ -110,7 +116,7 @@ type rawClient struct {
 func newRawClient(t *testing.T, conn net.Conn) *rawClient {
 	t.Helper()
 	c := &rawClient{Framer: http2.NewFramer(conn, conn), t: t, setup: map[setupKind]int{}}
-	c.encoder, c.ReadMetaHeaders = hpack.NewEncoder(&c.block), hpack.NewDecoder(headerTableBytes, nil)
+	c.encoder, c.ReadMetaHeaders = hpack.NewEncoder(&c.block), hpack.NewDecoder(4096, nil)
 	_, err := io.WriteString(conn, preface)
 	require.NoError(t, err)
 	require.NoError(t, c.WriteSettings())
@@ -136,20 +142,26 @@ func (c *rawClient) await(kind http2.FrameType) http2.Frame {
 	}
 }
 
-// request sends a request whose headers span two frames, and returns the response's headers.
-func (c *rawClient) request(stream uint32, contentType string) *http2.MetaHeadersFrame {
+// encode returns the header block of the next request.
+func (c *rawClient) encode(contentType string) []byte {
 	c.block.Reset()
-	for _, field := range [][2]string{{":method", "POST"}, {":scheme", "https"}, {":authority", "a"}, {":path", "/"}, {"content-type", contentType}} {
+	for _, field := range [][2]string{{":method", "POST"}, {":scheme", "https"}, {":authority", "a"}, {":path", "/a/b"}, {"content-type", contentType}} {
 		require.NoError(c.t, c.encoder.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]}))
 	}
-	require.NoError(c.t, c.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.block.Next(2), EndStream: true}))
-	require.NoError(c.t, c.WriteContinuation(stream, true, c.block.Bytes()))
+	return c.block.Bytes()
+}
+
+// request sends a request whose headers span two frames, and returns the response's headers.
+func (c *rawClient) request(stream uint32, contentType string) *http2.MetaHeadersFrame {
+	block := c.encode(contentType)
+	require.NoError(c.t, c.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: block[:2], EndStream: true}))
+	require.NoError(c.t, c.WriteContinuation(stream, true, block[2:]))
 	return c.await(http2.FrameHeaders).(*http2.MetaHeadersFrame)
 }
 
 // A browser opens a connection before it has a request, and curl sends its request at once. Strict
 // clients fail on a second acknowledgement of their settings.
-func TestHandoverSetsUpTheConnectionOnce(t *testing.T) {
+func TestTheConnectionIsSetUpOnce(t *testing.T) {
 	address := serveTLS(t, Config{})
 	for round := range 40 {
 		conn, err := tls.Dial("tcp", address, selfSigned(t, "h2"))
@@ -165,18 +177,6 @@ func TestHandoverSetsUpTheConnectionOnce(t *testing.T) {
 			{kind: http2.FrameSettings}: 1, {kind: http2.FrameSettings, ack: true}: 1, {kind: http2.FrameWindowUpdate}: 1,
 		}, c.setup)
 		require.NoError(t, conn.Close())
-	}
-}
-
-func TestGRPCOnAnHTTPConnectionIsRefused(t *testing.T) {
-	conn, err := tls.Dial("tcp", serveTLS(t, Config{}), selfSigned(t, "h2"))
-	require.NoError(t, err)
-	defer conn.Close()
-	c := newRawClient(t, conn)
-	c.request(1, "text/plain")
-	require.Contains(t, c.request(3, "application/grpc").Fields, hpack.HeaderField{Name: "grpc-status", Value: "14"})
-	if c.setup[setupKind{kind: http2.FrameGoAway}] == 0 {
-		c.await(http2.FrameGoAway)
 	}
 }
 
@@ -211,16 +211,5 @@ func TestHandshakesAreLimited(t *testing.T) {
 		}
 		m.pending.Wait()
 		require.Equal(t, 1, strings.Count(log.String(), "deadline exceeded"), "a repeated cause is logged once: %s", &log)
-	})
-}
-
-func TestAdoptedConnectionOutlivesTheHeaderTimeout(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
-		client, server := net.Pipe()
-		conn := &adopted{replayed: replayed{Conn: server}}
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(httpHeaderWithin)))
-		time.AfterFunc(2*httpHeaderWithin, func() { client.Close() })
-		_, err := conn.Read(make([]byte, 1))
-		require.ErrorIs(t, err, io.EOF)
 	})
 }
