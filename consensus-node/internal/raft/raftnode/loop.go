@@ -356,6 +356,7 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 	}
 	out := l.outbox[:0]
 	for _, m := range msgs {
+		l.trimProbe(m)
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			work := appendWork{msg: m}
