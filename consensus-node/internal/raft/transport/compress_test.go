@@ -15,13 +15,18 @@ func TestSnapshotsAreCompressed(t *testing.T) {
 	p := newPair(t, Config{}, &fakeNode{})
 	data := bytes.Repeat(noise(1024), 3*chunkBytes/1024)
 	require.NoError(t, p.out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: data, size: int64(len(data))}, calm))
+	require.Less(t, p.sentBytes(t), float64(len(data)/10))
+}
+
+func (p *pair) sentBytes(t *testing.T) float64 {
+	t.Helper()
 	receiver, err := p.out.peer(2)
 	require.NoError(t, err)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(receiver.counts.sentBytes)
 	sent, err := registry.Gather()
 	require.NoError(t, err)
-	require.Less(t, sent[0].GetMetric()[0].GetCounter().GetValue(), float64(len(data)/10))
+	return sent[0].GetMetric()[0].GetCounter().GetValue()
 }
 
 func TestBadCompressedChunks(t *testing.T) {

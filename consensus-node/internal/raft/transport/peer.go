@@ -132,7 +132,9 @@ func (p *peer) session(ctx context.Context) error {
 		if err != nil {
 			return reason(ctx, err)
 		}
-		senders = append(senders, newSender(sendQueue, stream, p.cfg.StallTimeout, p.counts.sentBytes))
+		s := newSender(sendQueue, stream, p.cfg.StallTimeout, p.counts.sentBytes)
+		s.compressor = compressorFor(stream)
+		senders = append(senders, s)
 	}
 	late.Stop()
 	p.connected(to)

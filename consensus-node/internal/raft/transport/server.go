@@ -80,7 +80,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 	if err := s.checkHello(hello); err != nil {
 		return err
 	}
-	if err := stream.SendHeader(metadata.Pairs(acceptedKey, "1")); err != nil {
+	if err := stream.SendHeader(metadata.Pairs(acceptedKey, "1", batchEncodingKey, encodingZstd)); err != nil {
 		return err
 	}
 	if s.cfg.OnHello != nil {
@@ -104,16 +104,20 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 // takeAll delivers and acknowledges batches until the stream ends.
 func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck], from uint64, batch *peerv1.MessageBatch) (err error) {
 	var unacked window
+	var compressed decompressor
+	defer compressed.close()
 	bytes, failed := s.cfg.Metrics.receivedBytes.WithLabelValues(label(from)), s.cfg.Metrics.receivedFailed.WithLabelValues(label(from))
 	for taken := uint64(1); ; taken++ {
-		size := batchBytes(batch.GetMessages())
-		bytes.Add(float64(size))
-		if err := s.take(stream.Context(), from, batch); err != nil {
+		bytes.Add(float64(batchBytes(batch.GetMessages()) + len(batch.GetCompressed())))
+		if batch, err = compressed.expand(batch); err == nil {
+			err = s.take(stream.Context(), from, batch)
+		}
+		if err != nil {
 			failed.Inc()
 			return err
 		}
 		// The hello is acknowledged at once, because nginx with TLS holds back a header until a message follows it.
-		if unacked.sent(size); taken == 1 || unacked.due() {
+		if unacked.sent(batchBytes(batch.GetMessages())); taken == 1 || unacked.due() {
 			unacked.ack(taken)
 			if err := stream.Send(&peerv1.MessageAck{Taken: taken}); err != nil {
 				return err

@@ -31,6 +31,8 @@ type sender struct {
 	sending   atomic.Bool
 	batch     []*raftpb.Message
 	bytes     prometheus.Counter // sent
+	// compressor is nil unless the receiver can decode compressed batches.
+	compressor *compressor
 
 	mu     sync.Mutex
 	window window
@@ -145,7 +147,7 @@ func (s *sender) sendWaiting() error {
 		batch := &outgoing{messages: s.batch}
 		batch.SizeVT()
 		bytes := batch.bytes
-		message, err := batch.sendable()
+		message, sentBytes, err := s.encode(batch)
 		if err != nil {
 			return err
 		}
@@ -159,10 +161,20 @@ func (s *sender) sendWaiting() error {
 		if err != nil {
 			return err
 		}
-		s.bytes.Add(float64(bytes))
+		s.bytes.Add(float64(sentBytes))
 		s.moves.Add(1)
 	}
 	return nil
+}
+
+// encode returns what to send for a batch, and the size of its messages in that form.
+func (s *sender) encode(batch *outgoing) (message any, bytes int, err error) {
+	if s.compressor == nil || !s.compressor.wants(batch) {
+		message, err = batch.sendable()
+		return message, batch.bytes, err
+	}
+	compressed, err := s.compressor.compress(batch)
+	return compressed, len(compressed.GetCompressed()), err
 }
 
 func (s *sender) readAcks() error {

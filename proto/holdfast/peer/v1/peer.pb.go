@@ -125,7 +125,12 @@ type MessageBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
 	// Encoded raftpb.Message values.
-	Messages      [][]byte `protobuf:"bytes,2,rep,name=messages,proto3" json:"messages,omitempty"`
+	Messages [][]byte `protobuf:"bytes,2,rep,name=messages,proto3" json:"messages,omitempty"`
+	// Set instead of messages, if the receiver's header offers "holdfast-batch-encoding: zstd": the next blocks of one
+	// Zstandard frame, with a window of at most 1 MiB, that spans the stream. They decode to a MessageBatch of
+	// decoded_size bytes.
+	Compressed    []byte `protobuf:"bytes,3,opt,name=compressed,proto3" json:"compressed,omitempty"`
+	DecodedSize   uint32 `protobuf:"varint,4,opt,name=decoded_size,json=decodedSize,proto3" json:"decoded_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +177,20 @@ func (x *MessageBatch) GetMessages() [][]byte {
 		return x.Messages
 	}
 	return nil
+}
+
+func (x *MessageBatch) GetCompressed() []byte {
+	if x != nil {
+		return x.Compressed
+	}
+	return nil
+}
+
+func (x *MessageBatch) GetDecodedSize() uint32 {
+	if x != nil {
+		return x.DecodedSize
+	}
+	return 0
 }
 
 type MessageAck struct {
@@ -971,10 +990,14 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\vpredecessor\x18\a \x01(\x04H\x01R\vpredecessor\x88\x01\x01B\n" +
 	"\n" +
 	"\b_lineageB\x0e\n" +
-	"\f_predecessor\"Y\n" +
+	"\f_predecessor\"\x9c\x01\n" +
 	"\fMessageBatch\x12-\n" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x1a\n" +
-	"\bmessages\x18\x02 \x03(\fR\bmessages\"\"\n" +
+	"\bmessages\x18\x02 \x03(\fR\bmessages\x12\x1e\n" +
+	"\n" +
+	"compressed\x18\x03 \x01(\fR\n" +
+	"compressed\x12!\n" +
+	"\fdecoded_size\x18\x04 \x01(\rR\vdecodedSize\"\"\n" +
 	"\n" +
 	"MessageAck\x12\x14\n" +
 	"\x05taken\x18\x01 \x01(\x04R\x05taken\"\xaa\x01\n" +
