@@ -89,7 +89,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	}
 	h.engine = engine.New(engine.Config{
 		Name: config.Name, WindowBytes: int(config.WatchBufferBytes), Limits: hub.DefaultLimits(), Egress: egress.DefaultLimits(),
-		Bus: deps.Bus, Nodes: source.NewNodes(h.cluster, h.connect, deps.Prefer), Topology: h.cluster,
+		Bus: deps.Bus, Nodes: source.NewNodes(h.cluster, h.connect, deps.Prefer), Own: deps.Own, Topology: h.cluster,
 		Metrics: engine.NewMetrics(deps.Metrics), Tracer: tracer, Log: deps.Logger,
 	})
 	return h, nil

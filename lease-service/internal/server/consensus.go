@@ -128,7 +128,7 @@ func (c *consensusClient) checkpoint(ctx context.Context, request *consensusv1.C
 }
 
 func (c *consensusClient) feedFrom(position *uint64) *consensusv1.FeedRequest {
-	return &consensusv1.FeedRequest{Name: c.instance.GetName(), AfterLeaseSequence: position}
+	return &consensusv1.FeedRequest{Name: c.instance.GetName(), AfterLeaseSequence: position, LeasesOnly: true}
 }
 
 // call makes one attempt at the preferred node. After a failure it switches to another node, unless

@@ -30,6 +30,7 @@ type Config struct {
 	Egress      egress.Limits
 	Bus         bus.Bus // may be nil
 	Nodes       *source.Nodes
+	Own         string // see source.FeederConfig
 	Topology    *cluster.Client
 	Metrics     *Metrics
 	// Tracer may be nil, which disables tracing.
@@ -109,7 +110,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	defer e.tasks.Wait()
 	defer cancel()
 	e.feeder = source.NewFeeder(source.FeederConfig{
-		Name: e.config.Name, ClusterID: clusterID, Bus: e.config.Bus, Nodes: e.config.Nodes, Topology: e.config.Topology,
+		Name: e.config.Name, ClusterID: clusterID, Bus: e.config.Bus, Nodes: e.config.Nodes, Own: e.config.Own, Topology: e.config.Topology,
 		Receive: func(m *feedv1.Message, header bus.Header) { e.receive(ctx, m, header) },
 		Know:    func(head int64) { e.post(ctx, func() { e.core.Know(head) }) },
 		Gap:     func(cause string) { e.config.Metrics.gaps.WithLabelValues(cause).Inc() },

@@ -176,11 +176,12 @@ func (e *Engine) fill(ctx context.Context) {
 	}
 	e.config.Metrics.gaps.WithLabelValues(string(need.Cause)).Inc()
 	e.config.Log.Debug("backfilling missed changes", "cause", string(need.Cause), "after", need.After, "up_to", need.UpTo)
+	backfill := &hub.Backfill{UpTo: need.UpTo}
 	e.tasks.Go(func() {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
 			closed := make(chan bool, 1)
 			e.post(ctx, func() {
-				e.core.Receive(e.sawAuth(m))
+				e.core.Backfill(backfill, e.sawAuth(m))
 				e.trace(ctx, time.Now(), nil)
 				closed <- e.core.Stats().Position >= need.UpTo
 			})

@@ -44,6 +44,8 @@ type Core struct {
 
 	previous previousValues
 	dropped  int // number of deliveries dropped for growing too large
+	// matchedBytes is the size of the changes that live registrations have matched since Backfill reset it.
+	matchedBytes int
 
 	effects    []Effect
 	dispatched []Dispatched
@@ -214,20 +216,10 @@ func (c *Core) Cancel(streamID, id uint64) {
 	}
 }
 
-// Know records that revision head exists, as a node has confirmed. If that is far ahead and no registration needs
-// the changes in between, the hub skips them. The hub of a new member would otherwise fetch the cluster's whole
-// history. A head from the bus causes no skip, because its publisher may belong to an earlier cluster generation.
-func (c *Core) Know(head int64) {
-	c.follower.Know(head)
-	if first := c.futures.first(); first != nil {
-		head = min(head, first.covered)
-	}
-	if c.follower.Started() && head-c.position > c.limits.ScanSpan && len(c.closed) == 0 && c.Stats().Registrations == c.futures.len() {
-		c.jump(head)
-	}
-}
+// Know records that revision head exists.
+func (c *Core) Know(head int64) { c.follower.Know(head) }
 
-// Receive processes a message from the feed or from an unfiltered history request.
+// Receive processes a message from the feed.
 func (c *Core) Receive(m *feedv1.Message) {
 	before := c.follower.Started()
 	accepted := c.follower.Receive(m)

@@ -35,7 +35,7 @@
 // Values, a few megabytes at a time. Before continuing a LookUp it calls Wanted and skips the keys
 // that are no longer needed. It retries both kinds of request until they succeed.
 //
-// Need reports a gap after the live position; the caller fetches it and passes it to Receive. Other
+// Need reports a gap after the live position; the caller fetches it and passes it to Backfill. Other
 // goroutines drain the queues, and the caller calls Relieved when a queue's Take reports that it
 // has stopped lagging. The caller calls Tick about every 100 ms.
 package hub

@@ -61,6 +61,9 @@ type Limits struct {
 	RequestBytes int
 	// DeliveryBytes limits the size of the changes in a delivery, including previous values.
 	DeliveryBytes int
+	// WasteBytes is the amount of unneeded changes after which a backfill skips the rest of its gap. Each live
+	// registration adds WasteBytesPerWatch, for the cost of registering it again.
+	WasteBytes, WasteBytesPerWatch int
 }
 
 // DefaultLimits returns the limits that a hub uses.
@@ -69,6 +72,7 @@ func DefaultLimits() Limits {
 		StepRevisions: 1024, StepBytes: 1 << 20, StepRegistrations: 2000,
 		Scans: 4, ScanRanges: 256, ScanSpan: 4096,
 		HeldBytes: 16 << 20, LookUpKeys: 512, RequestBytes: 1 << 20,
+		WasteBytes: 32 << 10, WasteBytesPerWatch: 1 << 10,
 		DeliveryBytes: math.MaxInt32 - 64<<20, // gRPC's message limit, less space for registration IDs
 	}
 }
@@ -76,3 +80,6 @@ func DefaultLimits() Limits {
 // ReasonOverflow is the reason in an Ended notice when a registration ends because its stream's
 // buffers are full, rather than because of a compaction.
 const ReasonOverflow = "overflow"
+
+// ReasonSkipped is the reason in an Ended notice when the hub has skipped a gap in the feed; see Core.Backfill.
+const ReasonSkipped = "skipped"

@@ -71,6 +71,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	from, count := c.position, 0
 	c.live.Match(revisions, func(g *match.Group, wanted []*feedv1.Revision) {
 		payload := c.previous.payload(g, wanted, func(st *stream) int { return st.heldBytes })
+		c.matchedBytes += payload.size()
 		g.Streams(func(id uint64, ids []uint64) {
 			st := c.streams[id]
 			if st == nil { // the stream was closed

@@ -93,7 +93,7 @@ func newSim(t *testing.T, seed uint64) *sim {
 		Limits: hub.Limits{
 			StepRevisions: 1 + s.rng.IntN(10), StepBytes: 5000, StepRegistrations: 1 + s.rng.IntN(8), Scans: 1 + s.rng.IntN(3), ScanRanges: 1 + s.rng.IntN(4),
 			ScanSpan: s.rng.Int64N(30), HeldBytes: held, LookUpKeys: 1 + s.rng.IntN(4), RequestBytes: 1 + s.rng.IntN(12),
-			DeliveryBytes: math.MaxInt32,
+			DeliveryBytes: math.MaxInt32, WasteBytes: s.rng.IntN(300),
 		},
 		Follower: window.Limits{PendingBytes: s.rng.IntN(20_000), PartsBytes: 10_000},
 	})
@@ -324,14 +324,15 @@ func (s *sim) fill() {
 		return
 	}
 	require.LessOrEqual(s.t, need.UpTo, s.cluster.head())
-	for position := need.After; position < need.UpTo; {
+	backfill := &hub.Backfill{UpTo: need.UpTo}
+	for position := need.After; s.core.Stats().Position < need.UpTo; {
 		if position+1 < s.cluster.compact {
 			s.core.LiveCompacted()
 			return
 		}
 		m := s.history(position, need.UpTo, nil)
 		position = m.GetLastRevision()
-		s.core.Receive(m)
+		s.core.Backfill(backfill, m)
 		if s.rng.IntN(5) == 0 {
 			return // the node went away
 		}

@@ -17,10 +17,10 @@ import (
 
 // The transcripts drive a core between a naive tier and one proxy stream per number. Commands:
 //
-//	new [window=BYTES] [queue=BYTES] [delivery=BYTES] [span=REVISIONS]
+//	new [window=BYTES] [queue=BYTES] [delivery=BYTES] [waste=BYTES]
 //	write KEY...             one revision for each; "-KEY" deletes
 //	publish FROM TO [compact=R]
-//	know HEAD                a node confirms the head revision
+//	backfill UPTO FROM TO    a message of the history request for the gap up to UPTO
 //	open STREAM
 //	register STREAM ID KEY next=R [end=KEY] [no_put] [no_delete] [prev]
 //	cancel STREAM ID
@@ -36,6 +36,8 @@ type script struct {
 	core    *hub.Core
 	queues  map[uint64]*egress.Queue
 	limits  egress.Limits
+
+	backfill hub.Backfill
 }
 
 func TestTranscripts(t *testing.T) {
@@ -60,7 +62,8 @@ func (s *script) begin(t *testing.T, d *datadriven.TestData) {
 	s.cluster, s.queues = newCluster(), map[uint64]*egress.Queue{}
 	limits := hub.DefaultLimits()
 	d.MaybeScanArgs(t, "delivery", &limits.DeliveryBytes)
-	d.MaybeScanArgs(t, "span", &limits.ScanSpan)
+	d.MaybeScanArgs(t, "waste", &limits.WasteBytes)
+	limits.WasteBytesPerWatch = 0
 	s.core = hub.New(hub.Config{ClusterID: clusterID, WindowBytes: bytes, Limits: limits, Follower: window.DefaultLimits()})
 }
 
@@ -84,8 +87,11 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "publish":
 		d.MaybeScanArgs(t, "compact", &s.cluster.compact)
 		s.core.Receive(s.cluster.message(1, 1, arg(t, d, 0), arg(t, d, 1)))
-	case "know":
-		s.core.Know(arg(t, d, 0))
+	case "backfill":
+		if upTo := arg(t, d, 0); upTo != s.backfill.UpTo {
+			s.backfill = hub.Backfill{UpTo: upTo}
+		}
+		s.core.Backfill(&s.backfill, s.cluster.message(2, 1, arg(t, d, 1), arg(t, d, 2)))
 	case "open":
 		id := uint64(arg(t, d, 0))
 		s.queues[id] = egress.New(s.limits)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -36,6 +37,9 @@ type FeederConfig struct {
 	Bus      bus.Bus
 	Nodes    *Nodes
 	Topology *cluster.Client
+	// Own is the address of the node in this process, or empty. The Feeder then follows no other node, because
+	// Raft brings the same changes. While that node lags, proxies move their watches to other hubs.
+	Own string
 	// Receive is called with each message from any source. The header is nil unless the message
 	// came from the bus. It may block.
 	Receive func(m *feedv1.Message, header bus.Header)
@@ -116,8 +120,12 @@ func (f *Feeder) fromBus(message bus.Message) {
 		f.config.Gap("malformed")
 		return
 	}
-	if state, _ := f.config.Topology.State(); m.GetClusterId() != f.config.ClusterID || state.History.Excludes(m) {
+	state, _ := f.config.Topology.State()
+	if m.GetClusterId() != f.config.ClusterID || state.History.Excludes(m) {
 		return
+	}
+	if own := f.config.Own; own != "" && state.Member(m.GetPublisher()).Address == own {
+		f.config.Nodes.has(own, m.GetHeadRevision()) // before a gap that m reveals is fetched
 	}
 	f.mu.Lock()
 	now := time.Now()
@@ -191,7 +199,13 @@ func (f *Feeder) candidates(lagged string) []string {
 	if at := slices.Index(order, lagged); at >= 0 && lagged != leader {
 		order = append(slices.Delete(order, at, at+1), lagged)
 	}
-	return order
+	return slices.DeleteFunc(order, func(node string) bool { return !f.follows(node) })
+}
+
+// follows reports whether the hub keeps up with that node's changes.
+func (f *Feeder) follows(node string) bool {
+	state, _ := f.config.Topology.State()
+	return node == f.config.Own || !slices.ContainsFunc(state.Endpoints, func(e cluster.Endpoint) bool { return e.Address == f.config.Own })
 }
 
 // follow forwards one node's feed. It returns the time between the first and last message, and the
@@ -201,7 +215,7 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 	f.directHead = 0
 	first, behindSince := time.Time{}, time.Time{}
 	f.mu.Unlock()
-	err = f.config.Nodes.Feed(ctx, node, f.config.Name, f.config.ClusterID, func(m *feedv1.Message) error {
+	err = f.config.Nodes.Feed(ctx, node, &consensusv1.FeedRequest{Name: f.config.Name}, f.config.ClusterID, func(m *feedv1.Message) error {
 		f.config.Receive(m, nil)
 		f.mu.Lock()
 		defer f.mu.Unlock()

@@ -28,16 +28,18 @@ var ErrCompacted = errors.New("source: compacted")
 // out, because a revision that deleted a million keys is slow to read on any node.
 const timeout, timeoutMax = 2 * time.Second, 20 * time.Second
 
+// sampleBytes limits the first request of an unfiltered History.
+const sampleBytes = 64 << 10
+
 // roundBackoff separates the rounds over all nodes.
 var roundBackoff = clock.Backoff{First: 10 * time.Millisecond, Max: 500 * time.Millisecond, Jitter: 2}
 
 // dialer returns the shared connection to the node at host:port.
 type dialer = func(address string) (grpc.ClientConnInterface, error)
 
-// Nodes fetches missing data from consensus nodes. The node that answered last is tried first. Its
-// methods are safe for concurrent use.
+// Nodes fetches missing data from consensus nodes. Its methods are safe for concurrent use.
 type Nodes struct {
-	local    bool // the hub's process has a node
+	prefer   string // the node in the hub's process, if any
 	topology *cluster.Client
 	dial     dialer
 
@@ -46,13 +48,13 @@ type Nodes struct {
 	heads map[string]int64 // by node, from the last probe that it answered
 }
 
-// NewNodes returns a Nodes that starts with the node at address prefer, if that is not empty.
+// NewNodes returns a Nodes that first asks the node at address prefer, if that is not empty.
 func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
-	return &Nodes{topology: follower, dial: dial, first: prefer, local: prefer != "", heads: map[string]int64{}}
+	return &Nodes{topology: follower, dial: dial, prefer: prefer, heads: map[string]int64{}}
 }
 
-// order returns the nodes in the order to try them: the one that answered last, the connected ones
-// in random order, the degraded ones, and then the unreachable ones. If revision is not 0, the nodes that
+// order returns the nodes in the order to try them: the preferred one, the one that answered last, the connected
+// ones in random order, the degraded ones, and then the unreachable ones. If revision is not 0, the nodes that
 // are known to have it go before all others.
 func (n *Nodes) order(revision int64) []string {
 	state, _ := n.topology.State()
@@ -68,8 +70,10 @@ func (n *Nodes) order(revision int64) []string {
 	}
 	rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	order = append(order, unreachable...)
-	if at := slices.Index(order, n.first); at > 0 {
-		order = slices.Insert(slices.Delete(order, at, at+1), 0, n.first)
+	for _, node := range [...]string{n.first, n.prefer} {
+		if at := slices.Index(order, node); at > 0 {
+			order = slices.Insert(slices.Delete(order, at, at+1), 0, node)
+		}
 	}
 	for _, m := range state.Members {
 		if at := slices.Index(order, m.Address); m.Degraded != "" && state.Reports[m.Address] != nil && at >= 0 {
@@ -94,7 +98,7 @@ func (n *Nodes) replicas(revision int64) (nodes []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for node, report := range state.Reports {
-		if report.GetReplicaCurrent() && n.heads[node] >= revision && !n.local {
+		if report.GetReplicaCurrent() && n.heads[node] >= revision && n.prefer == "" {
 			nodes = append(nodes, node)
 		}
 	}
@@ -184,14 +188,23 @@ func (n *Nodes) rounds(ctx context.Context, revision int64, ask func(node string
 // History calls each with the changes in (after, upTo], as messages with contiguous intervals, from
 // any nodes that have them. It returns nil on completion, ErrCompacted, the context's error or the
 // error from each.
+//
+// A caller without ranges may find that it needs few of the changes, and a node sends megabytes ahead. Each such
+// request is therefore limited to the bytes received so far, starting with sampleBytes.
 func (n *Nodes) History(
 	ctx context.Context, after, upTo int64, ranges []*consensusv1.KeyRange, each func(*feedv1.Message) error,
 ) error {
 	var stop error
+	bytesMax := uint64(sampleBytes)
 	for after < upTo {
 		before := after
 		err := n.rounds(ctx, upTo, func(node string, timeout time.Duration) error {
-			err := n.historyFrom(ctx, node, timeout, &after, upTo, ranges, func(m *feedv1.Message) error {
+			request := &consensusv1.HistoryRequest{AfterRevision: after, UpToRevision: upTo, Ranges: ranges}
+			if len(ranges) == 0 {
+				request.BytesMax = bytesMax
+			}
+			err := n.historyFrom(ctx, node, timeout, &after, request, func(m *feedv1.Message) error {
+				bytesMax += uint64(m.SizeVT())
 				if stop = each(m); stop == nil && n.outrun(node, upTo) {
 					return errLag // it may keep sending, but only as fast as it applies
 				}
@@ -211,7 +224,7 @@ func (n *Nodes) History(
 
 // historyFrom reads history from one node and advances *after.
 func (n *Nodes) historyFrom(
-	ctx context.Context, node string, timeout time.Duration, after *int64, upTo int64, ranges []*consensusv1.KeyRange,
+	ctx context.Context, node string, timeout time.Duration, after *int64, request *consensusv1.HistoryRequest,
 	each func(*feedv1.Message) error,
 ) error {
 	conn, err := n.dial(node)
@@ -222,14 +235,12 @@ func (n *Nodes) historyFrom(
 	defer cancel()
 	watchdog := time.AfterFunc(timeout, cancel)
 	defer watchdog.Stop()
-	stream, err := consensusv1.NewConsensusClient(conn).History(ctx, &consensusv1.HistoryRequest{
-		AfterRevision: *after, UpToRevision: upTo, Ranges: ranges,
-	})
+	stream, err := consensusv1.NewConsensusClient(conn).History(ctx, request)
 	if err != nil {
 		return fmt.Errorf("source: history from %s: %w", node, err)
 	}
 	var long parts
-	for *after < upTo {
+	for upTo := request.GetUpToRevision(); *after < upTo; {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return fmt.Errorf("source: history from %s ended at revision %d, expected %d", node, *after, upTo)
@@ -314,7 +325,9 @@ func (n *Nodes) previousFrom(ctx context.Context, node string, timeout time.Dura
 
 // Feed calls each with the changes that node applies from now on, until the stream fails or times
 // out, or each returns an error.
-func (n *Nodes) Feed(ctx context.Context, node, name string, clusterID uint64, each func(*feedv1.Message) error) error {
+func (n *Nodes) Feed(
+	ctx context.Context, node string, request *consensusv1.FeedRequest, clusterID uint64, each func(*feedv1.Message) error,
+) error {
 	conn, err := n.dial(node)
 	if err != nil {
 		return err
@@ -323,7 +336,7 @@ func (n *Nodes) Feed(ctx context.Context, node, name string, clusterID uint64, e
 	defer cancel()
 	watchdog := time.AfterFunc(timeout, cancel) // the first message may have to wait for a connection
 	defer watchdog.Stop()
-	stream, err := consensusv1.NewConsensusClient(conn).Feed(ctx, &consensusv1.FeedRequest{Name: name})
+	stream, err := consensusv1.NewConsensusClient(conn).Feed(ctx, request)
 	if err != nil {
 		return fmt.Errorf("source: feed of %s: %w", node, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -56,22 +57,29 @@ func (f *Feeder) probeNode(ctx context.Context, node string, rounds []round) {
 		f.config.Log.Debug("cannot get a node's current revision", "endpoint", node, "error", err)
 		return
 	}
+	follows := f.follows(node)
 	f.mu.Lock()
-	f.probed = max(f.probed, head)
+	if follows {
+		f.probed = max(f.probed, head)
+	}
 	for _, r := range rounds {
 		if head >= r.head && r.at.After(f.reached) {
 			f.reached = r.at
 		}
 	}
 	f.mu.Unlock()
-	f.config.Know(head)
+	if follows {
+		f.config.Know(head)
+	}
 }
 
 var errProbed = errors.New("source: probed")
 
 // head returns the latest revision that node has applied.
 func (f *Feeder) head(ctx context.Context, node string) (head int64, err error) {
-	err = f.config.Nodes.Feed(ctx, node, f.config.Name, f.config.ClusterID, func(m *feedv1.Message) error {
+	// The node keeps sending until the cancellation reaches it.
+	request := &consensusv1.FeedRequest{Name: f.config.Name, LeasesOnly: true}
+	err = f.config.Nodes.Feed(ctx, node, request, f.config.ClusterID, func(m *feedv1.Message) error {
 		head = m.GetHeadRevision()
 		return errProbed
 	})

@@ -4,10 +4,12 @@ package changefeed
 
 import (
 	"runtime"
+	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
 // feedBytesMax limits one message of a direct stream. A larger revision is fetched through History.
@@ -35,5 +37,15 @@ func (s *Source) Feed(request *consensusv1.FeedRequest, stream consensusv1.Conse
 	if request.AfterLeaseSequence != nil {
 		cursor.LeasesAfter(request.GetAfterLeaseSequence())
 	}
-	return backend.EndOfStream(outbox.Stream(stream.Context(), cursor, stream.Send))
+	send := stream.Send
+	if request.GetLeasesOnly() {
+		var leases outbox.Leases
+		send = func(m *feedv1.Message) error {
+			if m = leases.Of(m, time.Now()); m == nil {
+				return nil
+			}
+			return stream.Send(m)
+		}
+	}
+	return backend.EndOfStream(outbox.Stream(stream.Context(), cursor, send))
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -36,7 +37,7 @@ func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1
 		upTo = head
 	}
 	view.Release()
-	h := history{source: s, stream: stream, upTo: upTo, bytesMax: feedBytesMax, head: head}
+	h := history{source: s, stream: stream, upTo: upTo, bytesMax: feedBytesMax, head: head, left: math.MaxInt}
 	if ranges := request.GetRanges(); len(ranges) > 0 {
 		h.wanted, h.useIndex = &mvcc.Ranges{}, true
 		for _, r := range ranges {
@@ -45,6 +46,9 @@ func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1
 	}
 	if n := int(request.GetMessageBytesMax()); n > 0 {
 		h.bytesMax = min(n, feedBytesMax)
+	}
+	if n := request.GetBytesMax(); n > 0 {
+		h.left = int(min(n, math.MaxInt))
 	}
 	return s.backend.MapError(stream.Context(), "History", h.run(stream.Context(), request.GetAfterRevision()))
 }
@@ -61,12 +65,13 @@ type history struct {
 	past     *mvcc.Past   // the index's result, or nil if it must be queried
 	upTo     int64
 	bytesMax int
+	left     int   // the stream ends once it has sent this many more bytes
 	head     int64 // the head revision after the last read
 }
 
 func (h *history) run(ctx context.Context, position int64) error {
 	out := coalescer{send: h.send, bytesMax: min(h.bytesMax, coalesceBytes), from: position, to: position}
-	for position < h.upTo {
+	for position < h.upTo && h.left > 0 {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -91,9 +96,15 @@ func (h *history) run(ctx context.Context, position int64) error {
 			return err
 		}
 		position = next
+		for _, revision := range revisions {
+			h.left -= revision.SizeVT()
+		}
 	}
 	return out.flush()
 }
+
+// readBytes returns the size limit of the next batch.
+func (h *history) readBytes() int { return min(h.bytesMax, h.left) }
 
 // next reads one batch of the revisions after revision position, and returns them with the last revision that
 // it covered.
@@ -103,7 +114,7 @@ func (h *history) next(position int64) ([]*feedv1.Revision, int64, error) {
 			return revisions, reached, err
 		}
 	}
-	if runs, ok := h.source.ring.Between(position, h.upTo, h.bytesMax); ok && len(runs) > 0 {
+	if runs, ok := h.source.ring.Between(position, h.upTo, h.readBytes()); ok && len(runs) > 0 {
 		var wants func(key []byte) bool
 		if h.wanted != nil {
 			wants = h.wanted.Contain
@@ -121,7 +132,7 @@ func (h *history) fromIndex(position int64) (revisions []*feedv1.Revision, reach
 		return nil, 0, false, err
 	}
 	defer view.Release()
-	m, until := message{bytesMax: h.bytesMax}, time.Now().Add(historyStep)
+	m, until := message{bytesMax: h.readBytes()}, time.Now().Add(historyStep)
 	if h.past != nil {
 		reached, ok, err = m.fill(h.past, view, until)
 	}
@@ -156,7 +167,7 @@ func (h *history) fromStore(position int64) ([]*feedv1.Revision, int64, error) {
 	if base, _ := h.source.ring.Span(); base > position {
 		last = min(last, base)
 	}
-	m, options := message{bytesMax: h.bytesMax}, mvcc.HistoryOptions{Match: h.wanted, ScanMax: historyStepMax}
+	m, options := message{bytesMax: h.readBytes()}, mvcc.HistoryOptions{Match: h.wanted, ScanMax: historyStepMax}
 	reached, err := view.KV.History(view.Values, position+1, last, options, func(rev int64, events []mvcc.Event) bool {
 		return m.add(feedRevision(rev, events))
 	})

@@ -1934,8 +1934,10 @@ type FeedRequest struct {
 	// memory. If some are missing, the first interval of lease changes starts later. If unset,
 	// lease changes start from now, as key changes do.
 	AfterLeaseSequence *uint64 `protobuf:"varint,2,opt,name=after_lease_sequence,json=afterLeaseSequence,proto3,oneof" json:"after_lease_sequence,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Leave out the key changes. Older nodes ignore it.
+	LeasesOnly    bool `protobuf:"varint,3,opt,name=leases_only,json=leasesOnly,proto3" json:"leases_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FeedRequest) Reset() {
@@ -1982,6 +1984,13 @@ func (x *FeedRequest) GetAfterLeaseSequence() uint64 {
 	return 0
 }
 
+func (x *FeedRequest) GetLeasesOnly() bool {
+	if x != nil {
+		return x.LeasesOnly
+	}
+	return false
+}
+
 type HistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AfterRevision int64                  `protobuf:"varint,1,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
@@ -1992,8 +2001,11 @@ type HistoryRequest struct {
 	Ranges []*KeyRange `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// Maximum size of one message in bytes; 0 lets the node choose.
 	MessageBytesMax uint32 `protobuf:"varint,4,opt,name=message_bytes_max,json=messageBytesMax,proto3" json:"message_bytes_max,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The node may end the stream once it has sent this many bytes of whole revisions; 0: no limit. Older nodes
+	// ignore it.
+	BytesMax      uint64 `protobuf:"varint,5,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
@@ -2050,6 +2062,13 @@ func (x *HistoryRequest) GetRanges() []*KeyRange {
 func (x *HistoryRequest) GetMessageBytesMax() uint32 {
 	if x != nil {
 		return x.MessageBytesMax
+	}
+	return 0
+}
+
+func (x *HistoryRequest) GetBytesMax() uint64 {
+	if x != nil {
+		return x.BytesMax
 	}
 	return 0
 }
@@ -3123,16 +3142,19 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"clientUrls\x12\x18\n" +
 	"\alearner\x18\x05 \x01(\bR\alearner\x12\x18\n" +
 	"\areplica\x18\x1e \x01(\bR\areplica\"\x13\n" +
-	"\x11SetMemberResponse\"q\n" +
+	"\x11SetMemberResponse\"\x92\x01\n" +
 	"\vFeedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
-	"\x14after_lease_sequence\x18\x02 \x01(\x04H\x00R\x12afterLeaseSequence\x88\x01\x01B\x17\n" +
-	"\x15_after_lease_sequence\"\xc2\x01\n" +
+	"\x14after_lease_sequence\x18\x02 \x01(\x04H\x00R\x12afterLeaseSequence\x88\x01\x01\x12\x1f\n" +
+	"\vleases_only\x18\x03 \x01(\bR\n" +
+	"leasesOnlyB\x17\n" +
+	"\x15_after_lease_sequence\"\xdf\x01\n" +
 	"\x0eHistoryRequest\x12%\n" +
 	"\x0eafter_revision\x18\x01 \x01(\x03R\rafterRevision\x12$\n" +
 	"\x0eup_to_revision\x18\x02 \x01(\x03R\fupToRevision\x127\n" +
 	"\x06ranges\x18\x03 \x03(\v2\x1f.holdfast.consensus.v1.KeyRangeR\x06ranges\x12*\n" +
-	"\x11message_bytes_max\x18\x04 \x01(\rR\x0fmessageBytesMax\"9\n" +
+	"\x11message_bytes_max\x18\x04 \x01(\rR\x0fmessageBytesMax\x12\x1b\n" +
+	"\tbytes_max\x18\x05 \x01(\x04R\bbytesMax\"9\n" +
 	"\bKeyRange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"I\n" +

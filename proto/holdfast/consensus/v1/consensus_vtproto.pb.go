@@ -1471,6 +1471,16 @@ func (m *FeedRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LeasesOnly {
+		i--
+		if m.LeasesOnly {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x18
+	}
 	if m.AfterLeaseSequence != nil {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.AfterLeaseSequence))
 		i--
@@ -1515,6 +1525,11 @@ func (m *HistoryRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.BytesMax != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BytesMax))
+		i--
+		dAtA[i] = 0x28
 	}
 	if m.MessageBytesMax != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MessageBytesMax))
@@ -3038,6 +3053,9 @@ func (m *FeedRequest) SizeVT() (n int) {
 	if m.AfterLeaseSequence != nil {
 		n += 1 + protohelpers.SizeOfVarint(uint64(*m.AfterLeaseSequence))
 	}
+	if m.LeasesOnly {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3062,6 +3080,9 @@ func (m *HistoryRequest) SizeVT() (n int) {
 	}
 	if m.MessageBytesMax != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MessageBytesMax))
+	}
+	if m.BytesMax != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.BytesMax))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7113,6 +7134,26 @@ func (m *FeedRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.AfterLeaseSequence = &v
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeasesOnly", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LeasesOnly = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -7251,6 +7292,25 @@ func (m *HistoryRequest) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.MessageBytesMax |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BytesMax", wireType)
+			}
+			m.BytesMax = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BytesMax |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -13136,6 +13196,26 @@ func (m *FeedRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.AfterLeaseSequence = &v
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeasesOnly", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LeasesOnly = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -13274,6 +13354,25 @@ func (m *HistoryRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.MessageBytesMax |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BytesMax", wireType)
+			}
+			m.BytesMax = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BytesMax |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
