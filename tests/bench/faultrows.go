@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 )
 
 // faultRows returns the rows in which the leader falls ill, and those in which leadership must stay.
@@ -29,7 +30,7 @@ func faultRows() []row {
 		}
 	}
 	distant := steady("distant", "the members are -distance apart", false, endures(noFault))
-	distant.distant = true
+	distant.relayed, distant.distant = true, true
 	saturated := steady("saturated", "1000 clients put as fast as they can", false, endures(noFault))
 	saturated.clients, saturated.connections, saturated.prepare, saturated.load = 1000, 100, nil, saturating
 	return []row{
@@ -57,8 +58,11 @@ type faultFigures struct {
 }
 
 func (f faultFigures) describe() (text string) {
+	if f.RecoveryMs > 0 || f.BadPercent > 0 {
+		text = fmt.Sprintf("  slow for %.0f ms, %.0f%% bad,", f.RecoveryMs, f.BadPercent)
+	}
 	if f.LeasesLost != nil {
-		text = fmt.Sprintf("  slow for %.0f ms, %.0f%% bad, %d leases lost,", f.RecoveryMs, f.BadPercent, *f.LeasesLost)
+		text += fmt.Sprintf("  %d leases lost,", *f.LeasesLost)
 	}
 	if f.LeaderChanges != nil {
 		text += fmt.Sprintf("  %d leader changes", *f.LeaderChanges)
@@ -115,7 +119,7 @@ func (l *lightLoad) fallsIll(f fault) steps {
 		if err := st.underFault(ctx, f, []string{st.away}, st.measured); err != nil {
 			return err
 		}
-		lost, err := l.leasesLost(ctx, st.target)
+		lost, err := leasesLost(ctx, st.target, lightLeases)
 		recovery, bad := l.judge(st.spans[0].before.at, st.measured)
 		st.fault.RecoveryMs, st.fault.BadPercent, st.fault.LeasesLost = milliseconds(recovery), 100*bad, &lost
 		return err
@@ -134,17 +138,23 @@ func afterMoveLeader(ctx context.Context, st *stage) error {
 	if err != nil {
 		return err
 	}
-	next, err := st.nodes.ask(ctx, st.nodes.but(leader)[0])
-	if err != nil {
-		return err
-	}
-	if _, err := pb.NewMaintenanceClient(st.admin(leader)).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: next.GetHeader().GetMemberId()}); err != nil {
-		return err
-	}
-	if _, err := st.nodes.leader(ctx, st.nodes.names); err != nil {
+	if err := moveLeader(ctx, st.nodes, st.admin(leader), leader, st.nodes.but(leader)[0]); err != nil {
 		return err
 	}
 	return endures(noFault)(ctx, st)
+}
+
+// moveLeader asks the leader, at conn, to hand over to the node named to, and waits until all nodes agree on a leader.
+func moveLeader(ctx context.Context, n nodes, conn *grpc.ClientConn, leader, to string) error {
+	next, err := n.ask(ctx, to)
+	if err != nil || leader == to {
+		return err
+	}
+	if _, err := pb.NewMaintenanceClient(conn).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: next.GetHeader().GetMemberId()}); err != nil {
+		return err
+	}
+	_, err = n.leader(ctx, n.names)
+	return err
 }
 
 // saturating is a closed loop of puts that outlasts errors, with compactions to stay within the quota.

@@ -20,7 +20,7 @@ import (
 // faultSettings holds the flags of the rows that slow members down.
 type faultSettings struct {
 	sync, runs, period, distance, steady time.Duration
-	lossPercent                          float64
+	lossPercent, thinMbit                float64
 }
 
 func (f *faultSettings) declare(set *flag.FlagSet) {
@@ -29,12 +29,13 @@ func (f *faultSettings) declare(set *flag.FlagSet) {
 	set.DurationVar(&f.period, "cpu-period", 250*time.Millisecond, "period in which a starved process stops and continues")
 	set.Float64Var(&f.lossPercent, "loss-percent", 20, "share of the packets that a lossy network drops, in each direction")
 	set.DurationVar(&f.distance, "distance", 50*time.Millisecond, "one-way delay between distant members")
+	set.Float64Var(&f.thinMbit, "thin-mbit", 8, "bandwidth of a thin link in Mbit/s, in each direction")
 	set.DurationVar(&f.steady, "steady-for", 10*time.Minute, "duration of the steady rows")
 }
 
 func (f *faultSettings) check() error {
-	if min(f.sync, f.runs, f.period-f.runs, f.distance, f.steady) <= 0 || !(f.lossPercent > 0 && f.lossPercent <= 100) {
-		return errors.New("-slow-sync, -cpu-runs, -distance and -steady-for must be positive, " +
+	if min(f.sync, f.runs, f.period-f.runs, f.distance, f.steady) <= 0 || !(f.thinMbit >= 0.001) || !(f.lossPercent > 0 && f.lossPercent <= 100) {
+		return errors.New("-slow-sync, -cpu-runs, -distance, -thin-mbit and -steady-for must be positive, " +
 			"-cpu-period longer than -cpu-runs, and -loss-percent above 0 and at most 100")
 	}
 	return nil
@@ -50,14 +51,14 @@ type rig struct {
 // also after an error.
 func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data string, ports runner.PortPlan) (runner.Layout, error) {
 	g.disks, g.network, s.via = map[string]*impair.Disk{}, relay.New(), map[string]int{}
+	if r.relayed {
+		if err := g.relay(ctx, r, ports, s.via); err != nil {
+			return runner.Layout{}, err
+		}
+	}
 	for _, name := range nodeNames() {
 		if r.distant {
 			g.network.Inject(relay.Fault{To: name, Distance: s.faults.distance})
-			port, err := g.network.Listen(ctx, name, net.JoinHostPort(host, strconv.Itoa(ports[name].Peer)))
-			if err != nil {
-				return runner.Layout{}, err
-			}
-			s.via[name] = port
 		}
 		if r.slowSyncs {
 			disk, err := impair.NewDisk(filepath.Join(data, name+".sock"))
@@ -68,6 +69,28 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 		}
 	}
 	return sys.layout(s, r, data, ports), nil
+}
+
+// relay starts a relay before each process that others dial, and adds its port to via.
+func (g *rig) relay(ctx context.Context, r row, ports runner.PortPlan, via map[string]int) (err error) {
+	for name, own := range ports {
+		port := own.Peer
+		if name == "nats" {
+			port = own.Client
+		}
+		if port == 0 {
+			continue
+		}
+		if via[name], err = g.network.Listen(ctx, name, net.JoinHostPort(host, strconv.Itoa(port))); err != nil {
+			return err
+		}
+		for from := range ports {
+			if siteOf(from) != siteOf(name) {
+				g.network.Inject(relay.Fault{From: from, To: name, Distance: r.roundTrip / 2})
+			}
+		}
+	}
+	return nil
 }
 
 // wrap puts the nodes on the rig's disks.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 )
 
@@ -55,10 +56,15 @@ func (l *lightLoad) load(ctx context.Context, t *target, _ int, m *meter) error 
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	for i, conn := range t.conns {
-		calls.Go(func() { m.failed(l.watch(ctx, conn, keyAt(i))) })
+		calls.Go(func() {
+			m.failed(watchKey(ctx, conn, keyAt(i), func(event *mvccpb.Event) {
+				put, _ := strconv.Atoi(string(event.GetKv().GetValue()))
+				l.end(lightEvent, put)
+			}))
+		})
 	}
 	for i := range lightLeases {
-		calls.Go(func() { keepRenewing(ctx, t.conn(i), int64(i+1)) })
+		calls.Go(func() { keepRenewing(ctx, t.conn(i), int64(i+1), lightTTL/3, func(time.Time, error) {}) })
 	}
 	kind := lightGet
 	return periodically(ctx, lightEvery/2, func(ctx context.Context) error {
@@ -97,7 +103,8 @@ func (l *lightLoad) end(kind, index int) time.Duration {
 	return op.took
 }
 
-func (l *lightLoad) watch(ctx context.Context, conn *grpc.ClientConn, key []byte) error {
+// watchKey passes the events of a key to each until the stream fails.
+func watchKey(ctx context.Context, conn *grpc.ClientConn, key []byte, each func(*mvccpb.Event)) error {
 	stream, err := pb.NewWatchClient(conn).Watch(ctx)
 	if err != nil {
 		return err
@@ -107,31 +114,31 @@ func (l *lightLoad) watch(ctx context.Context, conn *grpc.ClientConn, key []byte
 		var response *pb.WatchResponse
 		response, err = stream.Recv()
 		for _, event := range response.GetEvents() {
-			i, _ := strconv.Atoi(string(event.GetKv().GetValue()))
-			l.end(lightEvent, i)
+			each(event)
 		}
 	}
 	return err
 }
 
-// keepRenewing sends keepalives until ctx is done, on a new stream after a failure.
-func keepRenewing(ctx context.Context, conn *grpc.ClientConn, id int64) {
+// keepRenewing sends keepalives until ctx is done, on a new stream after a failure. It reports each to ended.
+func keepRenewing(ctx context.Context, conn *grpc.ClientConn, id int64, every time.Duration, ended func(began time.Time, err error)) {
 	for ; ctx.Err() == nil; _ = pause(ctx, retryTimeout) {
 		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 		for err == nil {
-			next := time.Now().Add(lightTTL / 3)
+			began := time.Now()
 			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv returns the error
-			if _, err = stream.Recv(); err == nil {
-				err = pause(ctx, time.Until(next))
+			_, err = stream.Recv()
+			if ended(began, err); err == nil {
+				err = pause(ctx, every-time.Since(began))
 			}
 		}
 	}
 }
 
-func (l *lightLoad) leasesLost(ctx context.Context, t *target) (lost int, err error) {
+func leasesLost(ctx context.Context, t *target, granted int) (lost int, err error) {
 	err = await(ctx, func() error {
 		list, err := pb.NewLeaseClient(t.conn(0)).LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
-		lost = lightLeases - len(list.GetLeases())
+		lost = granted - len(list.GetLeases())
 		return err
 	})
 	return lost, err

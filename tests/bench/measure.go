@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/internal/impair"
+	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
 // steps runs alongside a row's load. It opens and shuts the stage around each interval to be
@@ -51,6 +52,9 @@ type stage struct {
 	disks map[string]*impair.Disk
 	pids  func(names []string) (named, all []int)
 	fault faultFigures
+
+	network *relay.Network
+	links   linkFigures
 }
 
 // span is the interval between two samples.
@@ -174,7 +178,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		settings: s, system: name, meter: &meter{}, nodes: sys.nodes(), away: away, installed: sys.installs.of, owner: sys.owner,
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
-		disks:  sys.rig.disks, pids: sys.pids,
+		disks:  sys.rig.disks, pids: sys.pids, network: sys.rig.network,
 		target: target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
 	}
 	if slices.Contains(s.against, s.bin) { // keeps its profiles apart from those of the current build

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // row is one benchmark workload.
@@ -25,6 +26,8 @@ type row struct {
 	identity    identity                  // turns on TLS and authentication unless it is anonymous
 	tmpfs       bool                      // store the data on a tmpfs
 	slowSyncs   bool                      // the steps can delay the nodes' syncs
+	relayed     bool                      // the processes reach each other through relays
+	roundTrip   time.Duration             // between the sites of a relayed row; see siteOf
 	distant     bool                      // the nodes' peer ports are -distance away
 	threeOnly   bool                      // has no single-node variant
 	freshPeak   bool                      // reset peak memory when measurement starts
@@ -96,6 +99,7 @@ func rows() []row {
 		})
 	three = append(three, cutoverRow(), largeRow())
 	three = append(three, faultRows()...)
+	three = append(append(three, farRows()...), thinRows()...)
 	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)
 	three = append(three, backupRows()...)

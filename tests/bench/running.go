@@ -138,6 +138,8 @@ const (
 	atLeader                         // only the leader's
 	besideAMember                    // all except that of one follower, which may be killed
 	besideTheLeader                  // all except the leader's
+	atSiteOne                        // the first, after its site has become the leader's
+	atSiteTwo                        // the second, after the same
 )
 
 // place returns the endpoints for a row's clients and the name of the node that they avoid.
@@ -149,6 +151,10 @@ func (r *running) place(ctx context.Context, row row) (endpoints []string, away 
 	leader, err := r.nodes().leader(ctx, r.names)
 	if err != nil {
 		return nil, "", err
+	}
+	if row.place >= atSiteOne {
+		site := row.place - atSiteOne
+		return r.endpoints[site : site+1], "", moveLeader(ctx, r.nodes(), r.admins[leader], leader, r.names[0])
 	}
 	endpoints, away = placed(row.place, r.endpoints, r.names, leader, r.direct)
 	return endpoints, away, nil

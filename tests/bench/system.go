@@ -93,6 +93,11 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 	for _, name := range []string{"proxy1", "proxy2"} {
 		extra[name] = r.argsOfProxy(filepath.Join(data, name))
 	}
+	for name := range ports {
+		if r.roundTrip > 0 && name != "nats" && !strings.HasPrefix(name, "lease") {
+			extra[name] = append(extra[name], "--zone", siteOf(name))
+		}
+	}
 	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, Via: s.via, TLS: s.tls})
 	if r.replica {
 		addReplica(layout, data, ports)
