@@ -3,8 +3,10 @@ package raftnode
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/raft/v3"
 )
@@ -79,28 +81,54 @@ func (q *readQueue) stop() {
 	q.stopped = true
 }
 
-// readRounds runs one read index round at a time. The loop owns it.
+const (
+	// roundsPerTick limits how often a round starts while others are in flight, and roundsMax their number. Between
+	// near members a round ends sooner, so one runs at a time. Between far ones a read does not wait for the last round.
+	roundsPerTick = 20
+	roundsMax     = 64
+)
+
+// flight is a round in flight.
+type flight struct {
+	*readRound
+	id    [readIDBytes]byte // of its latest attempt; zero if no response to that may count
+	began time.Duration
+}
+
+// readRounds runs the read index rounds. The loop owns it.
 type readRounds struct {
 	n *Node
 	l *loop
 
-	round       *readRound // in flight
-	roundID     [readIDBytes]byte
-	roundTerm   uint64
-	roundLeader uint64
-	roundTicks  int
-	attempts    uint64
-	nonce       uint64
+	// flights are oldest first. The response for one completes all before it, whose readers came earlier still.
+	flights []flight
+	// term and leader are those of all attempts that count, and ticks is the time without a response or retry.
+	term, leader uint64
+	ticks        int
+	attempts     uint64
+	nonce        uint64
 }
 
-// startRound starts the next round if none is in flight and canAsk allows it.
+// startRound starts the next round if canAsk and the rounds in flight allow it.
 func (r *readRounds) startRound() {
-	if r.round != nil || !r.canAsk() {
+	n := len(r.flights)
+	if !r.canAsk() || n == roundsMax || n > 0 && r.n.cfg.Now()-r.flights[n-1].began < r.n.cfg.Tick/roundsPerTick {
 		return
 	}
-	if r.round = r.n.reads.take(); r.round != nil {
-		r.ask()
+	round := r.n.reads.take()
+	if round == nil {
+		return
 	}
+	if r.flights = append(r.flights, flight{readRound: round, began: r.n.cfg.Now()}); n > 0 && r.current() {
+		r.ask()
+	} else {
+		r.askAnew()
+	}
+}
+
+// current reports whether the term and leader are still those of the attempts in flight.
+func (r *readRounds) current() bool {
+	return r.l.leader != 0 && r.l.term == r.term && r.l.leader == r.leader
 }
 
 // canAsk reports whether a read index request can be answered correctly now. A sole voter answers
@@ -119,53 +147,60 @@ func (r *readRounds) canAsk() bool {
 // termBegan reports whether this node is the leader and has committed an entry in its term.
 func (l *loop) termBegan() bool { return l.barrier != 0 && l.commit >= l.barrier }
 
-// ask sends a request with a new ID, so that late responses to earlier attempts do not match.
+// ask sends a request with a new ID for the newest round.
 func (r *readRounds) ask() {
 	r.attempts++
-	binary.LittleEndian.PutUint64(r.roundID[0:], r.n.cfg.ID)
-	binary.LittleEndian.PutUint64(r.roundID[8:], r.nonce)
-	binary.LittleEndian.PutUint64(r.roundID[16:], r.attempts)
-	r.roundTerm, r.roundLeader, r.roundTicks = r.l.term, r.l.leader, 0
-	id := r.roundID // copy, because Raft retains the slice
+	var id [readIDBytes]byte // Raft retains the slice
+	binary.LittleEndian.PutUint64(id[0:], r.n.cfg.ID)
+	binary.LittleEndian.PutUint64(id[8:], r.nonce)
+	binary.LittleEndian.PutUint64(id[16:], r.attempts)
+	r.flights[len(r.flights)-1].id = id
 	r.l.raw.ReadIndex(id[:])
 }
 
-// answer completes the round in flight if one of states matches it and the term and leader are
-// unchanged. If they have changed, it retries.
+// askAnew replaces all attempts with one, so that late responses to them do not match.
+func (r *readRounds) askAnew() {
+	for i := range r.flights {
+		r.flights[i].id = [readIDBytes]byte{}
+	}
+	r.term, r.leader, r.ticks = r.l.term, r.l.leader, 0
+	r.ask()
+}
+
+// answer completes the rounds that states match if the term and leader are unchanged. If they have changed, it retries.
 func (r *readRounds) answer(states []raft.ReadState) {
-	if r.round == nil {
+	if !r.current() {
+		if len(r.flights) > 0 && r.canAsk() {
+			r.askAnew()
+		}
 		return
 	}
-	current := r.l.leader != 0 && r.l.term == r.roundTerm && r.l.leader == r.roundLeader
 	for _, s := range states {
-		if current && string(s.RequestCtx) == string(r.roundID[:]) {
-			r.round.index = s.Index
-			close(r.round.done)
-			r.round = nil
-			return
+		n := 1 + slices.IndexFunc(r.flights, func(f flight) bool {
+			return f.id != [readIDBytes]byte{} && string(s.RequestCtx) == string(f.id[:])
+		})
+		for _, f := range r.flights[:n] {
+			f.index, r.ticks = s.Index, 0
+			close(f.done)
 		}
-	}
-	if !current && r.canAsk() {
-		r.ask()
+		r.flights = slices.Delete(r.flights, 0, n)
 	}
 }
 
-// tick retries a round after half an election timeout without a response, or drops it if it
-// has no readers left.
+// tick retries after half an election timeout without a response, and drops the rounds that have no readers left.
 func (r *readRounds) tick() {
-	if r.round == nil {
+	if len(r.flights) == 0 {
 		return
 	}
-	if r.roundTicks++; r.roundTicks < max(1, r.n.cfg.ElectionTicks/2) {
+	if r.ticks++; r.ticks < max(1, r.n.cfg.ElectionTicks/2) {
 		return
 	}
-	if r.round.readers.Load() == 0 {
-		r.round = nil
+	r.flights = slices.DeleteFunc(r.flights, func(f flight) bool { return f.readers.Load() == 0 })
+	switch {
+	case len(r.flights) == 0:
 		r.startRound()
-		return
-	}
-	if r.canAsk() {
+	case r.canAsk():
 		r.n.counters.slowReads.Add(1)
-		r.ask()
+		r.askAnew()
 	}
 }

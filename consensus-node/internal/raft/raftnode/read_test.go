@@ -99,6 +99,40 @@ func TestReadersShareARound(t *testing.T) {
 	})
 }
 
+// Between far members a read does not wait for the round in flight, and that round's response does not complete it.
+func TestRoundsOverlapBetweenFarMembers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, nil)
+		c.mustPut("a")
+		follower := c.members[c.leader().id%3]
+		time.Sleep(time.Second)
+		var responses kept
+		c.net.set(func() {
+			c.net.filter = func(m *raftpb.Message) bool {
+				if m.GetType() == raftpb.MsgReadIndexResp {
+					responses.add(m)
+				}
+				return m.GetType() != raftpb.MsgReadIndexResp
+			}
+		})
+		var reads []chan readAnswer
+		for range 3 {
+			reads = append(reads, startRead(t.Context(), follower.node))
+			time.Sleep(testTick / 2)
+		}
+		require.Len(t, responses.all(), 3)
+		require.NoError(t, follower.node.Step(t.Context(), responses.all()[1])) // the first is lost
+		synctest.Wait()
+		require.Len(t, reads[0], 1)
+		require.Len(t, reads[1], 1)
+		require.NoError(t, follower.node.Step(t.Context(), responses.all()[0]))
+		pending(t, reads[2], "a round that began before the read completed it")
+		require.NoError(t, follower.node.Step(t.Context(), responses.all()[2]))
+		synctest.Wait()
+		require.Len(t, reads[2], 1)
+	})
+}
+
 // A leader asks twice; the followers' answers to the first question arrive after the second was asked. They prove that the
 // majority followed before the second question, which is not what was asked (etcd issue 20418).
 func TestLateHeartbeatAnswerConfirmsNothing(t *testing.T) {
@@ -127,15 +161,15 @@ func TestLateHeartbeatAnswerConfirmsNothing(t *testing.T) {
 		c.net.isolate(old.id)
 		cancel()
 		require.ErrorIs(t, (<-first).err, context.Canceled)
-		second := startRead(t.Context(), old.node) // joins the next round
-		// The first round has no reader left; after half an election timeout the second is asked.
+		second := startRead(t.Context(), old.node) // has a round of its own
+		// The first round has no reader left, and is dropped after half an election timeout.
 		for range 6 {
 			time.Sleep(100 * time.Millisecond)
 		}
 		require.Equal(t, raft.StateLeader, old.node.Status().State)
 		pending(t, second, "nobody can have confirmed")
 		require.NoError(t, old.node.do(t.Context(), func() {
-			if old.node.loop.reads.round == nil || old.node.loop.reads.attempts < 2 {
+			if len(old.node.loop.reads.flights) == 0 || old.node.loop.reads.attempts < 2 {
 				t.Error("the second question was not asked")
 			}
 		}))
@@ -195,17 +229,17 @@ func TestAnswerUnderAnotherLeadershipIsAskedAgain(t *testing.T) {
 		synctest.Wait() // asked; the followers answer when the clock moves
 		require.NoError(t, n.do(t.Context(), func() {
 			l := &n.loop.reads
-			id, old := l.roundID, l.roundID
+			id, old := l.flights[0].id, l.flights[0].id
 			old[16]-- // the attempt before
 			l.answer([]raft.ReadState{{Index: 1, RequestCtx: old[:]}})
-			if l.round == nil {
+			if len(l.flights) == 0 {
 				t.Error("the answer to another attempt was taken")
 				return
 			}
-			l.roundTerm--
+			l.term--
 			stale = l.attempts
 			l.answer([]raft.ReadState{{Index: 1, RequestCtx: id[:]}})
-			if l.round == nil || l.attempts != stale+1 {
+			if len(l.flights) == 0 || l.attempts != stale+1 {
 				t.Error("an answer of another term was taken, or not asked for again")
 			}
 		}))
@@ -264,7 +298,7 @@ func TestRoundWithoutReadersIsDropped(t *testing.T) {
 		require.Error(t, err)
 		time.Sleep(2 * time.Second)
 		require.NoError(t, old.node.do(t.Context(), func() {
-			if old.node.loop.reads.round != nil {
+			if len(old.node.loop.reads.flights) > 0 {
 				t.Error("a round without readers is still asked")
 			}
 		}))
