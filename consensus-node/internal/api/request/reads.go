@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/attribute"
@@ -41,34 +41,6 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	return data, revisionOf(response), err
 }
 
-// readRound batches linearizable reads: all that arrive while one round is being answered share the next read
-// index. A busier node therefore requests fewer read indexes per read, which matters because each costs work
-// on a majority of members.
-type readRound struct {
-	mu      sync.Mutex
-	waiting []read
-	running bool
-}
-
-// add queues reads and reports whether the caller must start a round.
-func (q *readRound) add(reads []read) (begin bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, reads...)
-	begin = !q.running
-	q.running = true
-	return begin
-}
-
-// take returns the queued reads. If there are none, the next add starts a round.
-func (q *readRound) take() []read {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	reads := q.waiting
-	q.waiting, q.running = nil, len(reads) > 0
-	return reads
-}
-
 // readLinear answers reads from a read snapshot that includes every write acknowledged before the call.
 func (d *Dispatcher) readLinear(reads ...read) {
 	if d.round.add(reads) {
@@ -91,9 +63,11 @@ func (d *Dispatcher) readRound(reads []read) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	began := time.Now()
 	view, err := d.backend.Node.Linearize(ctx)
 	switch {
 	case err == nil:
+		d.round.observe(time.Since(began))
 		d.lag.caughtUp.Store(true)
 	case mayLag && ctx.Err() != nil:
 		d.lag.late.Store(true)
