@@ -1643,7 +1643,13 @@ type Topology struct {
 	// That history has a leader, and runs on at least as many of the listed peers as the node's own.
 	Outnumbered bool `protobuf:"varint,20,opt,name=outnumbered,proto3" json:"outnumbered,omitempty"`
 	// The index that the node has applied. Set only while it knows no leader, when members may be far apart.
-	Applied       uint64 `protobuf:"varint,21,opt,name=applied,proto3" json:"applied,omitempty"`
+	Applied uint64 `protobuf:"varint,21,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The node's --heartbeat-interval and --election-timeout, from which services derive their waits. Older
+	// nodes omit them.
+	HeartbeatMs uint32 `protobuf:"varint,22,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
+	ElectionMs  uint32 `protobuf:"varint,23,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
+	// The longest round trip from the node to a voter, rounded down to tenths of a second.
+	RoundTripMs   uint32 `protobuf:"varint,24,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1800,6 +1806,27 @@ func (x *Topology) GetOutnumbered() bool {
 func (x *Topology) GetApplied() uint64 {
 	if x != nil {
 		return x.Applied
+	}
+	return 0
+}
+
+func (x *Topology) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
+func (x *Topology) GetElectionMs() uint32 {
+	if x != nil {
+		return x.ElectionMs
+	}
+	return 0
+}
+
+func (x *Topology) GetRoundTripMs() uint32 {
+	if x != nil {
+		return x.RoundTripMs
 	}
 	return 0
 }
@@ -2567,8 +2594,8 @@ type LeaseHeartbeatResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	// The instance may acknowledge keepalives under this membership for this many milliseconds after it sent
-	// the heartbeat.
+	// Under this membership, the instance may acknowledge the keepalives that arrive until this many
+	// milliseconds after it sent the heartbeat. It is the same with all settings and in all releases.
 	RemovalMs uint32 `protobuf:"varint,3,opt,name=removal_ms,json=removalMs,proto3" json:"removal_ms,omitempty"`
 	// The instance is left out of the membership because it reported that it is not reachable.
 	Standby       bool `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`
@@ -3108,7 +3135,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xf5\x05\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xdd\x06\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3129,7 +3156,11 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x1a\n" +
 	"\bconflict\x18\x13 \x01(\tR\bconflict\x12 \n" +
 	"\voutnumbered\x18\x14 \x01(\bR\voutnumbered\x12\x18\n" +
-	"\aapplied\x18\x15 \x01(\x04R\aapplied\x1a;\n" +
+	"\aapplied\x18\x15 \x01(\x04R\aapplied\x12!\n" +
+	"\fheartbeat_ms\x18\x16 \x01(\rR\vheartbeatMs\x12\x1f\n" +
+	"\velection_ms\x18\x17 \x01(\rR\n" +
+	"electionMs\x12\"\n" +
+	"\rround_trip_ms\x18\x18 \x01(\rR\vroundTripMs\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +

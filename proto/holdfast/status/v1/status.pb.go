@@ -732,7 +732,12 @@ type DescribeResponse struct {
 	// See holdfast.consensus.v1.Topology.conflict.
 	Conflict string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	// Random at each start of the node, so it distinguishes a member from a copy of it. Older releases send 0.
-	Run           uint64 `protobuf:"varint,16,opt,name=run,proto3" json:"run,omitempty"`
+	Run uint64 `protobuf:"varint,16,opt,name=run,proto3" json:"run,omitempty"`
+	// The node's --heartbeat-interval and --election-timeout. Older releases omit them and the round trips.
+	HeartbeatMs uint32 `protobuf:"varint,17,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
+	ElectionMs  uint32 `protobuf:"varint,18,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
+	// The fastest recent round trip to each connected member, in microseconds, by member ID.
+	RoundTripUs   map[uint64]uint64 `protobuf:"bytes,19,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -863,6 +868,27 @@ func (x *DescribeResponse) GetRun() uint64 {
 		return x.Run
 	}
 	return 0
+}
+
+func (x *DescribeResponse) GetHeartbeatMs() uint32 {
+	if x != nil {
+		return x.HeartbeatMs
+	}
+	return 0
+}
+
+func (x *DescribeResponse) GetElectionMs() uint32 {
+	if x != nil {
+		return x.ElectionMs
+	}
+	return 0
+}
+
+func (x *DescribeResponse) GetRoundTripUs() map[uint64]uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return nil
 }
 
 // Growth is the change of a member's database in a recent period without a compaction.
@@ -1241,7 +1267,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x10_verified_age_ms\"2\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
-	"raftStatus\"\xae\x04\n" +
+	"raftStatus\"\x8d\x06\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1258,7 +1284,14 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"raftStatus\x12+\n" +
 	"\x0fverified_age_ms\x18\f \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01\x12\x1a\n" +
 	"\bconflict\x18\x0e \x01(\tR\bconflict\x12\x10\n" +
-	"\x03run\x18\x10 \x01(\x04R\x03runB\t\n" +
+	"\x03run\x18\x10 \x01(\x04R\x03run\x12!\n" +
+	"\fheartbeat_ms\x18\x11 \x01(\rR\vheartbeatMs\x12\x1f\n" +
+	"\velection_ms\x18\x12 \x01(\rR\n" +
+	"electionMs\x12Y\n" +
+	"\rround_trip_us\x18\x13 \x03(\v25.holdfast.status.v1.DescribeResponse.RoundTripUsEntryR\vroundTripUs\x1a>\n" +
+	"\x10RoundTripUsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
 	"\a_leasesB\x12\n" +
 	"\x10_verified_age_ms\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
@@ -1330,7 +1363,7 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
@@ -1348,8 +1381,9 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(*ReportResponse)(nil),   // 13: holdfast.status.v1.ReportResponse
 	(*BackupRecord)(nil),     // 14: holdfast.status.v1.BackupRecord
 	(*Registration)(nil),     // 15: holdfast.status.v1.Registration
-	(*v1.BusLink)(nil),       // 16: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 17: holdfast.consensus.v1.Announcement
+	nil,                      // 16: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	(*v1.BusLink)(nil),       // 17: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 18: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	8,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -1361,22 +1395,23 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	1,  // 6: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
 	2,  // 7: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
 	15, // 8: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	16, // 9: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	17, // 9: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
 	11, // 10: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
 	14, // 11: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	12, // 12: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	17, // 13: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 14: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	9,  // 15: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	12, // 16: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	4,  // 17: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	10, // 18: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	13, // 19: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	17, // [17:20] is the sub-list for method output_type
-	14, // [14:17] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 12: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	12, // 13: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	18, // 14: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 15: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	9,  // 16: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	12, // 17: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	4,  // 18: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	10, // 19: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	13, // 20: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	18, // [18:21] is the sub-list for method output_type
+	15, // [15:18] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -1393,7 +1428,7 @@ func file_holdfast_status_v1_status_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
