@@ -158,7 +158,7 @@ func offer[T any](c chan<- T, v T) {
 func (n *Node) buildRaft(applied *apply.View) (err error) {
 	state := n.disk.State
 	n.raft, err = raftnode.New(raftnode.Config{
-		ID: n.memberID, Tick: time.Duration(n.cfg.HeartbeatMs) * time.Millisecond,
+		ID: n.memberID, Tick: n.cfg.timing().Heartbeat,
 		ElectionTicks: int(n.cfg.ElectionMs / n.cfg.HeartbeatMs),
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8*propose.InFlightBytesMax + uint64(n.cfg.RequestBytesMax), // package propose explains the factor
@@ -205,6 +205,7 @@ func (n *Node) eager() func() bool {
 func (n *Node) buildTransport(applied *apply.View) {
 	cfg := transport.Config{
 		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
+		Timing:  n.cfg.timing(),
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
 		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called, Replica: n.cfg.auto.Replica,
@@ -214,7 +215,8 @@ func (n *Node) buildTransport(applied *apply.View) {
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}
 	n.client = peers.Client{
-		Network: n.deps.Network, Hello: &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
+		Network: n.deps.Network, Timing: cfg.Timing,
+		Hello: &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
 	}
 }
 
@@ -269,7 +271,8 @@ func (n *Node) buildAPI() {
 	}
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
-		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
+		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica,
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Config configures a consensus node. Flags that etcd also has use etcd's names and defaults.
@@ -105,7 +106,7 @@ const (
 
 	slowApplyDefault      = 100 * time.Millisecond
 	healthIntervalDefault = 5 * time.Second
-	catchUpTimeoutDefault = 100 * time.Millisecond
+	catchUpTimeoutDefault = timing.T / 10
 )
 
 // NewConfig returns a Config with defaults. DeclareMember sets the defaults of the remaining flags.
@@ -236,23 +237,23 @@ func (c *Config) slowApply() time.Duration { return cmp.Or(c.SlowApply, slowAppl
 
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }
 
+func (c *Config) timing() timing.Model { return timing.OfMilliseconds(c.HeartbeatMs, c.ElectionMs) }
+
 // startURLs returns the peer URLs that this member had at its start, from the member list or the flag.
 func (c *Config) startURLs() []string {
 	return append(c.AdvertisePeerURLs.Strings(), c.discovered.FlagURLs...)
 }
 
 func (c *Config) limits() backend.Limits {
-	// As in etcd, a request may take 5 s plus two election timeouts, and a lease lasts at least 1.5 election
-	// timeouts.
-	election := c.election()
-	const requestBase = 5 * time.Second
-	lease := election * 3 / 2
+	model := c.timing()
+	lease := model.Elections(3) / 2 // as in etcd
 	return backend.Limits{
+		Timing:    model,
 		TxnOpsMax: int(c.TxnOpsMax), RequestBytesMax: int(c.RequestBytesMax),
 		LeaseTTLMinS:   int64((lease + time.Second - 1) / time.Second),
-		RequestTimeout: cmp.Or(c.requestTimeout, requestBase+2*election),
+		RequestTimeout: cmp.Or(c.requestTimeout, model.Request()),
 		StrictReconfig: c.StrictReconfig, HealthInterval: cmp.Or(c.healthInterval, healthIntervalDefault),
-		CatchUpTimeout: cmp.Or(c.catchUpTimeout, catchUpTimeoutDefault), LearnersMax: c.learnersMax,
+		CatchUpTimeout: cmp.Or(c.catchUpTimeout, model.Of(catchUpTimeoutDefault)), LearnersMax: c.learnersMax,
 	}
 }
 

@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/timing"
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
@@ -18,8 +18,7 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
-		const timeout = 2 * time.Second
-		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		ctx, cancel := context.WithTimeout(r.Context(), n.cfg.timing().Of(2*timing.T))
 		defer cancel()
 		err, warning := n.Healthy(ctx), n.rivals.Conflict().Text
 		if err != nil || warning == "" {

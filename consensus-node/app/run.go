@@ -73,7 +73,7 @@ func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 	flags := cfg.flags()
 	flags.Auto = cfg.waitWith(deps)
-	cfg.discovered, err = bootstrap.Discover(ctx, flags, peers.Client{Network: deps.Network}, deps.Logger)
+	cfg.discovered, err = bootstrap.Discover(ctx, flags, peers.Client{Network: deps.Network, Timing: cfg.timing()}, deps.Logger)
 	cfg.InitialCluster = flags.Cluster
 	if urls := cfg.discovered.PeerURLs; err == nil && len(urls) > 0 {
 		return cfg.AdvertisePeerURLs.Set(strings.Join(urls, ","))

@@ -95,8 +95,6 @@ const (
 	// requestBytesMost is the largest --max-request-bytes of a node, whose message limit leaves space for
 	// requestOverhead and the rest of a batch. A larger message would end the stream and every call on it.
 	requestBytesMost = 512 << 20
-	// requestBase plus two election timeouts is the request timeout, as in etcd.
-	requestBase = 5 * time.Second
 	// defaultDrain is the default drain timeout. Shutdown takes this long if clients have open
 	// watches.
 	defaultDrain = time.Second
@@ -149,7 +147,7 @@ func (c *Config) DeclareProcess(set *config.Set) {
 		f.StringVar(&c.Name, "name", "", "Name of this proxy. Defaults to the host name.")
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "URLs at which clients reach this proxy, as reported when it is ready.")
 		f.Var(c.endpoints, "consensus-endpoints", "Peer URLs of one or more consensus nodes, as http[s]://host:port,... The other nodes are discovered from them.")
-		f.UintVar(&c.ElectionMs, "election-timeout", defaultElectionMs, "Election timeout of the consensus nodes, in milliseconds. Request timeouts are derived from it.")
+		f.UintVar(&c.ElectionMs, "election-timeout", defaultElectionMs, "Least election timeout from which timeouts are derived, in milliseconds. The proxy uses that of the consensus nodes if it is longer.")
 		f.UintVar(&c.RequestBytesMax, "max-request-bytes", defaultRequestBytes, "Maximum size of a client request, in bytes.")
 		f.DurationVar(&c.DrainDelay, "drain-delay", 0,
 			"Time to keep serving after SIGTERM while /health fails, so that load balancers stop sending new connections.")
@@ -210,7 +208,5 @@ func (c *Config) Finish() (err error) {
 func (c *Config) listensOn(endpoint string) bool {
 	return c.ListenClientURLs != nil && slices.Contains(c.ListenClientURLs.DialAddresses(), config.DialAddress(endpoint))
 }
-
-func (c *Config) requestTimeout() time.Duration { return requestBase + 2*c.election() }
 
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }

@@ -59,7 +59,7 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 			p.edge.AuditRefusal(ctx, "Console", err)
 			return console.Viewer(rights), err
 		},
-		Watches: &p.consoleWatches,
+		Watches: &p.consoleWatches, Timing: p.topology.Timing,
 		Refused: func(ctx context.Context, err error) { p.edge.AuditRefusal(ctx, "Console", err) },
 	})
 	p.console = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)

@@ -200,10 +200,8 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	deps.Metrics.MustRegister(p.topology.CrossZone)
 	p.prober = topology.NewProber(p.topology)
 	p.topology.SetElection(p.config.election())
-	timeout := p.config.requestTimeout()
 	p.calls = calls.New(calls.Config{
 		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(),
-		Timeout: timeout,
 	})
 	p.rights = rights.New(p.calls, p.topology)
 	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
@@ -229,10 +227,10 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits,
-			NotifyInterval: p.config.WatchNotifyInterval, RightsTimeout: timeout, Observer: p.observer, Log: p.log,
+			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,
 			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
-		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, timeout, p.log),
+		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),
 		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
 	p.usage = &usage.Server{Recorder: recorder, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
@@ -262,7 +260,7 @@ func (p *Proxy) status() (lag uint64, problem error) {
 // barrier returns the revision at which a new watch starts: that of a linearizable read, or that of any member
 // if there is no quorum. It waits while the watch would miss writes for lack of a hub.
 func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
-	if err := p.fresh.AwaitHub(ctx, p.config.requestTimeout()); err != nil {
+	if err := p.fresh.AwaitHub(ctx, p.topology.Timing().Request()); err != nil {
 		return watch.Barrier{}, err
 	}
 	answer, err := p.calls.DoOrLocal(ctx, calls.Barrier(routing.Barrier))

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/lineage"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Config configures a Client. Log is required.
@@ -63,6 +64,12 @@ func New(config Config) *Client {
 // State returns the current State and a channel that is closed when it is replaced. It never blocks.
 func (c *Client) State() (*State, <-chan struct{}) { return c.state.get() }
 
+// Timing returns the Timing of the current State. It never blocks.
+func (c *Client) Timing() timing.Model {
+	state, _ := c.State()
+	return state.Timing
+}
+
 // Pool returns the connections that the Client shares with its service. Close it after the Client
 // has stopped.
 func (c *Client) Pool() *Pool { return c.pool }
@@ -72,7 +79,7 @@ func (c *Client) Dial(address string) (conn Conn, err error) {
 	if c.config.Dial != nil {
 		conn, err = c.config.Dial(address)
 	} else {
-		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers}, address)
+		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers, Timing: c.Timing()}, address)
 	}
 	if remote, ok := conn.(networkConn); ok && err == nil {
 		return historyConn{remote, c}, nil

@@ -178,7 +178,7 @@ func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
 		require.Equal(t, 1, log.count("consensus node is reachable again"))
 
 		node.setSilent(true)
-		time.Sleep(silenceTimeout + time.Millisecond)
+		time.Sleep(time.Duration(silenceTimeout) + time.Millisecond)
 		require.Equal(t, 1, log.count(`error="no response for 3s"`), "a new outage does not wait for warnEvery")
 		state, _ := c.State()
 		require.EqualError(t, state.Err(), "no consensus node reached: a:1: no response for 3s")

@@ -84,7 +84,7 @@ func TestPendingHistoryIsAwaited(t *testing.T) {
 				nodes.add("b:1", inHistory(9, 4, report(2, 0, 8, 2, "a", "b")))
 			}
 			c, _, _ := start(t, Config{Endpoints: []string{"a:1", "b:1"}, Own: own, Dial: nodes.dial})
-			time.Sleep(2 * silenceTimeout)
+			time.Sleep(2 * time.Duration(silenceTimeout))
 			state, _ := c.State()
 			require.Zero(t, state.History)
 			if own == "" {

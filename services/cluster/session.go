@@ -14,6 +14,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -21,12 +22,12 @@ const (
 	backoffMax = time.Second
 	// silenceTimeout is how long a node may send nothing before it counts as unreachable. Nodes report
 	// every second. Dropped packets end no stream, and gRPC's keepalive takes 13 s to notice them.
-	silenceTimeout = 3 * time.Second
+	silenceTimeout = 3 * timing.T
 )
 
 var backoff = clock.Backoff{First: 25 * time.Millisecond, Max: backoffMax / 2, Jitter: 1}
 
-var errSilent = fmt.Errorf("no response for %v", silenceTimeout)
+var errSilent = errors.New("no response")
 
 // session keeps a Join stream open to one endpoint.
 type session struct {
@@ -123,7 +124,8 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 	defer sending.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(silenceTimeout, func() { cancel(errSilent) })
+	limit := func() time.Duration { return s.client.Timing().Of(silenceTimeout) }
+	silence := time.AfterFunc(limit(), func() { cancel(fmt.Errorf("%w for %v", errSilent, limit())) })
 	defer silence.Stop()
 	stream, err := consensusv1.NewConsensusClient(conn).Join(ctx)
 	if err != nil {
@@ -135,7 +137,7 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 		if err != nil {
 			return joined, explain(ctx, err)
 		}
-		silence.Reset(silenceTimeout)
+		silence.Stop()
 		s.update(ctx, func(state *State) *State {
 			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {
 				state, err = state.Joined(s.endpoint.Address, report)
@@ -147,6 +149,7 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 			}
 			return state
 		})
+		silence.Reset(limit())
 		if errors.Is(err, errPending) { // the stream stays open, for the report that follows the election
 			continue
 		} else if err != nil {
@@ -161,7 +164,7 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 func explain(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(context.Cause(ctx), errSilent):
-		return errSilent
+		return context.Cause(ctx)
 	case status.Code(err) == codes.Unimplemented:
 		return fmt.Errorf("%w: %w", errNoNode, Cause(err))
 	}

@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // errConnecting is reported for an endpoint whose first connection attempt is still in progress.
@@ -33,6 +35,9 @@ type State struct {
 	Endpoints []Endpoint
 	// Reports has the latest report of each reachable node, by address.
 	Reports map[string]*consensusv1.Topology
+	// Timing has the longest values among the reachable voters and the node in this process. A far learner
+	// can thus have longer ones without slowing the others. It is kept while none of them reports any.
+	Timing timing.Model
 
 	parse      func(url string) Endpoint
 	configured []Endpoint
@@ -90,6 +95,7 @@ func (s *State) Joined(address string, report *consensusv1.Topology) (*State, er
 		next.list = report
 	}
 	next.resolve()
+	next.findTiming()
 	return next, nil
 }
 
@@ -166,6 +172,19 @@ func (s *State) findLeader() {
 	}
 }
 
+func (s *State) findTiming() {
+	var longest timing.Model
+	for address, report := range s.Reports {
+		// A service that reaches only learners may be as far from the voters as they are.
+		if address == s.own || !fromLearner(report) || !s.voterReports() {
+			model := timing.OfMilliseconds(report.GetHeartbeatMs(), report.GetElectionMs())
+			model.RoundTrip = time.Duration(report.GetRoundTripMs()) * time.Millisecond
+			longest = longest.Max(model)
+		}
+	}
+	s.Timing = cmp.Or(longest, s.Timing)
+}
+
 // credible reports whether the leader in a report counts. A learner never campaigns, so one of an earlier release
 // names a dead leader for ever. A replica counts while it keeps up, and another learner if no voter is reachable.
 func (s *State) credible(report *consensusv1.Topology) bool {
@@ -175,12 +194,16 @@ func (s *State) credible(report *consensusv1.Topology) bool {
 	if report.ReplicaCurrent != nil {
 		return report.GetReplicaCurrent()
 	}
-	for _, other := range s.Reports {
-		if !fromLearner(other) {
-			return false
+	return !s.voterReports()
+}
+
+func (s *State) voterReports() bool {
+	for _, report := range s.Reports {
+		if !fromLearner(report) {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 func fromLearner(report *consensusv1.Topology) bool {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -159,4 +160,28 @@ func TestALearnerDoesNotHideALostLeader(t *testing.T) {
 	require.Empty(t, s.leader(), "a voter knows better")
 	s.joined("c:1", learner(new(true)))
 	require.Equal(t, "a:1", s.leader(), "the leader answers the replica's barriers")
+}
+
+func TestTimingIsTheLongestOfTheVoters(t *testing.T) {
+	timed := func(me uint64, electionMs uint32) *consensusv1.Topology {
+		r := report(me, 1, 1, 1, "a", "b", "c")
+		r.Members[2].Learner, r.ElectionMs = true, electionMs
+		return r
+	}
+	s := track(t, "", "a:1")
+	s.joined("c:1", timed(3, 9000))
+	require.Equal(t, 9*time.Second, s.Timing.Election, "only a learner is reachable")
+	s.joined("a:1", timed(1, 2000))
+	s.joined("b:1", timed(2, 3000))
+	require.Equal(t, 3*time.Second, s.Timing.Election)
+	s.joined("b:1", timed(2, 0)) // an earlier release
+	require.Equal(t, 2*time.Second, s.Timing.Election)
+	s.lost("a:1")
+	s.joined("b:1", timed(2, 0))
+	require.Equal(t, 2*time.Second, s.Timing.Election, "no voter reports its settings")
+
+	s = track(t, "c:1", "c:1")
+	s.joined("c:1", timed(3, 9000))
+	s.joined("a:1", timed(1, 2000))
+	require.Equal(t, 9*time.Second, s.Timing.Election, "the learner is in this process")
 }

@@ -46,12 +46,12 @@ func socketOf(ctx context.Context) (config.Socket, error) {
 	return socket, nil
 }
 
-func dialSocket(ctx context.Context, _ string) (net.Conn, error) {
+func (c Config) dialSocket(ctx context.Context, _ string) (net.Conn, error) {
 	socket, err := socketOf(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, socket.Network, socket.Address)
+	return (&net.Dialer{Timeout: c.Timing.Of(dialTimeout)}).DialContext(ctx, socket.Network, socket.Address)
 }
 
 // perAddress is a credentials.TransportCredentials that follows the scheme of each address, and

@@ -1,7 +1,7 @@
 // Package grpcclient creates the gRPC client connections between services.
 //
 // A connection reconnects to a restarted peer within about a second and resolves host names on
-// every attempt. It detects a dead peer within about 13 seconds, even while idle; this requires a
+// every attempt. It detects a dead peer within 10 s plus 3 timing.T, even while idle; this requires a
 // server with grpcserver.Config.Internal set. The scheme of each endpoint decides whether it uses
 // TLS. The caller must close the connections.
 package grpcclient
@@ -25,6 +25,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/codec"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Config configures a connection. The zero value is valid.
@@ -39,6 +40,8 @@ type Config struct {
 	// TLS wraps the connection to an https or unixs endpoint. The result must verify serverName and
 	// offer the protocol h2. If TLS is nil, such endpoints are an error.
 	TLS func(conn net.Conn, serverName string) *tls.Conn
+	// Timing sets the timeouts of connecting and of pings.
+	Timing timing.Model
 	// Options are additional dial options, such as interceptors.
 	Options []grpc.DialOption
 }
@@ -46,7 +49,7 @@ type Config struct {
 // Keepalive and reconnection timing. grpc-go does not allow a ping interval below 10 seconds.
 const (
 	pingEvery     = 10 * time.Second
-	pingTimeout   = 3 * time.Second
+	pingTimeout   = 3 * timing.T
 	backoffFirst  = 100 * time.Millisecond
 	backoffMax    = time.Second
 	backoffFactor = 1.6
@@ -56,7 +59,7 @@ const (
 // An attempt to connect is abandoned after dialTimeout if the peer's kernel does not respond, so that the next one
 // finds a repaired network soon. The TLS and HTTP/2 handshakes need CPU time in both processes. If their limit were as
 // short, overloaded services would repeat them forever. attemptTimeout includes dialTimeout.
-const dialTimeout, attemptTimeout = 2 * time.Second, 10 * time.Second
+const dialTimeout, attemptTimeout = 2 * timing.T, 10 * timing.T
 
 // Flow-control windows, matching those of an internal grpcserver. They are large because one stream
 // carries the traffic of many clients.
@@ -99,16 +102,16 @@ func options(c Config) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithStaticStreamWindowSize(streamWindow),
 		grpc.WithStaticConnWindowSize(connWindow),
-		grpc.WithContextDialer(dialSocket),
+		grpc.WithContextDialer(c.dialSocket),
 		grpc.WithTransportCredentials(newCredentials(c)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
-			Time: pingEvery, Timeout: pingTimeout, PermitWithoutStream: true,
+			Time: pingEvery, Timeout: c.Timing.Of(pingTimeout), PermitWithoutStream: true,
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: backoffFirst, Multiplier: backoffFactor, Jitter: backoffJitter, MaxDelay: backoffMax,
 			},
-			MinConnectTimeout: attemptTimeout,
+			MinConnectTimeout: c.Timing.Of(attemptTimeout),
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(recv), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.ForceCodecV2(codec.New(c.Payloads))),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),

@@ -14,9 +14,10 @@ package rendezvous
 
 import "time"
 
-// RemovalTimeout is the longest that an owner may acknowledge keepalives after it sent its last
-// confirmed heartbeat. The leader waits that long before it reassigns the owner's leases, and a
-// proxy before it revokes a lease whose owner it cannot reach.
+// RemovalTimeout is how long after sending its last confirmed heartbeat an owner may accept keepalives.
+// The leader waits at least that long before it reassigns the owner's leases, and a proxy before it
+// revokes a lease whose owner it cannot reach. Safety needs all processes to agree on it, so it depends
+// on no setting.
 const RemovalTimeout = 2 * time.Second
 
 // Set is a set of names with precomputed hashes, for looking up many leases. It is immutable and

@@ -18,6 +18,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // ProtocolVersion is this node's version of the Calls protocol.
@@ -31,7 +32,7 @@ const ProtocolVersion = 1
 var answerLimits = credit.Limits{QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20}
 
 const (
-	stallTimeout = 10 * time.Second
+	stallTimeout = 10 * timing.T
 	// linkBytesPerSecondMin is the lowest throughput to a proxy that does not count as a stall.
 	linkBytesPerSecondMin = 10 << 20
 	deferredBytesMax      = 1 << 30
@@ -194,7 +195,7 @@ func wrote(call *consensusv1.Call) bool {
 func (c *callStream) deferAnswer(answer *consensusv1.Answer, bytes int64) {
 	defer c.server.deferredBytes.Add(-bytes)
 	for {
-		if err := c.queue.PutLater(c.ctx, stallTimeout, answer); !errors.Is(err, credit.ErrFull) {
+		if err := c.queue.PutLater(c.ctx, c.server.backend.Limits.Timing.Of(stallTimeout), answer); !errors.Is(err, credit.ErrFull) {
 			return
 		}
 		if deliveredBy := c.deliveredBy.Load(); c.ctx.Err() != nil || deliveredBy == nil || !time.Now().Before(*deliveredBy) {

@@ -70,7 +70,7 @@ func TestOverflowEndsASilentStream(t *testing.T) {
 			c.answer(&consensusv1.Call{}, &consensusv1.Answer{})
 		}
 		require.Equal(t, codes.ResourceExhausted, status.Code(<-overflow))
-		require.Equal(t, stallTimeout, time.Since(began))
+		require.Equal(t, time.Duration(stallTimeout), time.Since(began))
 	})
 }
 
@@ -79,7 +79,7 @@ func narrowStream(t *testing.T) (*callStream, <-chan error) {
 	t.Helper()
 	overflow := make(chan error, 1)
 	queue := credit.NewLane(credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}, func(*consensusv1.Answer) int { return 1 })
-	c := &callStream{ctx: t.Context(), server: &Server{}, queue: queue, inFlight: newInFlight(10, 10), overflow: overflow}
+	c := &callStream{ctx: t.Context(), server: &Server{backend: &backend.Backend{}}, queue: queue, inFlight: newInFlight(10, 10), overflow: overflow}
 	require.NoError(t, c.inFlight.begin(t.Context(), 3, 0))
 	return c, overflow
 }
@@ -93,7 +93,7 @@ func TestAnswersWaitForCapacity(t *testing.T) {
 		}
 		var got []uint64
 		for taken := range uint64(3) {
-			time.Sleep(stallTimeout / 2) // longer than that in all
+			time.Sleep(time.Duration(stallTimeout) / 2) // longer than that in all
 			batch, err := c.queue.Next(t.Context())
 			require.NoError(t, err)
 			got = append(got, batch.Items[0].GetId())
@@ -147,7 +147,7 @@ func (c *callStream) answerMany(n int, response []byte) {
 func (c *callStream) readOut(t *testing.T, n int) (large, small, refused int) {
 	t.Helper()
 	for taken := uint64(1); large+small+refused < n; taken++ {
-		time.Sleep(stallTimeout / 10)
+		time.Sleep(time.Duration(stallTimeout) / 10)
 		batch, err := c.queue.Next(t.Context())
 		require.NoError(t, err)
 		for _, answer := range batch.Items {
@@ -168,7 +168,7 @@ func (c *callStream) readOut(t *testing.T, n int) (large, small, refused int) {
 // A proxy whose clients read more than there is capacity for loses neither its stream nor the answer to any write.
 func TestSmallAnswersPassLargeOnes(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		c, overflow := wideStream(t, &Server{})
+		c, overflow := wideStream(t, &Server{backend: &backend.Backend{}})
 		c.answerMany(queueAnswers+deferredAnswers, megabyte)
 		c.answerMany(1000, megabyte)
 		c.answerMany(1000, make([]byte, 40))
@@ -192,7 +192,7 @@ func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 	reads := txn(&pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k")}}})
 	deletes := txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("k")}}})
 	simtime.Test(t, func(t *testing.T) {
-		c, overflow := wideStream(t, &Server{})
+		c, overflow := wideStream(t, &Server{backend: &backend.Backend{}})
 		c.answerMany(queueAnswers+deferredAnswers+1, megabyte)
 		calls := []*consensusv1.Call{
 			{Method: consensusv1.Method_METHOD_RANGE},
@@ -228,7 +228,7 @@ func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 // However many proxies do not read, what waits for them is bounded for the whole process.
 func TestStreamsShareTheCapacityBehindTheirQueues(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		server := &Server{}
+		server := &Server{backend: &backend.Backend{}}
 		a, _ := wideStream(t, server)
 		b, _ := wideStream(t, server)
 		const each = queueAnswers + deferredAnswers*2/3
@@ -257,7 +257,7 @@ func TestAnswersWaitForLargeOnesOnASlowLink(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- c.send(ctx) }()
-		const takes = 2 * stallTimeout
+		const takes = 2 * time.Duration(stallTimeout)
 		large := make([]byte, linkBytesPerSecondMin*int(takes/time.Second)/2)
 		c.answerMany(1, large)
 		c.answerMany(1, large)
@@ -271,7 +271,7 @@ func TestAnswersWaitForLargeOnesOnASlowLink(t *testing.T) {
 		c.answerMany(2, nil)
 		began := time.Now()
 		require.Equal(t, codes.ResourceExhausted, status.Code(<-overflow), "nothing large is on its way")
-		require.Equal(t, stallTimeout, time.Since(began))
+		require.Equal(t, time.Duration(stallTimeout), time.Since(began))
 		cancel()
 		<-ended
 	})

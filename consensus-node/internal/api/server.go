@@ -102,6 +102,7 @@ func New(cfg Config) *Server {
 		Service:     discovery.New(b, cfg.Registry),
 		backend:     b,
 		usage:       usage.New(b),
+		forwarder:   leaseowner.Forwarder{Timing: b.Limits.Timing},
 	}
 }
 

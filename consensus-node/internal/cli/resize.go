@@ -17,16 +17,17 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // resizeTimeout is how long resize keeps trying.
-const resizeTimeout = time.Minute
+const resizeTimeout = 60 * timing.T
 
 func resizeCommand() process.Command {
 	return process.Command{
 		Use: "resize", Summary: "Remove the members that --initial-cluster does not list, and let those that it lists join.",
 		ServerFlags: []string{
-			"initial-cluster", "initial-cluster-token", "config-file",
+			"initial-cluster", "initial-cluster-token", "config-file", "heartbeat-interval", "election-timeout",
 			"peer-trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-client-cert-file", "peer-client-key-file",
 		},
 		RunAsPeer: resize,
@@ -45,7 +46,10 @@ func resize(ctx context.Context, flags *pflag.FlagSet, p *process.Process) error
 	request := &peerv1.ReconcileRequest{
 		Goal: automember.Resize, Token: flags.Lookup("initial-cluster-token").Value.String(), Names: slices.Sorted(maps.Keys(cluster)),
 	}
-	client, waiting := peers.Client{Network: p.Network}, peers.Waiting{Log: p.Logger, Message: "waiting to resize the cluster"}
+	heartbeat, _ := flags.GetUint("heartbeat-interval") // both are among the ServerFlags
+	election, _ := flags.GetUint("election-timeout")
+	model := timing.OfMilliseconds(heartbeat, election)
+	client, waiting := peers.Client{Network: p.Network, Timing: model}, peers.Waiting{Log: p.Logger, Message: "waiting to resize the cluster"}
 	for began := time.Now(); ; {
 		leader, wait := client.Inspect(ctx, cluster.PeerURLs("")).Leader()
 		if leader != nil {
@@ -56,7 +60,7 @@ func resize(ctx context.Context, flags *pflag.FlagSet, p *process.Process) error
 				strings.Join(request.GetNames(), ", "))
 			return err
 		}
-		if time.Since(began) > resizeTimeout || clock.Pause(ctx, waiting.Note(wait)) != nil {
+		if time.Since(began) > model.Of(resizeTimeout) || clock.Pause(ctx, waiting.Note(wait)) != nil {
 			return failure.New(failure.Unavailable, "the resize is not complete, so stop no member, and run it again: "+wait)
 		}
 	}

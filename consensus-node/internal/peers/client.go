@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -21,20 +20,27 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// QueryTimeout limits a short call to another member.
-const QueryTimeout = 2 * time.Second
+// QueryTimeout limits a short call to another member, including the handshakes of its connection.
+const QueryTimeout = 2 * timing.T
 
 // Client calls the Consensus and Storage services of other members. These calls are rare, so each has its own
 // connection.
 type Client struct {
 	// Network may be nil.
 	Network *network.Network
+	Timing  timing.Model
 	// Hello identifies this member. Only Call needs it.
 	Hello *consensusv1.Hello
 	// PeerURLs are those of this process if it has a cluster's data. Inspect sends them.
 	PeerURLs []string
+}
+
+// Within returns a context that ends after the wait.
+func (c Client) Within(ctx context.Context, wait timing.Wait) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, c.Timing.Of(wait))
 }
 
 // invoke runs call with a Consensus client on a new connection.
@@ -47,7 +53,7 @@ func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface
 	if len(peerURLs) == 0 {
 		return none, errors.New("no peer URL is known for the member to call")
 	}
-	conn, err := c.Network.Dial(grpcclient.Config{}, peerURLs...)
+	conn, err := c.Network.Dial(grpcclient.Config{Timing: c.Timing}, peerURLs...)
 	if err != nil {
 		return none, err
 	}
@@ -57,7 +63,7 @@ func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface
 
 // StorageState returns a member's state for automatic defragmentation. It takes at most QueryTimeout.
 func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.StorageState, error) {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
 	return dial(c, of.PeerURLs, func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
 		return peerv1.NewStorageClient(conn).State(ctx, &peerv1.StorageStateRequest{})
@@ -66,7 +72,7 @@ func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.Sto
 
 // Topology returns the cluster as the member at peerURL sees it. It takes at most QueryTimeout.
 func (c Client) Topology(ctx context.Context, peerURL string) (*consensusv1.Topology, error) {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
 	return invoke(c, []string{peerURL}, func(client consensusv1.ConsensusClient) (*consensusv1.Topology, error) {
 		stream, err := client.Join(ctx)

@@ -25,7 +25,7 @@ const reconcileTimeout = 5 * QueryTimeout
 
 // Inspect queries all URLs concurrently. It takes at most QueryTimeout.
 func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Reports {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
 	peerURLs = slices.Compact(slices.Sorted(slices.Values(peerURLs)))
 	results := make([]automember.Report, len(peerURLs))
@@ -87,7 +87,7 @@ func refuses(ctx context.Context, url string) bool {
 
 // Reconcile sends a request to the leader. A failure is returned as a reason to wait.
 func (c Client) Reconcile(ctx context.Context, leaderURLs []string, request *peerv1.ReconcileRequest) *peerv1.ReconcileResponse {
-	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	ctx, cancel := c.Within(ctx, reconcileTimeout)
 	defer cancel()
 	response, err := dial(c, leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
 		return peerv1.NewMembershipClient(conn).Reconcile(ctx, request)

@@ -101,7 +101,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 func (k *Keeper) observe(ctx context.Context) automember.Self {
 	t := k.Tracker
 	if !k.current {
-		bounded, cancel := context.WithTimeout(ctx, QueryTimeout)
+		bounded, cancel := t.Client.Within(ctx, QueryTimeout)
 		k.current = k.Readable(bounded) == nil
 		cancel()
 	}

@@ -38,7 +38,7 @@ type Sighting struct {
 // Locate inspects the member's peer URLs, and has the other members do the same. They may know newer URLs, and on a
 // cloned machine the member's host name may lead to the clone. It takes at most QueryTimeout.
 func (c Client) Locate(ctx context.Context, self Identity) Sighting {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
 	replies := make([]*peerv1.LocateResponse, len(self.Others))
 	var queries sync.WaitGroup

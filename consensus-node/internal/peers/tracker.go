@@ -115,7 +115,7 @@ func (t *Tracker) Listed() bool {
 
 // publish makes one attempt to record this member's name and client URLs.
 func (t *Tracker) publish(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	ctx, cancel := t.Client.Within(ctx, QueryTimeout)
 	defer cancel()
 	var err error
 	if leader, _ := t.Views.Members().Get(t.Raft.Status().Leader); leader.ID == t.Self.GetId() {

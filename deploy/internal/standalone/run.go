@@ -24,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/timing"
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
@@ -224,7 +225,9 @@ func (a *assembly) dial(address string) (connection, error) {
 	if slices.Contains(a.own(), address) {
 		return shared{a.inProcess, a.node}, nil
 	}
-	return a.Network.Dial(grpcclient.Config{Payloads: a.buffers}, address)
+	node := a.settings.node
+	model := timing.OfMilliseconds(node.HeartbeatMs, node.ElectionMs)
+	return a.Network.Dial(grpcclient.Config{Payloads: a.buffers, Timing: model}, address)
 }
 
 // own returns the addresses by which other members know this process.

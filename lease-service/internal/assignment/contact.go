@@ -1,16 +1,21 @@
 package assignment
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/timing"
+)
 
 const (
 	// confirmedGapMax is the longest time between two confirmed heartbeats that is no interruption. It
 	// is less than the time that a lease with the default minimum TTL, 2 s, has left when clientv3
-	// renews it, so the interruption is known before that lease is due.
+	// renews it, so the interruption is known before that lease is due. Distance does not widen the gap,
+	// because heartbeats overlap.
 	confirmedGapMax = 750 * time.Millisecond
 	// retryWithin is the time that proxies get after an interruption to deliver their keepalives.
-	retryWithin = time.Second
+	retryWithin = timing.T
 	// GraceMax limits how long interruptions delay an expiry.
-	GraceMax = 3 * time.Second
+	GraceMax = 3 * timing.T
 )
 
 // Contact decides from the confirmed heartbeats whether keepalives may have been unable to arrive.
@@ -23,9 +28,9 @@ type Contact struct {
 }
 
 // Confirmed records a confirmation that arrived at now.
-func (c *Contact) Confirmed(now time.Duration) {
+func (c *Contact) Confirmed(now time.Duration, model timing.Model) {
 	if c.interrupted(now) {
-		c.steady = now + retryWithin
+		c.steady = now + model.Of(retryWithin)
 	}
 	c.confirmed = now
 }
@@ -35,9 +40,9 @@ func (c *Contact) interrupted(now time.Duration) bool {
 }
 
 // Grace returns how long a lease must be overdue at now before it may expire.
-func (c *Contact) Grace(now time.Duration) time.Duration {
+func (c *Contact) Grace(now time.Duration, model timing.Model) time.Duration {
 	if c.interrupted(now) || now < c.steady {
-		return GraceMax
+		return model.Of(GraceMax)
 	}
 	return 0
 }

@@ -7,11 +7,11 @@
 //
 // # Guarantees
 //
-//   - Settled is never earlier than the last moment at which another instance could acknowledge a
-//     keepalive of the lease. The service's DESIGN.md has the proof.
+//   - Settled is never earlier than the arrival of a keepalive of the lease that another instance
+//     acknowledges. The service's DESIGN.md has the proof.
 //   - An OwnershipLease, the instance's permission to acknowledge keepalives, is valid only in the epoch
-//     of the last confirmed heartbeat, and only until the removal timeout minus a margin has passed since
-//     that heartbeat was sent.
+//     of the last confirmed heartbeat, and only for keepalives that arrived before the removal timeout
+//     minus a margin had passed since that heartbeat was sent.
 //
 // # Requirements
 //

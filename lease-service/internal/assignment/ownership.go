@@ -4,6 +4,7 @@ import (
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Drift limits the difference between clock rates, in percent: while any clock in the cluster
@@ -35,15 +36,22 @@ type Confirmation struct {
 	Standby bool
 }
 
-// OwnershipLease is an instance's time-limited permission to acknowledge keepalives, which each confirmed
-// heartbeat renews. It is not an etcd lease. Create one with NewOwnershipLease.
+// heldFor replaces the removal timeout as the duration of an ownership lease, if it is longer.
+const heldFor = 2 * timing.T
+
+// OwnershipLease is an instance's time-limited permission to act as an owner, which each confirmed heartbeat
+// renews. It is not an etcd lease. Create one with NewOwnershipLease.
+//
+// While it is held, it covers the keepalives that arrived within the removal timeout after the heartbeat was
+// sent, or before. Only that limit matters for safety. A keepalive that arrives later waits for a later heartbeat.
 type OwnershipLease struct {
 	drift    Drift
 	held     bool
 	sent     time.Duration
 	epoch    uint64
 	sequence uint64
-	until    time.Duration
+	// until is when the lease ends, and covered the arrival time from which it covers no keepalive.
+	until, covered time.Duration
 	// voided is the time of the last Void. Heartbeats sent before it are ignored.
 	voided time.Duration
 	ended  bool
@@ -58,7 +66,7 @@ func (r *OwnershipLease) Margin(removal time.Duration) time.Duration { return r.
 // Confirm applies a heartbeat response. It ignores one whose view lacks this instance (unless it is
 // on standby), one that is older than the last confirmed heartbeat, and one for a heartbeat sent
 // before the last Void.
-func (r *OwnershipLease) Confirm(self Identity, c Confirmation) {
+func (r *OwnershipLease) Confirm(self Identity, c Confirmation, model timing.Model) {
 	if r.ended || c.Sent < r.voided || !c.Standby && !contains(c.View, self) {
 		return
 	}
@@ -67,7 +75,8 @@ func (r *OwnershipLease) Confirm(self Identity, c Confirmation) {
 	}
 	r.held, r.sent, r.epoch = true, c.Sent, c.View.GetEpoch()
 	r.sequence = max(r.sequence, c.Sequence)
-	r.until = c.Sent + c.Removal - r.Margin(c.Removal)
+	r.covered = c.Sent + c.Removal - r.Margin(c.Removal)
+	r.until = max(r.covered, c.Sent+model.Of(heldFor)-r.Margin(model.Of(heldFor)))
 }
 
 // Void invalidates the ownership lease until a heartbeat sent at or after now is confirmed.
@@ -83,6 +92,10 @@ func (r *OwnershipLease) End() { r.held, r.ended = false, true }
 func (r *OwnershipLease) Holds(now time.Duration, epoch uint64) bool {
 	return r.held && epoch == r.epoch && now >= r.sent && now < r.until
 }
+
+// Covers reports whether a keepalive that had arrived by the given time may be acknowledged, if the ownership
+// lease Holds.
+func (r *OwnershipLease) Covers(arrived time.Duration) bool { return arrived < r.covered }
 
 // Until returns when the ownership lease ends or last ended; ok is false if it was never valid.
 func (r *OwnershipLease) Until() (at time.Duration, ok bool) { return r.until, r.until > 0 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // A right lasts for the removal time less what the setting gives up of it.
@@ -19,7 +20,7 @@ func TestDriftShortensTheOwnershipLease(t *testing.T) {
 		1: 1980 * time.Millisecond, assignment.DriftDefault: 1800 * time.Millisecond, 50: time.Second,
 	} {
 		ownership := assignment.NewOwnershipLease(drift)
-		ownership.Confirm(self, assignment.Confirmation{Sent: sent, View: view, Removal: removal})
+		ownership.Confirm(self, assignment.Confirmation{Sent: sent, View: view, Removal: removal}, timing.Model{})
 		require.True(t, ownership.Holds(sent+lasts-1, 1))
 		require.False(t, ownership.Holds(sent+lasts, 1))
 	}

@@ -1,17 +1,21 @@
 package assignment
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/timing"
+)
 
 const (
 	// unreachableAfter is how long requests must arrive through the nodes, and none directly, before the
 	// instance counts as unreachable. Proxies probe every second.
-	unreachableAfter = 3 * time.Second
+	unreachableAfter = 3 * timing.T
 	// forwardedGapMax is the longest pause in a series of forwarded requests.
-	forwardedGapMax = 2500 * time.Millisecond
+	forwardedGapMax = timing.T * 5 / 2
 	// An instance stays unreachable for holdLeast after the last evidence. The time doubles with each
 	// relapse within holdMax, so that a flapping link soon stops moving leases.
-	holdLeast = 10 * time.Second
-	holdMax   = 5 * time.Minute
+	holdLeast = 10 * timing.T
+	holdMax   = 300 * timing.T
 )
 
 // Reach decides from the paths that requests took whether proxies can dial the instance. It is
@@ -29,18 +33,18 @@ type Reach struct {
 func (r *Reach) Direct() { r.forwarding = false }
 
 // Forwarded records a request that arrived through a node at now.
-func (r *Reach) Forwarded(now time.Duration) {
-	if !r.forwarding || now-r.last > forwardedGapMax {
+func (r *Reach) Forwarded(now time.Duration, model timing.Model) {
+	if !r.forwarding || now-r.last > model.Of(forwardedGapMax) {
 		r.forwarding, r.first = true, now
 	}
-	if r.last = now; now-r.first < unreachableAfter {
+	if r.last = now; now-r.first < model.Of(unreachableAfter) {
 		return
 	}
 	switch {
-	case r.hold == 0 || now-r.until > holdMax:
-		r.hold = holdLeast
+	case r.hold == 0 || now-r.until > model.Of(holdMax):
+		r.hold = model.Of(holdLeast)
 	case r.Reachable(now):
-		r.hold = min(2*r.hold, holdMax)
+		r.hold = min(2*r.hold, model.Of(holdMax))
 	}
 	r.until = now + r.hold
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 func TestReach(t *testing.T) {
@@ -31,7 +32,7 @@ func TestReach(t *testing.T) {
 		for i, request := range c.requests {
 			now := time.Hour + time.Duration(i)*time.Second
 			if request == 'f' || request == 'b' {
-				reach.Forwarded(now)
+				reach.Forwarded(now, timing.Model{})
 			}
 			if request == 'd' || request == 'b' {
 				reach.Direct()
@@ -57,9 +58,9 @@ func TestContact(t *testing.T) {
 		for i, event := range c.confirmations {
 			now := time.Hour + time.Duration(i)*250*time.Millisecond
 			if event == 'c' {
-				contact.Confirmed(now)
+				contact.Confirmed(now, timing.Model{})
 			}
-			if got[i] = '.'; contact.Grace(now) == assignment.GraceMax {
+			if got[i] = '.'; contact.Grace(now, timing.Model{}) == time.Duration(assignment.GraceMax) {
 				got[i] = 'g'
 			}
 		}

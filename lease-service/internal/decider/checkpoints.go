@@ -7,15 +7,16 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// retryGrace is how long a new owner keeps a checkpointed lease that is about to run out, so that a keepalive which waited for
 	// the move can still arrive.
-	retryGrace = 700 * time.Millisecond
+	retryGrace = timing.T * 7 / 10
 	// retryGraceMax limits how long retryGrace can keep a lease alive after its checkpointed TTL has run out,
 	// however often the lease changes owner.
-	retryGraceMax = 2 * time.Second
+	retryGraceMax = 2 * timing.T
 )
 
 // checkpointed applies a checkpoint, or its clearing, that was learned at now.
@@ -56,8 +57,8 @@ func (c *Core) takeOverDeadline(now time.Duration, lease expiry.Lease) time.Dura
 	if lease.RemainingS == 0 {
 		return expiry.Deadline(c.base(now, lease.ID), lease.TTLS)
 	}
-	if graceEnd := now + retryGrace; lease.Limit < graceEnd {
-		return min(graceEnd, lease.Limit+retryGraceMax)
+	if graceEnd := now + c.timing.Of(retryGrace); lease.Limit < graceEnd {
+		return min(graceEnd, lease.Limit+c.timing.Of(retryGraceMax))
 	}
 	return lease.Limit
 }

@@ -11,6 +11,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Core is the state of one lease-service instance. Create one with New.
@@ -19,6 +20,7 @@ type Core struct {
 	history   *assignment.History
 	ownership assignment.OwnershipLease
 	clocks    *expiry.Clocks
+	timing    timing.Model
 
 	loaded   bool
 	sequence uint64
@@ -45,6 +47,9 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
+
+// SetTiming sets the cluster's timing, which is the default one until then.
+func (c *Core) SetTiming(model timing.Model) { c.timing, c.clocks.Timing = model, model }
 
 // Sequence returns the sequence number of the last applied lease change; ok is false until the lease table
 // has been loaded.
@@ -91,7 +96,7 @@ func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation
 		c.reassign(now, false)
 	}
 	c.outages(now) // the ownership lease may have lapsed
-	c.ownership.Confirm(c.self, confirmation)
+	c.ownership.Confirm(c.self, confirmation, c.timing)
 	c.outages(now)
 }
 
@@ -104,7 +109,7 @@ func (c *Core) outages(now time.Duration) {
 		c.out, c.outSince = true, min(now, ended)
 	case able && c.out:
 		c.out = false
-		if now-c.outSince >= outage {
+		if now-c.outSince >= c.timing.Of(outage) {
 			c.restore(now, c.outSince)
 		}
 	}
@@ -270,7 +275,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	clear(c.clears)
 	c.reassign(now, contiguous)
 	c.planCheckpoints(now)
-	return c.recent.inherited(c.history, now, view, events)
+	return c.recent.inherited(c.history, now-c.timing.Of(recentFor), view, events)
 }
 
 // reassign updates ownership for the newest view. If that is the known view or its successor

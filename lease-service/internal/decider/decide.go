@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -13,7 +14,7 @@ const (
 	// outage is the minimum time for which the instance must be unable to acknowledge keepalives before that
 	// time is given back to its leases. Clients could not renew during it, and may not retry until they learn
 	// that their lease still exists.
-	outage = time.Second
+	outage = timing.T
 )
 
 // Decision is a set of leases to expire, with the epoch and the lease sequence at which that was

@@ -8,14 +8,14 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// recentMax limits the remembered events of other owners, and recentFor their age. A dead owner
-	// is detected shortly after the removal timeout.
+	// is detected in about half that time.
 	recentMax = 4096
-	recentFor = 2 * rendezvous.RemovalTimeout
+	recentFor = 4 * timing.T
 )
 
 // Event is a lease event for this instance to publish.
@@ -74,12 +74,12 @@ func (r *recent) remember(history *assignment.History, now time.Duration, event 
 
 // inherited appends the recent events of leases that this instance has taken over from departed owners,
 // because those owners may have died before publishing them.
-func (r *recent) inherited(history *assignment.History, now time.Duration, view *feedv1.View, events []Event) []Event {
+func (r *recent) inherited(history *assignment.History, since time.Duration, view *feedv1.View, events []Event) []Event {
 	for recent := range r.all() {
 		departed := slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool {
 			return d.GetName() == recent.owner.Name && d.GetIncarnation() == recent.owner.Incarnation
 		})
-		if departed && now-recent.at <= recentFor && history.Mine(recent.Lease) {
+		if departed && recent.at >= since && history.Mine(recent.Lease) {
 			events = append(events, recent.Event)
 		}
 	}

@@ -8,11 +8,12 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // JoinDelay is the longest that keepalives are delayed for an instance that is about to join. It is less than
-// the time that a lease with the default minimum TTL, 2 s, has left when its client renews it.
-const JoinDelay = 800 * time.Millisecond
+// the time that a lease with a TTL of 2 T has left when its client renews it.
+const JoinDelay = timing.T * 8 / 10
 
 // handover tracks the planned moves that take leases away from this instance.
 type handover struct {
@@ -57,7 +58,7 @@ func (c *Core) PrepareLeave(now time.Duration) {
 // PrepareJoin schedules checkpoints of the leases that will move to the named instance, and delays their keepalives until it has
 // joined, for at most JoinDelay. A renewal would clear the checkpoint, and the joiner would add the removal time to the TTL.
 func (c *Core) PrepareJoin(now time.Duration, name string) {
-	c.handover.joining[name] = now + JoinDelay
+	c.handover.joining[name] = now + c.timing.Of(JoinDelay)
 	c.planCheckpoints(now)
 }
 

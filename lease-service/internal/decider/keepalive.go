@@ -22,11 +22,15 @@ const (
 	Wait
 )
 
-// KeepAlive renews a lease at now and returns its TTL in seconds if the verdict is Known.
-func (c *Core) KeepAlive(now time.Duration, id int64) (Verdict, int64) {
+// KeepAlive renews a lease at now and returns its TTL in seconds if the verdict is Known. arrived must have been
+// read from the clock after the keepalive arrived.
+func (c *Core) KeepAlive(now, arrived time.Duration, id int64) (Verdict, int64) {
 	lease, verdict := c.judge(now, id)
+	if verdict == Known && !c.ownership.Covers(arrived) {
+		verdict = Wait
+	}
 	if verdict == Wait && lease.State == expiry.Live && now < lease.Deadline {
-		c.clocks.Start(id, now+retryGrace) // its client is alive, so the lease must last until the retry
+		c.clocks.Start(id, now+c.timing.Of(retryGrace)) // its client is alive, so the lease must last until the retry
 	}
 	if verdict != Known {
 		return verdict, 0
@@ -41,7 +45,7 @@ func (c *Core) KeepAlive(now time.Duration, id int64) (Verdict, int64) {
 		if !held {
 			c.clears[id] = true
 		}
-		c.clocks.Start(id, now+retryGrace)
+		c.clocks.Start(id, now+c.timing.Of(retryGrace))
 		return Wait, 0
 	}
 	c.clocks.Renew(id, expiry.Deadline(now, lease.TTLS))

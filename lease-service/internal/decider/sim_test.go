@@ -164,6 +164,7 @@ func (w *world) calm() {
 	w.majority = true
 	for _, p := range w.processes {
 		p.cut, p.deaf = false, false
+		p.setTiming(0)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestRenewedLeasesSurviveLinkFaults(t *testing.T) {
 			for id := int64(renewed + 1); id <= renewed+abandoned; id++ {
 				w.add(id, 5*time.Second)
 			}
-			w.run(2*5*time.Second + 5*time.Second + assignment.GraceMax)
+			w.run(2*5*time.Second + 5*time.Second + time.Duration(assignment.GraceMax))
 			for id := int64(1); id <= renewed+abandoned; id++ {
 				require.Equal(t, id <= renewed, w.leases[id] != nil, "whether lease %d exists at %v (-seed %d)", id, w.now, seed)
 			}
@@ -62,7 +62,7 @@ func (w *world) renewOnSchedule(id int64, r *record) {
 		}
 		sent, p := w.now, w.named(w.owner(id).GetName())
 		w.toStart(p, p.starts, func() {
-			if verdict, _ := p.core.KeepAlive(p.clock(), id); verdict == decider.Known && !acknowledged {
+			if verdict, _ := p.core.KeepAlive(p.clock(), p.clock(), id); verdict == decider.Known && !acknowledged {
 				acknowledged, r.sent, r.renewed = true, sent, w.now
 				w.renewOnSchedule(id, r)
 			}

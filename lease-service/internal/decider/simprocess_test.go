@@ -9,6 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // process is a named instance across its restarts.
@@ -28,6 +29,10 @@ type process struct {
 	instance    *feedv1.Instance
 	core        *decider.Core
 	follower    sequencer.Follower
+	// timing is what the process takes to be the cluster's. The leader always has the default one, as a release
+	// without timing does. distance delays each confirmation.
+	timing   timing.Model
+	distance time.Duration
 	// The instance's own clock.
 	rate   float64
 	offset time.Duration
@@ -60,9 +65,17 @@ func (p *process) start() {
 	p.instance = &feedv1.Instance{Name: p.name, Incarnation: w.incarnation(p)}
 	p.core, p.follower = decider.New(p.instance, w.checkpointEvery, assignment.DriftDefault), sequencer.Follower{}
 	p.contact = assignment.Contact{}
+	if p.setTiming(0); w.faults && w.chance(30) {
+		p.setTiming(w.between(time.Second, 10*time.Second))
+	}
 	p.read()
 	p.every(0, 500*time.Millisecond, p.beat)
 	p.every(w.between(0, 100*time.Millisecond), decider.TickEvery-5*time.Millisecond, p.tick)
+}
+
+func (p *process) setTiming(election time.Duration) {
+	p.timing, p.distance = timing.Model{Election: election}, p.world.between(0, election/4)
+	p.core.SetTiming(p.timing)
 }
 
 // when calls do as soon as the process is not paused, unless it has restarted by then.
@@ -229,10 +242,12 @@ func (p *process) beat() {
 			}
 			confirmation := assignment.Confirmation{Sent: sent, View: w.view, Sequence: w.sequence(), Removal: removal}
 			confirmation.Standby = !slices.ContainsFunc(w.view.GetInstances(), func(i *feedv1.Instance) bool { return i.GetName() == p.name }) && p.unreachable
-			w.toStart(p, start, func() {
-				p.follower.NoteHead(confirmation.Sequence)
-				p.core.Confirmed(p.clock(), confirmation)
-				p.contact.Confirmed(p.clock())
+			w.after(p.distance, func() {
+				w.toStart(p, start, func() {
+					p.follower.NoteHead(confirmation.Sequence)
+					p.core.Confirmed(p.clock(), confirmation)
+					p.contact.Confirmed(p.clock(), p.timing)
+				})
 			})
 		})
 	})
@@ -241,7 +256,7 @@ func (p *process) beat() {
 func (p *process) tick() {
 	now := p.clock()
 	p.core.Tick(now)
-	p.core.SetGrace(p.contact.Grace(now))
+	p.core.SetGrace(p.contact.Grace(now, p.timing))
 	if p.deciding < 2 {
 		if d := p.core.Decide(now, p.batchMax()); len(d.IDs) > 0 {
 			p.deciding++
@@ -431,8 +446,20 @@ func (p *process) page(build *sequencer.Build, least uint64) {
 
 // keepAlive handles a keepalive at the process.
 func (p *process) keepAlive(id int64, r *record, sent time.Duration) {
-	w := p.world
-	verdict, _ := p.core.KeepAlive(p.clock(), id)
+	p.consider(id, r, sent, p.clock())
+}
+
+// consider answers a keepalive. With a long election timeout, one that has to wait is considered again.
+func (p *process) consider(id int64, r *record, sent, arrived time.Duration) {
+	w, start := p.world, p.starts
+	verdict, _ := p.core.KeepAlive(p.clock(), arrived, id)
+	if verdict == decider.Wait && p.clock()-arrived < p.timing.Election/2 {
+		w.after(w.between(50*time.Millisecond, 300*time.Millisecond), func() {
+			if p.starts == start {
+				p.when(func() { p.consider(id, r, sent, arrived) })
+			}
+		})
+	}
 	if verdict != decider.Known {
 		return
 	}

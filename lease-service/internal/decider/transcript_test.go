@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // TestTranscripts runs the cores of instances a, b and c, each in its first incarnation by default.
@@ -188,7 +189,7 @@ func (s *script) rhythm(now time.Duration, name string, a args) string {
 	for at := now; at <= a.duration("until", now); at += decider.TickEvery {
 		if (at-now)%a.duration("every", time.Second) == 0 {
 			core.Confirmed(at, assignment.Confirmation{Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second})
-			core.KeepAlive(at, int64(a.number("keep")))
+			core.KeepAlive(at, at, int64(a.number("keep")))
 		}
 		core.Tick(at)
 		if d := core.Decide(at, 10); len(d.IDs) > 0 {
@@ -203,8 +204,11 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 	core := s.core(name)
 	verdicts := [...]string{"known", "not owner", "unknown", "wait"}
 	switch command {
+	case "timing":
+		core.SetTiming(timing.Model{Election: a.duration("election", 0)})
+		return "ok"
 	case "keep":
-		verdict, ttl := core.KeepAlive(now, a.ids[0])
+		verdict, ttl := core.KeepAlive(now, a.duration("arrived", now), a.ids[0])
 		if verdict == decider.Known {
 			return fmt.Sprintf("renewed ttl=%d", ttl)
 		}

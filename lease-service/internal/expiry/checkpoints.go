@@ -3,11 +3,13 @@ package expiry
 import (
 	"math"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// checkpointRetry is the wait before a checkpoint that did not reach the table is proposed again.
-	checkpointRetry = 500 * time.Millisecond
+	checkpointRetry = timing.T / 2
 	// A checkpoint holds whole seconds, rounded up. These limit how much the rounding may add: a lease whose remaining time is
 	// further from a whole second waits until it passes the next one.
 	refreshRoundingMax  = 250 * time.Millisecond
@@ -138,7 +140,7 @@ func (c *Clocks) TakeCheckpoints(now time.Duration, limit int, fn func(id, remai
 		} else {
 			c.setUrgency(s, min(s.urgency, Moved))
 		}
-		c.reschedule(s, now+checkpointRetry)
+		c.reschedule(s, now+c.Timing.Of(checkpointRetry))
 	}
 	if len(c.queue) == 0 {
 		c.queue = nil
@@ -163,7 +165,7 @@ func (c *Clocks) Checkpoint(now time.Duration, id, remainingS int64, limit time.
 	}
 	s.RemainingS, s.Limit, s.Recording = remainingS, limit, false
 	if remainingS == 0 {
-		c.reschedule(s, now+checkpointRetry) // let the waiting keepalive renew before the next checkpoint
+		c.reschedule(s, now+c.Timing.Of(checkpointRetry)) // let the waiting keepalive renew before the next checkpoint
 		return
 	}
 	c.setUrgency(s, min(s.urgency, Moved))

@@ -4,6 +4,8 @@ import (
 	"math"
 	"time"
 	"unsafe"
+
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // State is the expiry state of a lease.
@@ -93,6 +95,8 @@ type slot struct {
 type Clocks struct {
 	// Grace is how long after its deadline a lease becomes due.
 	Grace time.Duration
+	// Timing sets the interval between attempts at a checkpoint.
+	Timing timing.Model
 
 	slots   pages[slot]
 	free    pages[int32]

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // ErrNoNode is returned when no consensus node is known or none can be dialled.
@@ -122,8 +122,8 @@ func (t *Client) Node() (Node, error) {
 // Ask returns the context for a call to node. It is cancelled after the timeout or when another
 // node is reported as leader, so that a hung node does not hold the call. The caller must call
 // cancel when the call ends.
-func (t *Client) Ask(ctx context.Context, node Node, timeout time.Duration) (_ context.Context, cancel context.CancelFunc) {
-	ctx, end := context.WithTimeout(ctx, timeout)
+func (t *Client) Ask(ctx context.Context, node Node, timeout timing.Wait) (_ context.Context, cancel context.CancelFunc) {
+	ctx, end := context.WithTimeout(ctx, t.Timing().Of(timeout))
 	asking := &call{node.Address, end}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -134,6 +134,12 @@ func (t *Client) Ask(ctx context.Context, node Node, timeout time.Duration) (_ c
 		defer t.mu.Unlock()
 		delete(t.asked, asking)
 	}
+}
+
+// Leads reports whether node is reachable and is the reported leader.
+func (t *Client) Leads(node Node) bool {
+	state, _ := t.State()
+	return state.Member(state.Leader).Address == node.Address && state.Reports[node.Address] != nil
 }
 
 // Blame reports that a call to node failed, so that Node returns the next one.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -18,6 +17,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // consensusClient builds this instance's requests to the consensus tier and makes the unary calls,
@@ -132,9 +132,9 @@ func (c *consensusClient) feedFrom(position *uint64) *consensusv1.FeedRequest {
 }
 
 // call makes one attempt at the preferred node. After a failure it switches to another node, unless
-// the caller cancelled the call.
+// the caller cancelled the call or the leader was slow: no other node could serve it.
 func call[R any](
-	ctx context.Context, c *consensusClient, what string, timeout time.Duration, rpc func(context.Context, nodeclient.Node) (*R, error),
+	ctx context.Context, c *consensusClient, what string, timeout timing.Wait, rpc func(context.Context, nodeclient.Node) (*R, error),
 ) (*R, error) {
 	node, err := c.nodes.Node()
 	if err != nil {
@@ -146,7 +146,7 @@ func call[R any](
 	if err == nil {
 		return response, nil
 	}
-	if ctx.Err() == nil {
+	if slow := status.Code(err) == codes.DeadlineExceeded && c.nodes.Leads(node); !slow && ctx.Err() == nil {
 		c.nodes.Blame(node)
 	}
 	return nil, fmt.Errorf("server: %s %s: %w", what, node.Address, err)

@@ -2,13 +2,13 @@ package server
 
 import (
 	"context"
-	"time"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
-	readTimeout = time.Second
+	readTimeout = timing.T
 	// readsMax limits the IDs per read.
 	readsMax = 4096
 )
@@ -59,7 +59,7 @@ func (s *Service) checkExistence(ctx context.Context) bool {
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 		default:
 			// The lease exists, so the table is behind.
-			q.after, q.until = response.GetSequence(), now+parkedFor
+			q.after, q.until = response.GetSequence(), now+s.wait(parkedFor)
 			s.parked = append(s.parked, q)
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -28,7 +29,7 @@ const (
 	changesCheckInterval = 5 * time.Millisecond
 	// proposeTimeout limits one proposing call. After it the outcome is unknown and the call is
 	// retried.
-	proposeTimeout = 5 * time.Second
+	proposeTimeout = 5 * timing.T
 	proposeRetry   = 100 * time.Millisecond
 )
 
@@ -83,7 +84,7 @@ func (s *Service) decideLocked(now time.Duration) decider.Decision {
 	if s.deciding {
 		return decider.Decision{}
 	}
-	s.core.SetGrace(s.contact.Grace(now))
+	s.core.SetGrace(s.contact.Grace(now, s.cfg.Nodes.Timing()))
 	return s.core.Decide(now, s.pacing.leases)
 }
 
@@ -210,7 +211,7 @@ func (s *Service) awaitChanges(ctx context.Context, sequence uint64) {
 	s.mu.Lock()
 	s.follower.NoteHead(sequence)
 	s.mu.Unlock()
-	for waited := time.Duration(0); waited < fetchTimeout && ctx.Err() == nil; waited += changesCheckInterval {
+	for waited := time.Duration(0); waited < s.wait(fetchTimeout) && ctx.Err() == nil; waited += changesCheckInterval {
 		if position := s.position(); position != nil && *position >= sequence {
 			return
 		}

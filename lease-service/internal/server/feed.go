@@ -10,17 +10,18 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// feedVersion is the supported format version of the feed.
 	feedVersion = 1
-	// silence is how long a source may be silent before another is used: ten heartbeat intervals.
-	silence             = time.Second
+	// silence is how long a source may be silent before another is used.
+	silence             = timing.T
 	sourceCheckInterval = 250 * time.Millisecond
 	feedRetry           = 100 * time.Millisecond
 	// fetchTimeout limits the wait for missing changes.
-	fetchTimeout = time.Second
+	fetchTimeout = timing.T
 )
 
 // source passes feed messages to the service, from the bus or a direct stream, and tracks the
@@ -69,8 +70,8 @@ func (f *source) run(ctx context.Context) error {
 		now := f.service.cfg.Clock.Now()
 		f.mu.Lock()
 		f.known = known
-		silent := f.service.cfg.Bus == nil || now-f.bus > silence
-		stuck := end != nil && now-f.direct > silence
+		silent := f.service.cfg.Bus == nil || now-f.bus > f.service.wait(silence)
+		stuck := end != nil && now-f.direct > f.service.wait(silence)
 		f.mu.Unlock()
 		switch {
 		case silent && end == nil:

@@ -68,7 +68,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 				now.now += time.Second
 				if s.mu.TryLock() {
 					defer s.mu.Unlock()
-					verdict, _ := s.core.KeepAlive(now.now, id)
+					verdict, _ := s.core.KeepAlive(now.now, now.now, id)
 					require.Equal(t, decider.Known, verdict)
 					renewed = now.now
 				}

@@ -10,14 +10,13 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// joinHandoverTimeout limits how long a joining instance waits for the others to checkpoint the leases
 	// that it will own. It leaves time to commit the membership change within decider.JoinDelay.
-	joinHandoverTimeout = 650 * time.Millisecond
-	// leaveHandoverTimeout limits how long a shutdown waits for its checkpoints.
-	leaveHandoverTimeout = 900 * time.Millisecond
+	joinHandoverTimeout = timing.T * 65 / 100
 	// handoverPoll is the interval at which a handover proposes due checkpoints and checks for completion.
 	handoverPoll = 10 * time.Millisecond
 )
@@ -27,7 +26,7 @@ func (s *Service) Prepare(ctx context.Context, request *leasev1.PrepareRequest) 
 	s.mu.Lock()
 	s.core.PrepareJoin(s.cfg.Clock.Now(), request.GetInstance())
 	s.mu.Unlock()
-	if err := s.awaitHandover(ctx, joinHandoverTimeout); err != nil {
+	if err := s.awaitHandover(ctx, s.wait(joinHandoverTimeout)); err != nil {
 		return nil, status.FromContextError(err).Err()
 	}
 	return &leasev1.PrepareResponse{}, nil
@@ -40,7 +39,7 @@ func (s *Service) prepareJoin(ctx context.Context) {
 	if slices.ContainsFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name }) {
 		return // this instance replaces a crashed one and takes only its leases
 	}
-	ctx, cancel := context.WithTimeout(ctx, joinHandoverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.wait(joinHandoverTimeout))
 	defer cancel()
 	var calls sync.WaitGroup
 	for _, peer := range instances {
@@ -64,11 +63,11 @@ func (s *Service) prepareAt(ctx context.Context, address string) error {
 }
 
 // prepareLeave checkpoints the leases of this instance before it leaves the lease-service membership.
-func (s *Service) prepareLeave(ctx context.Context) {
+func (s *Service) prepareLeave(ctx context.Context, timeout time.Duration) {
 	s.mu.Lock()
 	s.core.PrepareLeave(s.cfg.Clock.Now())
 	s.mu.Unlock()
-	if err := s.awaitHandover(ctx, leaveHandoverTimeout); err != nil {
+	if err := s.awaitHandover(ctx, timeout); err != nil {
 		s.cfg.Logger.WarnContext(ctx, "could not checkpoint all leases before shutdown; their next owner may restart them with their full TTL", "error", err)
 	}
 }

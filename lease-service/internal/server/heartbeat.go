@@ -6,17 +6,21 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// Heartbeat timing. With a removal timeout of 2 s, three in a row may be lost.
 const (
-	beatEvery   = 500 * time.Millisecond
+	// beatEvery is the interval between heartbeats. Each covers keepalives for the removal timeout, which is
+	// the same with all settings, so three in a row may be lost.
+	beatEvery   = rendezvous.RemovalTimeout / 4
 	beatRetry   = 100 * time.Millisecond
-	beatTimeout = time.Second
-	// leaveMax limits the time spent trying to leave the lease-service membership. By then the removal
-	// timeout has passed anyway.
-	leaveMax = rendezvous.RemovalTimeout
+	beatTimeout = timing.T
+	// leaveTimeout limits the time spent trying to leave the lease-service membership. By then the leader
+	// removes the instance anyway. leaveMax leaves the rest of a stop's time to the other parts of the process.
+	leaveTimeout = 2 * timing.T
+	leaveMax     = lifecycle.StopWithinDefault / 2
 )
 
 // runMembership joins the lease-service membership and stays in it until the context ends. The first
@@ -52,42 +56,43 @@ func (s *Service) joinOncePromoted(ctx context.Context) {
 	}
 }
 
-// runHeartbeats sends heartbeats until the context ends. Another goroutine applies the newest response, so
-// that sending never waits for the service's lock, which is held for a long time while a large table loads.
+// runHeartbeats sends heartbeats until the context ends. They overlap if responses are slow, so that distance does not
+// lengthen their interval. Those in flight span at most half of beatTimeout: if only requests get through, the leader
+// must soon find this instance silent.
 func (s *Service) runHeartbeats(ctx context.Context) error {
-	answers := make(chan assignment.Confirmation, 1)
-	var confirming sync.WaitGroup
-	confirming.Go(func() {
-		for answer := range answers {
-			s.confirm(answer)
-		}
-	})
-	defer confirming.Wait()
-	defer close(answers)
+	var beats sync.WaitGroup
+	defer beats.Wait()
 	timer := s.cfg.Clock.NewTimer(0)
 	defer timer.Stop()
-	for {
+	ended := make(chan error)
+	for inFlight, due := 0, false; ; {
 		select {
 		case <-timer.C():
+			due = true
 		case <-s.beatNow:
+			due = true
+		case err := <-ended:
+			if inFlight--; err != nil {
+				timer.Reset(beatRetry)
+			}
 		case <-ctx.Done():
 			return nil
 		}
-		wait := beatEvery
-		if !s.left.Load() {
-			answer, err := s.beat(ctx)
-			if err != nil {
-				wait = beatRetry
-			} else {
-				wait = max(answer.Sent+beatEvery-s.cfg.Clock.Now(), 0) // a slow response must not look like an interruption
-				select {
-				case <-answers:
-				default:
-				}
-				answers <- answer
-			}
+		if !due || time.Duration(inFlight)*beatEvery >= s.wait(beatTimeout/2) || s.left.Load() {
+			continue
 		}
-		timer.Reset(wait)
+		inFlight, due = inFlight+1, false
+		timer.Reset(beatEvery)
+		beats.Go(func() {
+			answer, err := s.beat(ctx)
+			select { // before confirm, which waits for a long time while a large table loads
+			case ended <- err:
+			case <-ctx.Done():
+			}
+			if err == nil {
+				s.confirm(answer)
+			}
+		})
 	}
 }
 
@@ -115,8 +120,10 @@ func (s *Service) confirm(answer assignment.Confirmation) {
 	defer s.mu.Unlock()
 	now := s.cfg.Clock.Now() // under the lock, so that it is not earlier than an acknowledged keepalive
 	s.follower.NoteHead(answer.Sequence)
+	model := s.cfg.Nodes.Timing()
+	s.core.SetTiming(model)
 	s.core.Confirmed(now, answer)
-	s.contact.Confirmed(now)
+	s.contact.Confirmed(now, model)
 	s.followedLocked(now)
 	s.changedLocked()
 }
@@ -124,9 +131,10 @@ func (s *Service) confirm(answer assignment.Confirmation) {
 // leave checkpoints the leases, stops acknowledging and notifies the consensus tier, which
 // reassigns the leases at once. If that fails, other instances take over after the removal timeout.
 func (s *Service) leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, leaveMax)
+	limit := min(s.wait(leaveTimeout), leaveMax)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	s.prepareLeave(ctx)
+	s.prepareLeave(ctx, limit*45/100)
 	s.mu.Lock()
 	s.left.Store(true)
 	s.core.Leave()

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -48,7 +49,7 @@ func (s *Service) admit(now time.Duration, via path, incarnation uint64) error {
 	if incarnation != 0 && incarnation != s.cfg.Instance.GetIncarnation() {
 		return errOtherProcess
 	}
-	s.inbound.record(now, via)
+	s.inbound.record(now, via, s.cfg.Nodes.Timing())
 	return nil
 }
 
@@ -64,14 +65,14 @@ type inbound struct {
 	reported bool
 }
 
-func (i *inbound) record(now time.Duration, via path) {
+func (i *inbound) record(now time.Duration, via path, model timing.Model) {
 	if via == inProcess {
 		return // no evidence about the address
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if via == forwarded {
-		i.reach.Forwarded(now)
+		i.reach.Forwarded(now, model)
 	} else {
 		i.reach.Direct()
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 	parkedMax          = 1 << 14
 	existenceChecksMax = 1 << 14
 	// parkedFor is how long a keepalive waits before the proxy is asked to retry.
-	parkedFor = 500 * time.Millisecond
+	parkedFor = timing.T / 2
 	// answerBytes is the size charged for one response in a batch.
 	answerBytes = 32
 )
@@ -59,6 +60,8 @@ type question struct {
 	ticket uint64
 	revoke time.Duration // with ASK_STOP, how long the revoke may still succeed
 	span   trace.Span    // nil if the keepalive is not traced
+	// arrived was read from the clock after the request arrived.
+	arrived time.Duration
 	// until is when the request stops waiting and the proxy is asked to retry. after is the lease sequence
 	// that must be applied before the request is reconsidered.
 	until time.Duration
@@ -132,14 +135,15 @@ func (s *Service) receive(grpc batches, via path, st *stream) {
 func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.KeepAlive) {
 	answers := make([]leasev1.KeepAliveAnswer, len(batch))
 	questions := make([]question, 0, len(batch))
-	auth := s.authVersion()
+	auth, until := s.authVersion(), now+s.wait(parkedFor)
 	s.mu.Lock()
 	over := false
 	for i, keepAlive := range batch {
 		answers[i].Id = keepAlive.GetId()
 		questions = append(questions, question{
 			to: st, answer: &answers[i], lease: keepAlive.GetLease(), ask: keepAlive.GetAsk(), ticket: keepAlive.GetTicket(),
-			revoke: time.Duration(keepAlive.GetRevokeMs()) * time.Millisecond, span: s.keepAliveSpan(keepAlive), until: now + parkedFor,
+			revoke: time.Duration(keepAlive.GetRevokeMs()) * time.Millisecond, span: s.keepAliveSpan(keepAlive),
+			arrived: now, until: until,
 		})
 		over = over || keepAlive.GetAsk() == leasev1.Ask_ASK_RESUME
 		if from := access.Version(keepAlive.GetCheckFrom()); from != 0 && auth >= from && auth.Enabled() {
@@ -216,7 +220,7 @@ func (s *Service) askLocked(now time.Duration, q *question) (decider.Verdict, le
 		return decider.Known, leasev1.Outcome_OUTCOME_DONE
 	case leasev1.Ask_ASK_UNSPECIFIED:
 	}
-	verdict, ttl := s.core.KeepAlive(now, q.lease)
+	verdict, ttl := s.core.KeepAlive(now, q.arrived, q.lease)
 	q.answer.TtlS = ttl
 	return verdict, leasev1.Outcome_OUTCOME_RENEWED
 }

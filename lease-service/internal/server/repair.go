@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// gapTimeout is how long to wait for a missing change before repairing the gap.
-	gapTimeout          = 150 * time.Millisecond
+	gapTimeout          = timing.T * 15 / 100
 	repairCheckInterval = 100 * time.Millisecond
 	// pageMax is the number of leases per table page.
 	pageMax     = 10_000
-	pageTimeout = 2 * time.Second
+	pageTimeout = 2 * timing.T
 )
 
 // runRepairs reads the lease table at startup and then fills gaps in the feed until the context
@@ -62,7 +63,7 @@ func (s *Service) needsRepair() bool {
 	defer s.mu.Unlock()
 	s.followedLocked(now)
 	_, loaded := s.follower.Position()
-	return !loaded || s.behind && now-s.behindSince >= gapTimeout
+	return !loaded || s.behind && now-s.behindSince >= s.wait(gapTimeout)
 }
 
 // readTable reads and applies the whole table.

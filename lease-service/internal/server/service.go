@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Config holds the dependencies of a Service.
@@ -167,6 +168,9 @@ func signal(c chan struct{}) {
 	default:
 	}
 }
+
+// wait returns the current length of a wait for another process.
+func (s *Service) wait(w timing.Wait) time.Duration { return s.cfg.Nodes.Timing().Of(w) }
 
 // pause waits for d or until the context ends.
 func (s *Service) pause(ctx context.Context, d time.Duration) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // keepBinding converts batches to Keeper.KeepAlives messages, which do not support cancellation.
@@ -35,20 +36,22 @@ func (b *keepBinding) Recv() ([]*leasev1.KeepAliveAnswer, uint64, error) {
 
 // silence measures how long nothing has arrived while responses are outstanding.
 type silence struct {
-	limit           time.Duration
+	// wait gives the current length of a wait: a stream may outlive the settings of the nodes.
+	wait            func(timing.Wait) time.Duration
+	limit           timing.Wait
 	suspect, expire func()
 
 	mu    sync.Mutex
 	timer *time.Timer
 	owed  int
 	// waited is the length of the silence when the timer fires next.
-	waited time.Duration
+	waited timing.Wait
 }
 
 // watchSilence returns a silence that calls suspect after each suspectAfter, and expire at the limit.
-func watchSilence(limit time.Duration, suspect, expire func()) *silence {
-	s := &silence{limit: limit, suspect: suspect, expire: expire}
-	s.timer = time.AfterFunc(limit, s.fire)
+func watchSilence(wait func(timing.Wait) time.Duration, limit timing.Wait, suspect, expire func()) *silence {
+	s := &silence{wait: wait, limit: limit, suspect: suspect, expire: expire}
+	s.timer = time.AfterFunc(wait(limit), s.fire)
 	s.timer.Stop()
 	return s
 }
@@ -65,7 +68,7 @@ func (s *silence) owe(more int) {
 		s.timer.Stop()
 	case before == 0 || more <= 0:
 		s.waited = suspectAfter
-		s.timer.Reset(suspectAfter)
+		s.timer.Reset(s.wait(suspectAfter))
 	}
 }
 
@@ -80,6 +83,6 @@ func (s *silence) fire() {
 		s.suspect()
 		step := min(suspectAfter, s.limit-s.waited)
 		s.waited += step
-		s.timer.Reset(step)
+		s.timer.Reset(s.wait(step))
 	}
 }

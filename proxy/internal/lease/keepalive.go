@@ -144,7 +144,7 @@ func (ks *keepStreamState) joins(lease int64) bool {
 // renew starts one renewal. The next renewal of the same lease starts only after these responses
 // are sent, which keeps them in order and limits their number.
 func (ks *keepStreamState) renew(lease int64) {
-	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, permit: ks.permit, timeout: ks.service.timeout}
+	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, permit: ks.permit}
 	known := ks.raiseRevision(0)
 	done := func(o outcome) {
 		o.revision = max(o.revision, known)

@@ -32,10 +32,9 @@ type renewal struct {
 	span      []byte
 	attempts  int32
 	epoch     uint32 // low bits of the membership's epoch at the last retry
-	// began is the time of the first attempt. After timeout the client gets an error, because
+	// began is the time of the first attempt. After the request timeout the client gets an error, because
 	// another proxy may be able to reach the owner.
-	began   time.Time
-	timeout time.Duration
+	began time.Time
 	// live reports whether the client is still waiting. done is called once, unless the client is
 	// gone.
 	live func() bool
@@ -113,7 +112,7 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 // later schedules a retry after an exponential backoff or at the next change of the lease-service membership.
 // It fails the renewal if the timeout has passed.
 func (r *renewal) later() {
-	if time.Since(r.began) >= r.timeout {
+	if time.Since(r.began) >= r.instances.topology.Timing().Request() {
 		r.done(outcome{err: timeoutError(r.instances.topology)})
 		return
 	}

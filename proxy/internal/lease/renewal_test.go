@@ -69,12 +69,12 @@ func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
 		outcomes := make(chan outcome, 1)
 		began := time.Now()
 		(&renewal{
-			instances: i, lease: lease, timeout: 7 * time.Second,
+			instances: i, lease: lease,
 			live: func() bool { return true }, done: func(o outcome) { outcomes <- o },
 		}).attempt()
 		require.ErrorIs(t, (<-outcomes).err, rpctypes.ErrGRPCTimeout)
 		took := time.Since(began)
 		require.GreaterOrEqual(t, took, 7*time.Second)
-		require.Less(t, took, 7*time.Second+silenceMax+2*retryBackoff.Max, "the last attempt began in time")
+		require.Less(t, took, 7*time.Second+time.Duration(silenceMax)+2*retryBackoff.Max, "the last attempt began in time")
 	})
 }

@@ -18,6 +18,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // askAgain is the interval between attempts to reach an owner.
@@ -26,11 +27,11 @@ const askAgain = 50 * time.Millisecond
 // stopMargin is the time that an owner gets, beyond the removal time (see RemovalTimeDefault), to answer a
 // request to block renewals. A new owner waits for the removal time from when it learned of the membership
 // change, and then for its next timer tick.
-const stopMargin = 500 * time.Millisecond
+const stopMargin = timing.T / 2
 
 // revokeMargin is added to the maximum revoke duration sent to the owner, to allow for calls that
 // end slightly late and for clock drift.
-const revokeMargin = time.Second
+const revokeMargin = timing.T
 
 // revoking is the state of one revoke in progress.
 type revoking struct {
@@ -66,7 +67,7 @@ func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.An
 	if err := proto.Unmarshal(call.Request, &request); err != nil {
 		return nil, malformed(err)
 	}
-	for end := time.Now().Add(s.timeout); ; {
+	for end := time.Now().Add(s.topology.Timing().Request()); ; {
 		answer, err := s.revoke(ctx, &revoking{service: s, call: call, lease: request.GetID(), ticket: rand.Uint64()})
 		switch {
 		case status.Code(err) != codes.Aborted:
@@ -165,7 +166,7 @@ var errAbsent = errors.New("lease: no such lease")
 // there is no owner, or if the owner could not be reached (r.missed). Otherwise it returns
 // errAbsent or the error of the client's context.
 func (r *revoking) stop(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, r.service.removal+stopMargin)
+	bounded, cancel := context.WithTimeout(ctx, r.service.removal+r.service.topology.Timing().Of(stopMargin))
 	defer cancel()
 	for {
 		epoch := r.service.topology.Table().View.GetEpoch()
@@ -205,7 +206,8 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	answered := make(verdict, 1)
 	// The proxy waits at most the removal time plus the margin for the response, and then starts
 	// the revoke call.
-	succeeds := r.service.removal + stopMargin + r.service.timeout + revokeMargin
+	model := r.service.topology.Timing()
+	succeeds := r.service.removal + model.Request() + model.Of(stopMargin+revokeMargin)
 	id, err := stream.Go(&leasev1.KeepAlive{
 		Lease: r.lease, Ask: leasev1.Ask_ASK_STOP, Ticket: r.ticket, SpanContext: r.call.SpanContext, RevokeMs: uint32(succeeds.Milliseconds()),
 	}, keepAliveBytes, answered)

@@ -41,7 +41,7 @@ func TestARefusedRevokeEndsItsStop(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
 				owner := &owning{did: make(chan *leasev1.KeepAlive, 2)}
 				i, _ := only(t, owner)
-				service := NewService(i, i.topology, failing{test.err}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+				service := NewService(i, i.topology, failing{test.err}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
 				request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 				require.NoError(t, err)
 				_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
@@ -100,7 +100,7 @@ func TestARevokeWaitsForTheNextOwner(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		i, _ := only(t, nextOwner{&owning{}, began.Add(RemovalTimeDefault + 100*time.Millisecond)})
-		service := NewService(i, i.topology, carriedOut{}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+		service := NewService(i, i.topology, carriedOut{}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
 		request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
 		_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
@@ -157,7 +157,7 @@ func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		i, _ := only(t, &lagging{&owning{}, []uint64{3, 5}})
 		nodes := &granted{sequence: 5}
-		service := NewService(i, i.topology, nodes, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+		service := NewService(i, i.topology, nodes, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
 		request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
 		require.NoError(t, err)
 		_, err = service.Revoke(t.Context(), &calls.Call{Request: request})

@@ -11,25 +11,26 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// suspectAfter is how long a request may go unanswered before the route probes the other paths. With
-	// headStart it must stay well below the 0.8 s that a lease of 2 s has left when clientv3 renews it.
-	suspectAfter = 200 * time.Millisecond
+	// headStart it must stay well below the 0.8 T that a lease of 2 T has left when clientv3 renews it.
+	suspectAfter = timing.T / 5
 	// headStart is how long the probes of preferred paths run before those of the next ones start.
-	headStart = 100 * time.Millisecond
+	headStart = timing.T / 10
 	// silenceMax is how long an instance with outstanding responses may stay silent if no other path
-	// works. An instance responds within half a second, if only to request a retry, or within a second
+	// works. An instance responds within T/2, if only to request a retry, or within T
 	// if it queries the consensus tier. Without this limit, a network that drops packets would take
 	// 13 s to break the stream.
-	silenceMax = 1500 * time.Millisecond
+	silenceMax = timing.T * 3 / 2
 	// directlyEvery is the interval between probes while nothing fails, and probePause the least.
 	directlyEvery = time.Second
 	probePause    = 20 * time.Millisecond
 	// probeTimeout limits one round of probes, and openTimeout the wait for a connection.
-	probeTimeout = 700 * time.Millisecond
-	openTimeout  = time.Second
+	probeTimeout = timing.T * 7 / 10
+	openTimeout  = timing.T
 )
 
 // route reaches one lease-service instance over the best path that works. It probes the paths every
@@ -81,6 +82,8 @@ func (w *route) choose(ctx context.Context, p path) {
 		before.cancel()
 	}
 }
+
+func (w *route) wait(wait timing.Wait) time.Duration { return w.instances.topology.Timing().Of(wait) }
 
 // suspect starts a round of probes soon. It does not block.
 func (w *route) suspect() {
@@ -154,7 +157,7 @@ type reply struct {
 func (w *route) probe(ctx context.Context, groups [][]path) (_ reply, ok bool) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, w.wait(probeTimeout))
 	defer cancel()
 	replies, pending := make(chan reply), 0
 	var next <-chan time.Time
@@ -162,7 +165,7 @@ func (w *route) probe(ctx context.Context, groups [][]path) (_ reply, ok bool) {
 		if len(groups) > 0 && (pending == 0 || next == nil) {
 			for _, p := range groups[0] {
 				probing.Go(func() { w.probeOne(ctx, p, replies) })
-				pending, next = pending+1, time.After(headStart)
+				pending, next = pending+1, time.After(w.wait(headStart))
 			}
 			groups = groups[1:]
 			continue
@@ -204,7 +207,7 @@ func (w *route) open() (*keepStream, error) {
 	select {
 	case <-probed:
 	case <-chosen.ctx.Done():
-	case <-time.After(suspectAfter):
+	case <-time.After(w.wait(suspectAfter)):
 	}
 	if other := w.chosen.Load(); other != chosen {
 		return w.openOn(other)
@@ -214,7 +217,7 @@ func (w *route) open() (*keepStream, error) {
 
 func (w *route) openOn(chosen *choice) (*keepStream, error) {
 	ctx, cancel := context.WithCancel(chosen.ctx)
-	silence := watchSilence(openTimeout, w.suspect, cancel)
+	silence := watchSilence(w.wait, openTimeout, w.suspect, cancel)
 	silence.owe(1)
 	stream, err := chosen.keepAlives(ctx, w.instances.pool)
 	silence.owe(-1)
@@ -222,7 +225,7 @@ func (w *route) openOn(chosen *choice) (*keepStream, error) {
 		cancel()
 		return nil, fmt.Errorf("lease: open stream to %s at %s: %w", w.to.name, chosen.address, err)
 	}
-	binding := &keepBinding{stream: stream, incarnation: w.to.incarnation, failed: w.suspect, silence: watchSilence(silenceMax, w.suspect, cancel)}
+	binding := &keepBinding{stream: stream, incarnation: w.to.incarnation, failed: w.suspect, silence: watchSilence(w.wait, silenceMax, w.suspect, cancel)}
 	if chosen.hop != hopNone {
 		binding.target = w.to.name
 	}
@@ -233,10 +236,10 @@ func (w *route) openOn(chosen *choice) (*keepStream, error) {
 // remaining requests a lease's remaining TTL over the path that keepalives use.
 func (w *route) remaining(ctx context.Context, lease int64) (*leasev1.RemainingResponse, error) {
 	chosen := w.chosen.Load()
-	ctx, cancel := context.WithTimeout(ctx, silenceMax)
+	ctx, cancel := context.WithTimeout(ctx, w.wait(silenceMax))
 	defer cancel()
 	defer context.AfterFunc(chosen.ctx, cancel)() //nolint:contextcheck // either context ends the call
-	defer time.AfterFunc(suspectAfter, w.suspect).Stop()
+	defer time.AfterFunc(w.wait(suspectAfter), w.suspect).Stop()
 	answer, err := chosen.remaining(ctx, w.instances.pool, w.to, lease)
 	if err != nil {
 		w.suspect()

@@ -136,7 +136,7 @@ func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
 		renew := func() outcome {
 			outcomes := make(chan outcome, 1)
 			(&renewal{
-				instances: i, lease: 1, timeout: 7 * time.Second,
+				instances: i, lease: 1,
 				live: func() bool { return true }, done: func(o outcome) { outcomes <- o },
 			}).attempt()
 			return <-outcomes
@@ -175,7 +175,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 			outcomes := make(chan outcome, 1)
 			began := time.Now()
 			(&renewal{
-				instances: i, lease: lease, timeout: 7 * time.Second,
+				instances: i, lease: lease,
 				live: func() bool { return true }, done: func(o outcome) { outcomes <- o },
 			}).attempt()
 			require.Equal(t, outcome{ttl: 5}, <-outcomes)
@@ -194,7 +194,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 		require.Zero(t, owner.passed.Load())
 
 		links["far"].drops.Store(true)
-		require.Less(t, renewed(), silenceMax+100*time.Millisecond)
+		require.Less(t, renewed(), time.Duration(silenceMax)+100*time.Millisecond)
 		for range 10 {
 			require.Zero(t, renewed())
 			require.Zero(t, remaining())
@@ -203,7 +203,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 		require.EqualValues(t, 11, owner.passed.Load())
 
 		links["far"].drops.Store(false)
-		time.Sleep(directlyEvery + silenceMax)
+		time.Sleep(directlyEvery + time.Duration(silenceMax))
 		require.Less(t, renewed(), 100*time.Millisecond)
 		require.Zero(t, renewed())
 		require.EqualValues(t, 11, owner.passed.Load())

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // RemovalTimeDefault is how long a lease-service instance may keep acknowledging keepalives without contact
@@ -42,16 +43,15 @@ type Service struct {
 	caller    Caller
 	rights    Rights
 	removal   time.Duration
-	timeout   time.Duration
 	log       *slog.Logger
 }
 
 // NewService returns a Service. removal is how long a cut-off lease-service may acknowledge keepalives,
-// normally RemovalTimeDefault, and timeout is the time limit of the Caller's calls.
+// normally RemovalTimeDefault.
 func NewService(
-	instances *Instances, follower *topology.Follower, caller Caller, rights Rights, removal, timeout time.Duration, log *slog.Logger,
+	instances *Instances, follower *topology.Follower, caller Caller, rights Rights, removal time.Duration, log *slog.Logger,
 ) *Service {
-	return &Service{instances: instances, topology: follower, caller: caller, rights: rights, removal: removal, timeout: timeout, log: log}
+	return &Service{instances: instances, topology: follower, caller: caller, rights: rights, removal: removal, log: log}
 }
 
 // checksMax limits the attempts at one TimeToLive request.
@@ -100,7 +100,7 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 
 // remaining returns a lease's remaining TTL in seconds from its owner, or -1 if the lease is gone.
 func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.removal)
+	ctx, cancel := context.WithTimeout(ctx, s.topology.Timing().Of(2*timing.T))
 	defer cancel()
 	unreached := status.Error(codes.Unavailable, "etcdserver: the owner of the lease is not reachable")
 	for {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -48,7 +47,7 @@ func TestALeaseIsGoneWhereItIs(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		i, _ := only(t, gone{&owning{}})
 		ask := func(end int64) (*pb.LeaseTimeToLiveResponse, error) {
-			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, 7*time.Second, slog.New(slog.DiscardHandler))
+			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
 			answer, err := service.TimeToLive(t.Context(), &calls.Call{})
 			response := &pb.LeaseTimeToLiveResponse{}
 			require.NoError(t, proto.Unmarshal(answer.GetResponse(), response))

@@ -8,6 +8,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
@@ -127,15 +128,15 @@ type repair struct {
 // the changes may be in flight, so it gets behindDelay. Other gaps get a short jitter, so that reordered
 // messages can arrive and hubs that missed the same message do not all fetch at once.
 const (
-	behindDelay  = 150 * time.Millisecond
+	behindDelay  = timing.T * 15 / 100
 	holeDelayMax = 10 * time.Millisecond
 	bodyDelayMax = 2 * time.Millisecond
 )
 
-func delay(cause window.Cause) time.Duration {
+func delay(cause window.Cause, model timing.Model) time.Duration {
 	switch cause {
 	case window.Behind:
-		return behindDelay + rand.N(holeDelayMax)
+		return model.Of(behindDelay) + rand.N(holeDelayMax)
 	case window.BodyLess:
 		return rand.N(bodyDelayMax)
 	case window.Hole, window.Heartbeat, window.Reset:
@@ -159,7 +160,7 @@ func (e *Engine) startRepair(ctx context.Context) {
 	e.repair = repair{running: true, awaitingMessage: need.Cause == window.Behind, hurry: make(chan struct{})}
 	hurry := e.repair.hurry
 	e.tasks.Go(func() {
-		wait(ctx, delay(need.Cause), hurry)
+		wait(ctx, delay(need.Cause, e.config.Topology.Timing()), hurry)
 		e.post(ctx, func() { e.fill(ctx) })
 	})
 }

@@ -3,20 +3,22 @@ package engine
 import (
 	"slices"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // lagMax is how long a known revision may remain unmatched, or unconfirmed by any node, before the hub reports
 // itself unhealthy. The hub must detect this itself: a proxy that keeps receiving old changes cannot determine
 // whether it or the hub is slow.
-const lagMax = 2500 * time.Millisecond
+const lagMax = timing.T * 5 / 2
 
 // judge updates the hub's metrics and its health, which proxies use to choose a hub.
 func (e *Engine) judge(now time.Time) {
-	stats := e.core.Stats()
-	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), now.Sub(e.feeder.Reached()) >= lagMax
+	stats, limit := e.core.Stats(), e.config.Topology.Timing().Of(lagMax)
+	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), now.Sub(e.feeder.Reached()) >= limit
 	e.config.Metrics.observe(stats, lag)
 	e.behind.Store(uint64(max(stats.Head-stats.Position, 0)))
-	switch unhealthy := cutOff || lag >= lagMax; {
+	switch unhealthy := cutOff || lag >= limit; {
 	case e.unhealthy.Swap(unhealthy) == unhealthy:
 	case unhealthy:
 		e.config.Log.Warn("hub is unhealthy; asking proxies to prefer other hubs", "lag", lag, "reaches_a_current_node", !cutOff)
@@ -26,7 +28,7 @@ func (e *Engine) judge(now time.Time) {
 	for _, s := range e.streams {
 		// A proxy may know of revisions that the hub's nodes lack. They count for its stream only, so that a
 		// proxy from before a restore cannot make the hub unhealthy for the others.
-		unfit := s.lag.at(now, stats.Position, s.queue.Wanted()) >= lagMax || e.unhealthy.Load()
+		unfit := s.lag.at(now, stats.Position, s.queue.Wanted()) >= limit || e.unhealthy.Load()
 		if s.unfit.Swap(unfit) != unfit {
 			_ = s.sendQueue.Put(sendToken{}) // fails only if the queue is closed or a token is already queued
 		}

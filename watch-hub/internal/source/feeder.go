@@ -15,11 +15,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
-	// silenceMax is three publisher heartbeat intervals plus a margin.
-	silenceMax = 350 * time.Millisecond
+	// silenceMax is three publisher heartbeat intervals plus a margin, or the time to repeat a lost packet.
+	silenceMax = timing.T * 35 / 100
+	// behindMax is how long a node that is followed directly may lack a revision that another has.
+	behindMax = timing.T
 	// checkInterval is the interval between health checks of the bus.
 	checkInterval = 100 * time.Millisecond
 	// probeEvery is the interval between requests for the nodes' head revisions.
@@ -93,7 +96,7 @@ func (f *Feeder) Run(ctx context.Context) error {
 	started := time.Now()
 	for ctx.Err() == nil {
 		// Give a connected bus silenceMax to deliver its first message.
-		if !f.busIsCurrent() && (f.config.Bus == nil || time.Since(started) > silenceMax || !f.config.Bus.Connected()) {
+		if !f.busIsCurrent() && (f.config.Bus == nil || time.Since(started) > f.silenceMax() || !f.config.Bus.Connected()) {
 			f.direct(ctx)
 		}
 		select {
@@ -105,12 +108,14 @@ func (f *Feeder) Run(ctx context.Context) error {
 	return nil
 }
 
+func (f *Feeder) silenceMax() time.Duration { return f.config.Topology.Timing().Of(silenceMax) }
+
 // busIsCurrent reports whether the bus delivered a message recently and is not behind the nodes, so that no
 // direct stream is needed.
 func (f *Feeder) busIsCurrent() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !f.busHeard.IsZero() && time.Since(f.busHeard) <= silenceMax && !f.busLags
+	return !f.busHeard.IsZero() && time.Since(f.busHeard) <= f.silenceMax() && !f.busLags
 }
 
 func (f *Feeder) fromBus(message bus.Message) {
@@ -129,7 +134,7 @@ func (f *Feeder) fromBus(message bus.Message) {
 	}
 	f.mu.Lock()
 	now := time.Now()
-	if f.busSteady.IsZero() || now.Sub(f.busHeard) > silenceMax {
+	if f.busSteady.IsZero() || now.Sub(f.busHeard) > f.silenceMax() {
 		f.busSteady = now
 	}
 	f.busHeard = now
@@ -230,10 +235,10 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 			behindSince = time.Time{}
 		case behindSince.IsZero():
 			behindSince = now
-		case now.Sub(behindSince) > probeEvery:
+		case now.Sub(behindSince) > f.config.Topology.Timing().Of(behindMax):
 			return errLag
 		}
-		if !f.busLags && !f.busSteady.IsZero() && now.Sub(f.busHeard) <= silenceMax && now.Sub(f.busSteady) > steadyFor {
+		if !f.busLags && !f.busSteady.IsZero() && now.Sub(f.busHeard) <= f.silenceMax() && now.Sub(f.busSteady) > steadyFor {
 			return errSteady
 		}
 		return nil

@@ -45,14 +45,14 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: log})
 		dial := func(address string) (grpc.ClientConnInterface, error) { return nodes[address], nil }
-		ctx, cancel := context.WithTimeout(t.Context(), 10*timeout)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Duration(timeout))
 		defer cancel()
 		began, heard := time.Now(), time.Duration(-1) // never
 		NewFeeder(FeederConfig{
 			Nodes: NewNodes(members, dial, "a:1"), Topology: members, Log: log,
 			Receive: func(*feedv1.Message, bus.Header) { heard = time.Since(began); cancel() },
 		}).direct(ctx)
-		require.Equal(t, timeout, heard)
+		require.Equal(t, time.Duration(timeout), heard)
 		for _, node := range nodes {
 			node.Close()
 		}

@@ -19,6 +19,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // ErrCompacted means that no reachable node has the requested history any more.
@@ -26,7 +27,7 @@ var ErrCompacted = errors.New("source: compacted")
 
 // Initial and maximum values of the per-node timeout. It doubles after a round in which a node timed
 // out, because a revision that deleted a million keys is slow to read on any node.
-const timeout, timeoutMax = 2 * time.Second, 20 * time.Second
+const timeout, timeoutMax = 2 * timing.T, 20 * timing.T
 
 // sampleBytes limits the first request of an unfiltered History.
 const sampleBytes = 64 << 10
@@ -153,7 +154,8 @@ func (n *Nodes) answered(node string) {
 // nodes report one and the others fail, it keeps retrying until the initial timeout has elapsed:
 // the others may still have history in memory that a node lost by installing a snapshot.
 func (n *Nodes) rounds(ctx context.Context, revision int64, ask func(node string, timeout time.Duration) error) error {
-	started, roundTimeout := time.Now(), timeout
+	model := n.topology.Timing()
+	started, roundTimeout := time.Now(), model.Of(timeout)
 	for retries := 0; ; retries++ {
 		compacted, failed, silent := false, false, false
 		for node := range n.each(revision) {
@@ -174,9 +176,9 @@ func (n *Nodes) rounds(ctx context.Context, revision int64, ask func(node string
 			}
 		}
 		if silent {
-			roundTimeout = min(2*roundTimeout, timeoutMax)
+			roundTimeout = min(2*roundTimeout, model.Of(timeoutMax))
 		}
-		if compacted && (!failed || time.Since(started) >= timeout) {
+		if compacted && (!failed || time.Since(started) >= model.Of(timeout)) {
 			return ErrCompacted
 		}
 		if err := clock.Pause(ctx, roundBackoff.Delay(retries)); err != nil {
@@ -334,7 +336,7 @@ func (n *Nodes) Feed(
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watchdog := time.AfterFunc(timeout, cancel) // the first message may have to wait for a connection
+	watchdog := time.AfterFunc(n.topology.Timing().Of(timeout), cancel) // the first message may have to wait for a connection
 	defer watchdog.Stop()
 	stream, err := consensusv1.NewConsensusClient(conn).Feed(ctx, request)
 	if err != nil {
@@ -352,6 +354,6 @@ func (n *Nodes) Feed(
 		if err := each(m); err != nil {
 			return err
 		}
-		watchdog.Reset(silenceMax)
+		watchdog.Reset(n.topology.Timing().Of(silenceMax))
 	}
 }

@@ -38,7 +38,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 				return gone
 			}
 			return away
-		}, ErrCompacted, timeout + 4*roundBackoff.Max},
+		}, ErrCompacted, time.Duration(timeout) + 4*roundBackoff.Max},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
@@ -71,7 +71,7 @@ func TestTimeoutGrowsWithSilence(t *testing.T) {
 		require.Less(t, time.Since(begun), 2*(2+4)*time.Second+4*roundBackoff.Max+takes+time.Second)
 		asked := 0
 		require.NoError(t, nodes.rounds(t.Context(), 0, func(_ string, now time.Duration) error {
-			require.Equal(t, timeout, now)
+			require.Equal(t, time.Duration(timeout), now)
 			if asked++; asked < 20 {
 				return errors.New("refused")
 			}

@@ -20,12 +20,13 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // The first auth change of a cluster waits up to levelWait for all members to connect, because scripts
 // add users as soon as there is a quorum.
 const (
-	levelWait = 3 * time.Second
+	levelWait = 3 * timing.T
 	levelPoll = 50 * time.Millisecond
 )
 
@@ -133,7 +134,7 @@ func (s *Service) Change(ctx context.Context, call *consensusv1.Call, id Identit
 func (s *Service) Propose(ctx context.Context, call *consensusv1.Call, id Identity, command *journalv1.Command) *consensusv1.Answer {
 	b := s.Backend
 	id.Sign(command)
-	for end := time.Now().Add(levelWait); ; {
+	for end := time.Now().Add(s.Backend.Limits.Timing.Of(levelWait)); ; {
 		outcome, err := b.Packer.Await(ctx, propose.Write{Command: command})
 		if err == nil {
 			return s.versioned(b.Applied(call, outcome))

@@ -25,10 +25,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/slowlog"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Limits are a node's request limits and timeouts. Most correspond to flags of etcd.
 type Limits struct {
+	// Timing gives the length of each wait for another process.
+	Timing timing.Model
 	// TxnOpsMax limits the operations in a transaction, and RequestBytesMax the size of a write.
 	TxnOpsMax       int
 	RequestBytesMax int
@@ -81,6 +84,8 @@ type Backend struct {
 	// Replica and Zone are the flags of those names. Replica has an effect only on a learner.
 	Replica bool
 	Zone    string
+	// RoundTrip, if set, returns the round trip to a member, or 0 if it is not known.
+	RoundTrip func(id uint64) time.Duration
 	// RanAsReplica, if set, reports whether a member had --replica when this node last reached it.
 	RanAsReplica func(id uint64) bool
 }
@@ -90,6 +95,14 @@ func (b *Backend) Header(revision int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{
 		ClusterId: b.ClusterID, MemberId: b.MemberID, Revision: revision, RaftTerm: b.Raft.Status().Term,
 	}
+}
+
+// RoundTripTo is RoundTrip, or 0 if that is not set.
+func (b *Backend) RoundTripTo(id uint64) time.Duration {
+	if b.RoundTrip == nil {
+		return 0
+	}
+	return b.RoundTrip(id)
 }
 
 // IsDisputed is Disputed, or false if that is not set.
@@ -114,6 +127,11 @@ func (b *Backend) LedTerm() uint64 {
 		return status.Term
 	}
 	return 0
+}
+
+// Within returns a context that ends after the wait.
+func (b *Backend) Within(ctx context.Context, wait timing.Wait) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, b.Limits.Timing.Of(wait))
 }
 
 // Timeout returns how long a call may wait: Limits.RequestTimeout, or the caller's if shorter.

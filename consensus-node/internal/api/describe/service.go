@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -67,6 +68,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		Leases: new(uint64(view.Leases.Len())), Importing: migration.Active(view.Import), Growth: s.growth.until(s.sample(view.KV)),
 	}
 	response.Growth.AutoCompaction = s.AutoCompaction
+	s.describeTiming(response, view.Members.Members())
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))
 	}
@@ -98,6 +100,17 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		response.RaftStatus, err = s.Backend.Raft.StatusJSON(ctx)
 	}
 	return response, err
+}
+
+func (s *Service) describeTiming(response *statusv1.DescribeResponse, members []member.Member) {
+	model := s.Backend.Limits.Timing
+	response.HeartbeatMs, response.ElectionMs = uint32(model.Heartbeat.Milliseconds()), uint32(model.Election.Milliseconds())
+	response.RoundTripUs = map[uint64]uint64{}
+	for _, m := range members {
+		if trip := s.Backend.RoundTripTo(m.ID); trip > 0 {
+			response.RoundTripUs[m.ID] = uint64(trip.Microseconds())
+		}
+	}
 }
 
 // Report records the state of a backup process.

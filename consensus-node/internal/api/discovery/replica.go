@@ -6,20 +6,21 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // A replica is current while its last barriersNeeded read barriers each took less than barrierTimeout.
 const (
 	barrierInterval = 250 * time.Millisecond
-	barrierTimeout  = 750 * time.Millisecond
+	barrierTimeout  = timing.T * 3 / 4
 	barriersNeeded  = 4
 )
 
 // TrackReplica keeps the topology's report of whether this replica is current, until ctx ends. A read
 // barrier tests both directions of the link to the leader, the disk and apply.
-func (r *Registry) TrackReplica(ctx context.Context, barrier func(context.Context) error, log *slog.Logger) {
+func (r *Registry) TrackReplica(ctx context.Context, model timing.Model, barrier func(context.Context) error, log *slog.Logger) {
 	for passed := 0; clock.Pause(ctx, barrierInterval) == nil; {
-		bounded, cancel := context.WithTimeout(ctx, barrierTimeout)
+		bounded, cancel := context.WithTimeout(ctx, model.Of(barrierTimeout))
 		if passed++; barrier(bounded) != nil {
 			passed = 0
 		}

@@ -118,11 +118,12 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		return nil, err
 	}
 	defer view.Release()
-	raft := s.backend.Raft.Status()
+	raft, model := s.backend.Raft.Status(), s.backend.Limits.Timing
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
+		HeartbeatMs: uint32(model.Heartbeat.Milliseconds()), ElectionMs: uint32(model.Election.Milliseconds()),
 	}
 	if raft.Leader == 0 {
 		topology.Applied = view.Index
@@ -143,6 +144,9 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		topology.Members = append(topology.Members, &consensusv1.Member{
 			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner, Replica: s.isReplica(m),
 		})
+		if !m.Learner { // in steps, because each change is broadcast
+			topology.RoundTripMs = max(topology.RoundTripMs, uint32(s.backend.RoundTripTo(m.ID).Truncate(100*time.Millisecond).Milliseconds()))
+		}
 	}
 	return topology, nil
 }

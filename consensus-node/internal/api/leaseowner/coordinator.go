@@ -18,6 +18,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Coordinator implements the calls of the Consensus service that lease-services make.
@@ -30,7 +31,7 @@ type Coordinator struct {
 // New returns a Coordinator. silence asks a member how long ago it last received a heartbeat from a leader of
 // a term below the given one, or was such a leader itself.
 func New(b *backend.Backend, silence func(ctx context.Context, member, term uint64) (time.Duration, error)) *Coordinator {
-	return &Coordinator{backend: b, tracker: newTracker(clock.Boottime{}.Now), silence: silence}
+	return &Coordinator{backend: b, tracker: newTracker(clock.Boottime{}.Now, b.Limits.Timing), silence: silence}
 }
 
 // RunLeases tracks this node's leadership and, while it leads, proposes the changes of the lease-service
@@ -143,6 +144,9 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 	}
 }
 
+// confirmTimeout is how long a confirmed heartbeat keeps an instance in service. A later confirmation is useless.
+const confirmTimeout = 2 * timing.T
+
 // LeaseHeartbeat confirms the heartbeat of a lease-service instance. It does so only after a read index round
 // that began after the heartbeat arrived, and only if this node led throughout, so that the next decision
 // about removing the instance takes the heartbeat into account.
@@ -163,9 +167,7 @@ func (c *Coordinator) LeaseHeartbeat(
 			detector.Reached(instance, request.GetReachable())
 		}
 	})
-	// A confirmation lets the instance renew leases for liveness.Removal after it sent the heartbeat, so one
-	// that takes longer is useless.
-	bounded, cancel := context.WithTimeout(ctx, liveness.Removal)
+	bounded, cancel := c.backend.Within(ctx, confirmTimeout)
 	defer cancel()
 	if err := c.changeView(bounded, term); err != nil {
 		return nil, c.backend.MapError(ctx, "LeaseHeartbeat", err)

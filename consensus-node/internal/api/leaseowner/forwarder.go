@@ -3,18 +3,18 @@ package leaseowner
 import (
 	"context"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // acceptTimeout is how long a proxy's call waits for an Accept stream. An instance replaces each
 // stream that is taken within one round trip.
-const acceptTimeout = 250 * time.Millisecond
+const acceptTimeout = timing.T / 4
 
 // Forwarder joins a proxy's call with a stream that a lease-service instance opened. It buffers
 // nothing: flow control is end to end. The zero value is ready to use.
@@ -23,6 +23,7 @@ const acceptTimeout = 250 * time.Millisecond
 // the other's receive fails, so it returns too.
 type Forwarder struct {
 	leasev1.UnimplementedForwarderServer
+	Timing timing.Model
 
 	mu     sync.Mutex
 	queues map[target]*queue
@@ -99,7 +100,7 @@ func (f *Forwarder) Accept(stream leasev1.Forwarder_AcceptServer) error {
 func (f *Forwarder) connect(ctx context.Context, to target, call forwarded) (leasev1.Forwarder_AcceptServer, error) {
 	calls, leave := f.enter(to)
 	defer leave()
-	ctx, cancel := context.WithTimeout(ctx, acceptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, f.Timing.Of(acceptTimeout))
 	defer cancel()
 	call.accepted = make(chan leasev1.Forwarder_AcceptServer, 1)
 	select {

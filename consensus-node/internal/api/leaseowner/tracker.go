@@ -15,6 +15,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // tracker holds the leader's knowledge of which lease-service instances are alive. Heartbeats update
@@ -36,8 +37,8 @@ type tracker struct {
 }
 
 // newTracker returns a tracker. now must read a clock that advances while the machine is suspended.
-func newTracker(now func() time.Duration) *tracker {
-	return &tracker{now: now, detector: liveness.New(), changing: make(chan struct{}, 1)}
+func newTracker(now func() time.Duration, model timing.Model) *tracker {
+	return &tracker{now: now, detector: liveness.New(model), changing: make(chan struct{}, 1)}
 }
 
 // at calls f with the detector set to the given term, which is 0 if this node does not lead. Every use

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -21,7 +22,7 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 // the start of its new term, whichever caller reaches the tracker first.
 func TestARegainedLeadershipStartsAgain(t *testing.T) {
 	var now time.Duration
-	l := newTracker(func() time.Duration { return now })
+	l := newTracker(func() time.Duration { return now }, timing.Model{})
 	instance := &feedv1.Instance{Name: "a", Incarnation: 1}
 	view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{instance}}
 	departs := func(term uint64) (departs bool) {
@@ -68,7 +69,7 @@ func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var now time.Duration
-			l := newTracker(func() time.Duration { return now })
+			l := newTracker(func() time.Duration { return now }, timing.Model{})
 			require.Nil(t, l.due(1, view))
 			now = liveness.Removal + 2*liveness.Margin
 			removal := l.due(1, view)

@@ -23,10 +23,10 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// Removal is the longest that an instance may acknowledge keepalives after sending its last
-// confirmed heartbeat.
+// Removal is how long after sending its last confirmed heartbeat an instance may accept keepalives.
 const Removal = rendezvous.RemovalTimeout
 
 // Margin is how long the leader waits beyond Removal to allow for clock drift. A tenth is far more
@@ -35,7 +35,11 @@ const Margin = Removal / 10
 
 // Grace is how long a new leader waits before it times out any instance, so that live instances can
 // find it first. Safety does not depend on it.
-const Grace = Removal / 4
+const Grace = timing.T / 2
+
+// silenceMax replaces Removal as the time after which a silent instance is removed, if it is longer. Instances
+// do not wait for responses, so only lost packets delay their heartbeats.
+const silenceMax = timing.T / 2
 
 // heard is the last heartbeat that this leader received from one incarnation, that is, one start of a
 // lease-service process.
@@ -49,6 +53,8 @@ type heard struct {
 
 // Detector tracks lease-service heartbeats on one node. It is not safe for concurrent use.
 type Detector struct {
+	silence time.Duration // at least Removal
+	grace   time.Duration
 	leading bool
 	led     time.Duration    // when this node became leader
 	since   time.Duration    // no previous leader confirmed a heartbeat received after this
@@ -56,8 +62,8 @@ type Detector struct {
 }
 
 // New returns a Detector for a node that is not the leader.
-func New() *Detector {
-	return &Detector{heard: map[uint64]heard{}}
+func New(model timing.Model) *Detector {
+	return &Detector{silence: max(Removal, model.Of(silenceMax)), grace: model.Of(Grace), heard: map[uint64]heard{}}
 }
 
 // Lead records that this node became leader at now, and discards all earlier heartbeats.
@@ -143,7 +149,7 @@ func (k *Detector) unreachable(instance *feedv1.Instance) bool {
 // missed a heartbeat.
 func (k *Detector) replaces(now time.Duration, instance *feedv1.Instance) bool {
 	h := k.heard[instance.GetIncarnation()]
-	return h.reachable && now-h.at <= Removal/2
+	return h.reachable && now-h.at <= k.silence/2
 }
 
 // withdraw removes the unreachable members. They are not released, because they acknowledge forwarded
@@ -160,10 +166,9 @@ func (k *Detector) withdraw(change *journalv1.ViewChange) {
 // prune forgets lease-service processes (incarnations) that are not members and have been silent for so long
 // that none of their messages can still be in flight.
 func (k *Detector) prune(now time.Duration, view *feedv1.View) {
-	const silence = 30 * Removal
 	for incarnation, h := range k.heard {
 		inView := slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool { return i.GetIncarnation() == incarnation })
-		if !inView && now-h.at > silence {
+		if !inView && now-h.at > 30*k.silence {
 			delete(k.heard, incarnation)
 		}
 	}
@@ -180,7 +185,7 @@ func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, r
 	switch {
 	case ok && h.leaving:
 		return false, true
-	case now-last > Removal+Margin && now-k.led > Grace:
+	case now-last > k.silence+Margin && now-k.led > k.grace:
 		return false, true
 	case k.succeeded(now, instance):
 		return false, false
@@ -193,7 +198,7 @@ func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, r
 // numbers come from a clock that may have been set back since.
 func (k *Detector) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 	for incarnation, h := range k.heard {
-		if h.instance.GetName() == instance.GetName() && incarnation > instance.GetIncarnation() && !h.leaving && now-h.at <= Removal {
+		if h.instance.GetName() == instance.GetName() && incarnation > instance.GetIncarnation() && !h.leaving && now-h.at <= k.silence {
 			return true
 		}
 	}
@@ -210,7 +215,7 @@ func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[str
 	latest := map[string]*feedv1.Instance{}
 	for incarnation, h := range k.heard {
 		name := h.instance.GetName()
-		if known[incarnation] || present[name] || h.leaving || now-h.at > Removal {
+		if known[incarnation] || present[name] || h.leaving || now-h.at > k.silence {
 			continue
 		}
 		if other := latest[name]; other == nil || other.GetIncarnation() < incarnation {

@@ -10,18 +10,23 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/liveness"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // TestTranscripts plays leaderships, heartbeats and decisions at given instants; each decision is applied.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		detector, view := liveness.New(), &feedv1.View{}
+		detector, view := liveness.New(timing.Model{}), &feedv1.View{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			var at int
 			d.ScanArgs(t, "at-ms", &at)
 			now := time.Duration(at) * time.Millisecond
 			switch d.Cmd {
+			case "start":
+				var election uint32
+				d.ScanArgs(t, "election-ms", &election)
+				detector = liveness.New(timing.OfMilliseconds(0, election))
 			case "lead":
 				detector.Lead(now)
 			case "inherit":

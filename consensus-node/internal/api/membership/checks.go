@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // checkChange runs etcd's checks before a change is proposed. Apply checks the remaining conditions:
@@ -82,9 +83,9 @@ func (m *Manager) checkReconfig(list *member.List, change *Change) error {
 // awaitLearner gives a learner that is not in sync a moment to catch up. One that has just started
 // reports that it is ready before the leader has seen its acknowledgements.
 func (m *Manager) awaitLearner(ctx context.Context, id uint64) {
-	const timeout, poll = 2 * time.Second, 10 * time.Millisecond
+	const timeout, poll = 2 * timing.T, 10 * time.Millisecond
 	deadline, _ := ctx.Deadline()
-	ctx, cancel := context.WithTimeout(ctx, min(timeout, time.Until(deadline)/2))
+	ctx, cancel := context.WithTimeout(ctx, min(m.backend.Limits.Timing.Of(timeout), time.Until(deadline)/2))
 	defer cancel()
 	for errors.Is(m.checkLearner(ctx, id), rpctypes.ErrGRPCLearnerNotReady) {
 		if clock.Pause(ctx, poll) != nil {

@@ -2,7 +2,6 @@ package request
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/grpc/peer"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Audit prepares the audit log's line for a call on the admin port, which no proxy sees. Call Audit before
@@ -39,13 +39,13 @@ func (d *Dispatcher) Audit(ctx context.Context, call *consensusv1.Call, unread b
 }
 
 // userTimeout limits how long a lookup for the audit log may delay a call.
-const userTimeout = time.Second
+const userTimeout = timing.T
 
 // userOf returns the user that credentials stand for. It catches up first if it can, because the leader
 // serves a forwarded call with an auth state that this member may not have applied yet.
 func (d *Dispatcher) userOf(ctx context.Context, credentials *consensusv1.Credentials) string {
 	if credentials != nil && d.backend.Raft.Status().Leader != 0 && d.backend.Raft.Fault() == nil {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), userTimeout)
+		bounded, cancel := d.backend.Within(context.WithoutCancel(ctx), userTimeout)
 		defer cancel()
 		_ = d.backend.Node.Readable(bounded) // after a failure the member's own state is the best one
 	}

@@ -3,17 +3,17 @@ package request
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // catchUpTimeout is how long the first reads after a start wait before they are redirected.
-const catchUpTimeout = 2 * time.Second
+const catchUpTimeout = 2 * timing.T
 
 // lag tracks whether this member has caught up with the writes acknowledged before it started, which
 // takes minutes if it needs a snapshot. etcd serves no clients during that time; this member redirects
@@ -67,7 +67,7 @@ func (l *lag) view(ctx context.Context, call *consensusv1.Call, linear bool, ask
 	if l.backend.Raft.Fault() != nil {
 		return nil, rpctypes.ErrGRPCNotLeader
 	}
-	bounded, cancel := context.WithTimeout(ctx, catchUpTimeout/2) // the proxy soon tries another member
+	bounded, cancel := l.backend.Within(ctx, catchUpTimeout/2) // the proxy soon tries another member
 	defer cancel()
 	view, err := l.backend.ViewFor(bounded, call, true, asked)
 	if err == nil {

@@ -16,6 +16,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // The memory of a long read, in bytes. For each key it holds a reference to the stored value, or a key-value built from the
@@ -27,7 +28,7 @@ const (
 )
 
 // partTimeout limits how long a read snapshot stays open for a proxy that does not take the next part.
-const partTimeout = 10 * time.Second
+const partTimeout = 10 * timing.T
 
 // memoryBytes estimates the memory that the read needs besides its response.
 func (k keyRead) memoryBytes(keys *mvcc.View) (bytes int64) {
@@ -99,7 +100,9 @@ func (d *Dispatcher) sendParts(ctx context.Context, call *consensusv1.Call, send
 		revision := view.KV.Revision()
 		_, err := d.encodeKeys(ctx, view, w.keys, turn, 0, func(data []byte, total int) error {
 			part := &consensusv1.StreamPart{Response: data, Revision: revision, TotalBytes: int64(total)}
-			return turn.Blocked(func() error { return grpcserver.SendWithin(partTimeout, func() error { return send(part, revision) }) })
+			return turn.Blocked(func() error {
+				return grpcserver.SendWithin(d.backend.Limits.Timing.Of(partTimeout), func() error { return send(part, revision) })
+			})
 		})
 		return err
 	})

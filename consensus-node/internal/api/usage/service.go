@@ -14,11 +14,12 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// reportLifetime is how long a proxy's report is kept. It is long enough to bridge a few lost reports.
-	reportLifetime = 7 * time.Second
+	reportLifetime = 7 * timing.T
 	// reportBytesMax limits the reports of all proxies together, which must fit into one response.
 	reportBytesMax = 32 << 20
 	depthDefault   = 2
@@ -62,7 +63,7 @@ func (s *Service) Exchange(_ context.Context, request *statusv1.ExchangeRequest)
 	caller, now, bytes := proxy{request.GetProxy(), request.GetRun()}, time.Now(), len(encoded)
 	var others [][]byte
 	s.mu.Lock()
-	maps.DeleteFunc(s.reports, func(_ proxy, r report) bool { return now.Sub(r.received) > reportLifetime })
+	maps.DeleteFunc(s.reports, func(_ proxy, r report) bool { return now.Sub(r.received) > s.backend.Limits.Timing.Of(reportLifetime) })
 	for sender, r := range s.reports {
 		if sender != caller {
 			others, bytes = append(others, r.encoded), bytes+len(r.encoded)

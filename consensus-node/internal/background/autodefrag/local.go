@@ -47,7 +47,7 @@ func (m Local) Storage() Storage {
 
 // State implements [Member].
 func (m Local) State(ctx context.Context) *peerv1.StorageState {
-	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout/2) // leave time to answer the caller
+	ctx, cancel := m.Client.Within(ctx, peers.QueryTimeout/2) // leave time to answer the caller
 	defer cancel()
 	current := m.Node.Readable(ctx) == nil
 	return &peerv1.StorageState{
@@ -81,7 +81,7 @@ func (m Local) HasSpace() bool {
 
 // Disarm deactivates the NOSPACE alarm of member id through the leader. See [Alarms].
 func (m Local) Disarm(ctx context.Context, id uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout)
+	ctx, cancel := m.Client.Within(ctx, peers.QueryTimeout)
 	defer cancel()
 	request := &pb.AlarmRequest{MemberID: id, Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 	if leader, _ := m.Views.Members().Get(m.Raft.Status().Leader); leader.ID != m.MemberID {

@@ -47,7 +47,7 @@ func (q QuotaAlarm) raise(ctx context.Context, leaderID uint64) {
 	if q.Node.Alarms().Holds(apply.Alarm{Member: q.MemberID, Type: pb.AlarmType_NOSPACE}) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout)
+	ctx, cancel := q.Client.Within(ctx, peers.QueryTimeout)
 	defer cancel()
 	// A member that is catching up may not know of the compaction that has made space.
 	if q.Node.Readable(ctx) != nil || !q.Full() {

@@ -15,10 +15,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
-	joinTimeout = 10 * time.Second
+	joinTimeout = 10 * timing.T
 	// retryInterval is the pause between rounds of queries.
 	retryInterval = 200 * time.Millisecond
 )
@@ -111,7 +112,7 @@ func (d discovery) join(ctx context.Context, cluster config.Cluster, fresh bool)
 // awaitListed retries until a reply lists this member. The leader's reply is final; a follower may
 // not have applied the addition yet.
 func (d discovery) awaitListed(ctx context.Context, cluster config.Cluster, fresh bool) (*datadir.Joined, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	ctx, cancel := d.client.Within(ctx, joinTimeout)
 	defer cancel()
 	var last error
 	for {

@@ -16,16 +16,18 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// quietPeriod exceeds the longest pause between a member's attempts to connect to another.
-const quietPeriod = 1500 * time.Millisecond
+// quietPeriod exceeds the longest pause between a member's attempts to connect to another, plus one attempt.
+const quietPeriod = timing.T * 3 / 2
 
 var errNotMember = status.Error(codes.Unavailable, "this process is waiting to join a cluster")
 
 // waiter answers on the peer and metrics URLs while the process is not a member.
 type waiter struct {
 	peerv1.UnsafeMembershipServer
+	timing  timing.Model
 	self    atomic.Pointer[peerv1.InspectResponse]
 	reason  atomic.Pointer[string]
 	dialled atomic.Pointer[time.Time] // when a member last tried to connect, or listening began
@@ -67,7 +69,7 @@ func (w *waiter) contacted(urls []string) {
 	}
 }
 
-func (w *waiter) quiet() bool { return time.Since(*w.dialled.Load()) > quietPeriod }
+func (w *waiter) quiet() bool { return time.Since(*w.dialled.Load()) > w.timing.Of(quietPeriod) }
 
 // routes lets liveness probes pass, and gives readiness probes the reason for the wait.
 func (w *waiter) routes(metrics http.Handler) http.Handler {
@@ -90,7 +92,7 @@ func (d discovery) listen(ctx context.Context) (_ *waiter, stop func(), _ error)
 	if err != nil {
 		return nil, nil, err
 	}
-	w := &waiter{}
+	w := &waiter{timing: d.client.Timing}
 	w.reason.Store(new("asking the listed members"))
 	w.dialled.Store(new(time.Now()))
 	peer := ports.Serve(grpcserver.Config{

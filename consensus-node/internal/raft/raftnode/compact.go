@@ -5,11 +5,13 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // catchUpMax is how long the log is retained for a member that has installed a snapshot but is not
 // closing the gap to the end of the log.
-const catchUpMax = 30 * time.Second
+const catchUpMax = 30 * timing.T
 
 // againShare multiplies the log size limit when a member needs a second snapshot. Otherwise the
 // member could need one snapshot after another.
@@ -60,7 +62,10 @@ func (c catchUp) tick(applied uint64, peer Peer, most int) catchUp {
 	return c
 }
 
-func (s *snapshotSends) catchUpTicks() int { return int(catchUpMax / s.n.cfg.Tick) }
+func (s *snapshotSends) catchUpTicks() int {
+	tick := s.n.cfg.Tick
+	return int(timing.Model{Heartbeat: tick, Election: time.Duration(s.n.cfg.ElectionTicks) * tick}.Of(catchUpMax) / tick)
+}
 
 // followMembers, on a leader, records the highest committed index that every member has, including
 // learners. Heartbeats carry it to the followers.

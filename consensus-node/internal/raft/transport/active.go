@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
@@ -58,5 +59,29 @@ func (p *peer) setActive(since time.Time) {
 		p.counts.active.Set(0)
 		p.counts.disconnected.Inc()
 	}
-	p.active = since
+	p.active, p.trips = since, nil
+}
+
+// A round trip is the fastest of up to tripsMax, and of at least tripsMin, so that load does not pass for distance.
+const tripsMin, tripsMax = 2, 30
+
+// RoundTrip returns the fastest recent round trip to member id, or 0 if that is not known.
+func (t *Transport) RoundTrip(id uint64) time.Duration {
+	p, err := t.peer(id)
+	if err != nil {
+		return 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.trips) < tripsMin {
+		return 0
+	}
+	return slices.Min(p.trips)
+}
+
+func (p *peer) observeRoundTrip(trip time.Duration) {
+	p.counts.roundTrip.Observe(trip.Seconds())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.trips = append(p.trips[max(0, len(p.trips)+1-tripsMax):], trip)
 }

@@ -32,8 +32,8 @@ func offerEncodings(ctx context.Context) {
 }
 
 // chooseEncoding returns the codec for a receiver, and the context with which to open the stream.
-func chooseEncoding(ctx context.Context, client peerv1.PeerClient) (context.Context, *chunkCodec) {
-	bounded, cancel := context.WithTimeout(ctx, handshakeTimeout)
+func (c *Config) chooseEncoding(ctx context.Context, client peerv1.PeerClient) (context.Context, *chunkCodec) {
+	bounded, cancel := context.WithTimeout(ctx, c.Timing.Of(handshakeTimeout))
 	defer cancel()
 	var header metadata.MD
 	if _, err := client.Identify(bounded, &peerv1.IdentifyRequest{}, grpc.Header(&header)); err != nil || !slices.Contains(header.Get(encodingKey), encodingS2) {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Version is the peer protocol version that this package implements.
@@ -81,6 +82,8 @@ type Config struct {
 	Dir string
 	// Network dials the peers; nil means the defaults.
 	Network *network.Network
+	// Timing sets the timeouts of connections and streams.
+	Timing timing.Model
 	// Reporter, if set, is notified of lost messages and of members that refuse connections.
 	Reporter Reporter
 	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
@@ -92,7 +95,7 @@ type Config struct {
 	// ClaimCopy reserves disk space for a snapshot until release is called, or returns an error. If
 	// nil, space is not checked.
 	ClaimCopy func(bytes int64) (release func(), err error)
-	// StallTimeout aborts a stream that has data to send but makes no progress. The default is 10s.
+	// StallTimeout aborts a stream that has data to send but makes no progress. The default is 10 timing.T.
 	StallTimeout time.Duration
 	// InstallTimeout is how long a sender waits, after the last byte of a snapshot, for it to be
 	// installed. The default is 5m.
@@ -131,7 +134,7 @@ func (c Config) withDefaults() Config {
 	if c.SnapshotBytesPerSecond > 0 { // at a lower rate, one chunk would look like a stall
 		c.SnapshotBytesPerSecond = max(c.SnapshotBytesPerSecond, 1<<20)
 	}
-	c.StallTimeout = cmp.Or(c.StallTimeout, 10*time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, c.Timing.Of(10*timing.T))
 	c.InstallTimeout = cmp.Or(c.InstallTimeout, 5*time.Minute)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Metrics == nil {

@@ -12,7 +12,7 @@ import (
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
 // one, and that the member has this one's history.
 func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timing.Of(handshakeTimeout))
 	defer cancel()
 	who, err := client.Identify(ctx, p.question())
 	switch {
@@ -41,7 +41,7 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 	for {
 		began := time.Now()
 		if who, err := client.Identify(ctx, p.question()); err == nil { // the streams notice a failed connection
-			p.counts.roundTrip.Observe(time.Since(began).Seconds())
+			p.observeRoundTrip(time.Since(began))
 			if err := p.compare(who); err != nil {
 				return err
 			}

@@ -16,13 +16,14 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	backoffLeast = 20 * time.Millisecond
 	backoffMost  = time.Second
 	// dialTimeout limits a TCP connect, and handshakeTimeout each step that needs the member's CPU.
-	dialTimeout, handshakeTimeout = 2 * time.Second, 10 * time.Second
+	dialTimeout, handshakeTimeout = 2 * timing.T, 10 * timing.T
 	// identifyEvery is the interval at which the round trip to a connected member is measured, and its history compared.
 	identifyEvery = time.Second
 	// Minimum intervals between logs about an unreachable member, for the same and a different
@@ -52,6 +53,8 @@ type peer struct {
 	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
 	replica bool          // as it reported then
+	// trips holds the latest round trips of the current connection, the newest last.
+	trips []time.Duration
 
 	refusals   int              // consecutive sessions whose connection was refused
 	warnings   *logging.Limiter // by the reason for being unreachable; nil before the first
@@ -112,7 +115,7 @@ func (p *peer) run(ctx context.Context) {
 func (p *peer) session(ctx context.Context) error {
 	to := p.nextTarget()
 	var refused atomic.Bool
-	conn, err := p.cfg.dial(to, dialer(to, &refused))
+	conn, err := p.cfg.dial(to, p.cfg.dialer(to, &refused))
 	if err != nil {
 		return err
 	}
@@ -125,7 +128,7 @@ func (p *peer) session(ctx context.Context) error {
 	p.noteRefused(false)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(handshakeTimeout, func() { cancel(errors.New("the member did not respond to the handshake")) })
+	late := time.AfterFunc(p.cfg.Timing.Of(handshakeTimeout), func() { cancel(errors.New("the member did not respond to the handshake")) })
 	var senders []*sender
 	for _, sendQueue := range []*sendQueue{p.urgent, p.appends} {
 		stream, err := open(ctx, client, p.cfg.hello(p.id))

@@ -50,7 +50,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
 	}
 	defer t.pacer.begin(time.Now())()
-	ctx, codec := chooseEncoding(ctx, client)
+	ctx, codec := t.cfg.chooseEncoding(ctx, client)
 	stream, err := client.Snapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)

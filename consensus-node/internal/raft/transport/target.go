@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // target is one address of a member.
@@ -55,13 +56,13 @@ const replyBytesMax = 4 << 20
 // A connection that has received nothing for keepaliveTime is pinged, and closed if there is no
 // reply within keepaliveTimeout. Otherwise TCP's retransmission backoff would delay votes until
 // long after the network recovers.
-const keepaliveTime, keepaliveTimeout = 10 * time.Second, 5 * time.Second
+const keepaliveTime, keepaliveTimeout = 10 * time.Second, 5 * timing.T
 
 // dialer returns a dial option for to that records in refused whether the connection was refused,
 // meaning that nothing listens at the address.
-func dialer(to target, refused *atomic.Bool) grpc.DialOption {
+func (c *Config) dialer(to target, refused *atomic.Bool) grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, to.socket.Network, to.socket.Address)
+		conn, err := (&net.Dialer{Timeout: c.Timing.Of(dialTimeout)}).DialContext(ctx, to.socket.Network, to.socket.Address)
 		refused.Store(errors.Is(err, syscall.ECONNREFUSED))
 		return conn, err
 	})
@@ -70,10 +71,10 @@ func dialer(to target, refused *atomic.Bool) grpc.DialOption {
 // dial returns a client connection that connects on first use.
 func (c *Config) dial(to target, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	retry := backoff.Config{BaseDelay: backoffLeast, Multiplier: 2, Jitter: 0.2, MaxDelay: backoffMost}
-	return c.Network.Dial(grpcclient.Config{RecvBytesMax: replyBytesMax, Options: append(more,
+	return c.Network.Dial(grpcclient.Config{RecvBytesMax: replyBytesMax, Timing: c.Timing, Options: append(more,
 		grpc.WithStaticStreamWindowSize(receiveWindow),
 		grpc.WithStaticConnWindowSize(receiveWindow),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: handshakeTimeout}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: c.Timing.Of(handshakeTimeout)}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: c.Timing.Of(keepaliveTimeout)}),
 	)}, to.endpoint)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Caller sends calls to the consensus tier. calls.Client implements it.
@@ -30,7 +31,8 @@ type Authorizer struct {
 	caller   Caller
 	topology *topology.Follower
 	started  time.Time
-	// confirmed is the start of the latest successful linearizable read, as a time.Duration since started.
+	// confirmed is the start of the latest successful linearizable read, as a time.Duration since started,
+	// or 0 if there was none.
 	confirmed atomic.Int64
 	fetches   singleflight.Group
 	names     *names
@@ -41,10 +43,12 @@ type Authorizer struct {
 
 // New returns an Authorizer. The caller must run Run.
 func New(caller Caller, follower *topology.Follower) *Authorizer {
-	return &Authorizer{caller: caller, topology: follower, started: time.Now().Add(-confirmedFor), streams: map[*Stream]struct{}{}, names: newNames()}
+	return &Authorizer{caller: caller, topology: follower, started: time.Now().Add(-1), streams: map[*Stream]struct{}{}, names: newNames()}
 }
 
 func (a *Authorizer) version() access.Version { return a.topology.Table().AuthVersion }
+
+func (a *Authorizer) wait(w timing.Wait) time.Duration { return a.topology.Timing().Of(w) }
 
 // Enabled reports whether auth is enabled, as far as this proxy knows.
 func (a *Authorizer) Enabled() bool { return a.version().Enabled() }

@@ -4,17 +4,17 @@ import (
 	"context"
 	"hash/maphash"
 	"sync"
-	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// namesMax limits the tokens whose users are remembered.
 	namesMax = 1 << 14
 	// lookupTimeout limits the wait for the user of a token, and lookupsMax the lookups in the background.
-	lookupTimeout = time.Second
+	lookupTimeout = timing.T
 	lookupsMax    = 16
 )
 
@@ -68,12 +68,12 @@ func (a *Authorizer) KnownUser(ctx context.Context, credentials *consensusv1.Cre
 }
 
 // User returns the name of the user that credentials stand for. It grants nothing. For a new token it asks
-// a node. The result is empty if auth is off, the token is invalid, or no node answers within a second.
+// a node. The result is empty if auth is off, the token is invalid, or no node answers within lookupTimeout.
 func (a *Authorizer) User(ctx context.Context, credentials *consensusv1.Credentials) string {
 	if user, known := a.knownUser(credentials); known {
 		return user
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookupTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.wait(lookupTimeout))
 	defer cancel()
 	response, _, _ := a.ask(ctx, Question(&calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: credentials}))
 	return response.GetUser()

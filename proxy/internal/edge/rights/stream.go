@@ -18,13 +18,14 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// confirmedFor is how long watch events may be sent after the start of a linearizable read that showed
 	// the proxy's auth version to be current.
-	confirmedFor = time.Second
-	// confirmInterval is the pause between such reads.
+	confirmedFor = timing.T
+	// confirmInterval is the interval between the starts of such reads. They overlap if the leader is far.
 	confirmInterval = confirmedFor / 4
 )
 
@@ -67,7 +68,8 @@ func (s *Stream) Current(rights *watch.Rights) bool {
 // Confirmed reports whether the proxy has recently made sure that it missed no auth change, or auth is off.
 func (s *Stream) Confirmed() bool {
 	a := s.authorizer
-	return !a.Enabled() || time.Since(a.started)-time.Duration(a.confirmed.Load()) < confirmedFor
+	confirmed := time.Duration(a.confirmed.Load())
+	return !a.Enabled() || confirmed > 0 && time.Since(a.started)-confirmed < a.wait(confirmedFor)
 }
 
 // ExtendToken presents the stream's token to a node, which extends it if it is a valid simple token. It does not
@@ -163,6 +165,8 @@ func (a *Authorizer) idle() bool {
 }
 
 func (a *Authorizer) confirm(ctx context.Context) {
+	var reading sync.WaitGroup
+	defer reading.Wait()
 	for ctx.Err() == nil {
 		if table, changed := a.topology.Changed(); !table.AuthVersion.Enabled() {
 			select {
@@ -172,10 +176,12 @@ func (a *Authorizer) confirm(ctx context.Context) {
 			continue
 		}
 		if !a.idle() {
-			bounded, cancel := context.WithTimeout(ctx, confirmedFor) // a later answer would already be too old to count
-			_, _ = a.read(bounded, calls.Barrier(routing.Barrier))
-			cancel()
+			reading.Go(func() {
+				bounded, cancel := context.WithTimeout(ctx, a.wait(confirmedFor)) // a later answer would already be too old to count
+				defer cancel()
+				_, _ = a.read(bounded, calls.Barrier(routing.Barrier))
+			})
 		}
-		_ = clock.Pause(ctx, confirmInterval) // the loop checks ctx
+		_ = clock.Pause(ctx, a.wait(confirmInterval)) // the loop checks ctx
 	}
 }

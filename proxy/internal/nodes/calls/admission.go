@@ -87,7 +87,7 @@ func (c *Client) AdmissionTimeout(ctx context.Context) time.Duration {
 }
 
 func (c *Client) admissionTimeout(ctx context.Context, began time.Time) time.Duration {
-	left := c.config.Timeout
+	left := c.timeout()
 	if d, ok := ctx.Deadline(); ok {
 		left = min(left, d.Sub(began))
 	}

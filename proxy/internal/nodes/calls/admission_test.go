@@ -86,7 +86,7 @@ func TestWritesWaitForCapacityInOrder(t *testing.T) {
 		require.Equal(t, []string{"a", "b", "d"}, node.taken)
 		began := time.Now()
 		require.Equal(t, fair.ErrRefused, <-e)
-		require.InDelta(t, c.config.Timeout/2, time.Since(began), float64(2*capacityPoll))
+		require.InDelta(t, c.timeout()/2, time.Since(began), float64(2*capacityPoll))
 	})
 }
 
@@ -140,7 +140,7 @@ func TestWritesWaitForCapacityInTheLeadersQueue(t *testing.T) {
 		node.refuses.Store(1000)
 		began := time.Now()
 		require.Equal(t, fair.ErrRefused, <-write(t.Context(), c, "b"))
-		require.Equal(t, c.config.Timeout/2, time.Since(began))
+		require.Equal(t, c.timeout()/2, time.Since(began))
 		require.Equal(t, []string{"a"}, node.taken)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // ask makes one attempt, which starts at the candidate.
@@ -120,7 +121,7 @@ func (a *attempts) follow(r *round, table *routing.Table, settleBy time.Time) (o
 			outcome = routing.NotSent
 		case a.call.NoServerTimeout && table.Node(f.Endpoint).Up: // the node may be working on it, whichever member leads
 		default:
-			return outcome, earlier(settleBy, after(max(table.Election, time.Second)))
+			return outcome, earlier(settleBy, after(table.Timing.Of(timing.T)))
 		}
 	}
 	return outcome, time.Time{}

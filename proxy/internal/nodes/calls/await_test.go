@@ -20,7 +20,7 @@ import (
 )
 
 func newClient() *Client {
-	return New(Config{Timeout: 5 * time.Second, Topology: topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})})
+	return New(Config{Topology: topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})})
 }
 
 // attempt makes one attempt at the node "own", which no table lists, and returns its outcome and duration.
@@ -40,7 +40,7 @@ func TestAwaitEnds(t *testing.T) {
 				time.Sleep(pause)
 				outcome, after := attempt(t.Context(), c, &Call{Class: class, Request: []byte("0s")}, c.config.Topology.Table())
 				require.Equal(t, expired, outcome)
-				require.Equal(t, 5*time.Second, after)
+				require.Equal(t, c.timeout(), after)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -132,7 +132,6 @@ func TestTheQuorumIsLostAndFound(t *testing.T) {
 func TestTimeoutIsForWork(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		c := newClient()
-		c.config.Timeout = 7 * time.Second
 		began := time.Now()
 		_, err := c.Do(t.Context(), &Call{Class: routing.Write, NoServerTimeout: true})
 		require.Equal(t, codes.DeadlineExceeded, status.Code(err))
@@ -162,7 +161,7 @@ func (r *restarted) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensu
 func TestALongReadIsMadeAgainWhenItsNodeEnds(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		c, voters := voted(t)
-		c.nodes.Store("old", &restarted{after: c.config.Timeout + time.Second})
+		c.nodes.Store("old", &restarted{after: c.timeout() + time.Second})
 		voters["old"].report(1, 1)
 		_, err := c.Do(t.Context(), &Call{Class: routing.Linearizable, Large: true, NoServerTimeout: true})
 		require.NoError(t, err)

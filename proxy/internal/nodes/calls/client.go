@@ -4,7 +4,7 @@
 //
 // A write is executed at most once: it is retried only if the node guarantees that it was not
 // proposed, or the stream guarantees that it was never sent. Reads are always retried. Every call ends by its
-// own deadline or Config.Timeout, whichever is earlier, with a response or with the error that etcd returns
+// own deadline or the request timeout, whichever is earlier, with a response or with the error that etcd returns
 // in the same situation. The exceptions are Ask, and NoServerTimeout calls that a node has accepted; only
 // their context limits them.
 //
@@ -50,7 +50,7 @@ type Call struct {
 	// Large marks a call that may have a large response. Such calls use a separate stream, so that
 	// they do not delay the others.
 	Large bool
-	// NoServerTimeout exempts the call from Config.Timeout once a node has accepted it. Only its context
+	// NoServerTimeout exempts the call from the request timeout once a node has accepted it. Only its context
 	// then limits it.
 	NoServerTimeout bool
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
@@ -58,7 +58,7 @@ type Call struct {
 	// Client and ResponseBytesMax are the fields of consensusv1.Call for a read of keys.
 	Client           fair.Client
 	ResponseBytesMax int64
-	// Began, if set, is when the call began to wait in the proxy. Config.Timeout counts from then.
+	// Began, if set, is when the call began to wait in the proxy. The request timeout counts from then.
 	Began time.Time
 	// local asks the member to answer from its own state; see DoOrLocal.
 	local bool
@@ -78,8 +78,6 @@ type Config struct {
 	Pool     *cluster.Pool
 	Topology *topology.Follower
 	Limits   batch.Limits
-	// Timeout limits each call. etcd's is 5 s plus two election timeouts.
-	Timeout time.Duration
 }
 
 // Client sends calls to consensus nodes. It is safe for concurrent use.
@@ -141,3 +139,5 @@ func (c *Client) forget() {
 		})
 	}
 }
+
+func (c *Client) timeout() time.Duration { return c.config.Topology.Timing().Request() }

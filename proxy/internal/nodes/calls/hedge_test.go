@@ -81,7 +81,7 @@ func followed(t *testing.T) (c *Client, leader, follower *member) {
 	}
 	nodes := topology.New(topology.Config{Endpoints: []string{"leader", "follower"}, Dial: dial, Log: slog.New(slog.DiscardHandler)})
 	pool := nodes.Pool()
-	c = New(Config{Timeout: 7 * time.Second, Pool: pool, Topology: nodes})
+	c = New(Config{Pool: pool, Topology: nodes})
 	c.nodes.Store("leader", leader)
 	c.nodes.Store("follower", follower)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -36,7 +36,7 @@ func (c *Client) DoOrLocal(ctx context.Context, call *Call) (*consensusv1.Answer
 // a lost leader late, so a call that has itself waited as long as an election takes does not wait for the table.
 func (a *attempts) quorumLostAt(table *routing.Table) time.Time {
 	if at, leaderless := table.QuorumLostAt(); a.needsQuorum && leaderless {
-		return earlier(at, a.began.Add(2*table.Election))
+		return earlier(at, a.began.Add(table.Timing.Elections(2)))
 	}
 	return time.Time{}
 }

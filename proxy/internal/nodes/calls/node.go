@@ -12,13 +12,14 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // protocolVersion is the version of the Calls protocol that this package speaks.
 const protocolVersion = 1
 
 // openTimeout limits how long opening a stream may wait for a connection.
-const openTimeout = time.Second
+const openTimeout = timing.T
 
 type (
 	callStream = batch.Stream[*consensusv1.Call, *consensusv1.Answer]
@@ -86,7 +87,7 @@ func (n *dialer) open() (*callStream, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	timer := time.AfterFunc(openTimeout, cancel)
+	timer := time.AfterFunc(n.config.Topology.Timing().Of(openTimeout), cancel)
 	stream, err := consensusv1.NewConsensusClient(conn).Calls(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		cancel()

@@ -86,7 +86,7 @@ type attempts struct {
 }
 
 func (c *Client) begin(ctx context.Context, call *Call) attempts {
-	now, timeout := call.Began, c.config.Timeout
+	now, timeout := call.Began, c.timeout()
 	if now.IsZero() {
 		now = time.Now()
 	}
@@ -155,7 +155,7 @@ func (a *attempts) wait(pause time.Duration, changed <-chan struct{}) bool {
 
 // left returns how long the call may still wait without a node working on it.
 func (a *attempts) left() time.Duration {
-	return min(time.Until(a.over), a.client.config.Timeout-time.Since(a.idle))
+	return min(time.Until(a.over), a.client.timeout()-time.Since(a.idle))
 }
 
 // overtime returns the error for a call that has timed out.

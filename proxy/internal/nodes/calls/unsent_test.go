@@ -101,7 +101,7 @@ func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 	}
 	nodes := topology.New(topology.Config{Endpoints: []string{"old", "new"}, Dial: dial, Log: slog.New(slog.DiscardHandler)})
 	pool := nodes.Pool()
-	c = New(Config{Timeout: 7 * time.Second, Pool: pool, Limits: batch.DefaultLimits(), Topology: nodes})
+	c = New(Config{Pool: pool, Limits: batch.DefaultLimits(), Topology: nodes})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); c.config.Topology.Run(ctx) }()

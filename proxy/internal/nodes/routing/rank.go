@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Reason is why a member may serve a call. A lower one is better.
@@ -224,19 +226,17 @@ func (t *Table) slow(n *Node, q *Query) bool {
 // near reports whether a node is in the zone of a proxy that has no node of its own.
 func (t *Table) near(n *Node) bool { return t.Own == "" && t.Zone != "" && n.Zone == t.Zone }
 
-// hedgeAfter returns the Candidate's HedgeAfter. An election timeout below 1 s does not shorten it, because disks and
-// processes stall for as long on any network.
+// hedgeAfter returns the Candidate's HedgeAfter.
 func (t *Table) hedgeAfter(n *Node, q *Query) time.Duration {
-	election := max(t.Election, time.Second)
 	switch {
 	case q.Class == Write:
 		return 0
 	case q.Work == Barrier: // repeating it costs next to nothing
-		return election / 10
+		return t.Timing.Of(timing.T / 10)
 	case q.Class == Linearizable && (q.Work == Control || n.ID == t.Leader): // every other member waits for the leader too
 		return 0
 	case q.Work == Key && n.Replica: // clients should not notice a replica's failure
-		return election / 2
+		return t.Timing.Of(timing.T / 2)
 	}
-	return 2 * election
+	return t.Timing.Of(2 * timing.T)
 }

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
@@ -39,11 +38,11 @@ func TestRank(t *testing.T) {
 
 func parseTable(t *testing.T, d *datadriven.TestData) *Table {
 	t.Helper()
-	table := &Table{Leader: 1, LeaderBusy: d.HasArg("busy"), Election: time.Second}
+	table := &Table{Leader: 1, LeaderBusy: d.HasArg("busy")}
 	d.MaybeScanArgs(t, "own", &table.Own)
 	d.MaybeScanArgs(t, "zone", &table.Zone)
 	d.MaybeScanArgs(t, "leader", &table.Leader)
-	d.MaybeScanArgs(t, "election", &table.Election)
+	d.MaybeScanArgs(t, "election", &table.Timing.Election)
 	for line := range strings.Lines(d.Input) {
 		words := strings.Fields(line)
 		is := func(word string) bool { return slices.Contains(words, word) }

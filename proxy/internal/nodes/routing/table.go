@@ -6,6 +6,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Table is an immutable view of the cluster.
@@ -17,8 +18,8 @@ type Table struct {
 	LeaderlessSince time.Time
 	// LeaderBusy is set while the leader has no spare CPU.
 	LeaderBusy bool
-	// Election is the cluster's election timeout.
-	Election time.Duration
+	// Timing has the longest of the proxy's own settings and those that the nodes report.
+	Timing timing.Model
 	// Own is the endpoint of the node in the proxy's process. It is empty if the proxy runs as a
 	// separate process.
 	Own string
@@ -76,7 +77,7 @@ func (t *Table) ReachesLeader() bool {
 // QuorumLostAt returns when the quorum counts as lost unless a leader appears: as in etcd, after three election
 // timeouts without one. It returns false while there is a leader.
 func (t *Table) QuorumLostAt() (time.Time, bool) {
-	return t.LeaderlessSince.Add(3 * t.Election), !t.HasLeader()
+	return t.LeaderlessSince.Add(t.Timing.Elections(3)), !t.HasLeader()
 }
 
 // Node returns the member at the endpoint, or the zero Node.

@@ -18,11 +18,12 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	probeEvery   = time.Second
-	probeTimeout = 2 * time.Second
+	probeTimeout = 2 * timing.T
 )
 
 // Prober checks that the proxy can reach the announced watch-hubs and lease-services. It finds a wrong
@@ -119,11 +120,12 @@ func (p *Prober) probe(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	timeout := p.follower.Timing().Of(probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	if status.Code(err) == codes.DeadlineExceeded {
-		return fmt.Errorf("no response for %v", probeTimeout)
+		return fmt.Errorf("no response for %v", timeout)
 	}
 	if status.Code(err) == codes.Unavailable {
 		return cluster.Cause(err)

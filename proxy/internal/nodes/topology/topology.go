@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Config configures a Follower. New sets Keep and OnChange.
@@ -35,6 +36,7 @@ type Follower struct {
 	rolledBack chan error
 
 	mu     sync.Mutex
+	own    timing.Model
 	quorum quorumAlarm
 	// overtaken maps endpoints to the time at which they stop counting as overtaken.
 	overtaken map[string]time.Time
@@ -52,7 +54,7 @@ func New(config Config) *Follower {
 	f.CrossZone = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "holdfast_proxy_cross_zone_bytes_total", Help: "Bytes of requests, responses and watch events exchanged with nodes and watch-hubs in other zones.",
 	})
-	table := &routing.Table{Own: config.Own, Zone: config.Announcement.GetZone(), Election: time.Second, LeaderlessSince: time.Now()}
+	table := &routing.Table{Own: config.Own, Zone: config.Announcement.GetZone(), LeaderlessSince: time.Now()}
 	f.now.Store(&moment{table, make(chan struct{})})
 	config.Keep = func(address string) bool { return f.Table().Lists(address) }
 	config.OnChange = func(*cluster.State) { f.update(func(*routing.Table) {}) }
@@ -93,19 +95,23 @@ func (f *Follower) SawAuth(version access.Version) {
 	}
 }
 
-// SetElection sets the election timeout, which is 1 s until then.
+// SetElection sets the proxy's own election timeout, which applies unless the nodes report a longer one.
 func (f *Follower) SetElection(timeout time.Duration) {
-	f.update(func(t *routing.Table) { t.Election = timeout })
+	f.update(func(*routing.Table) { f.own.Election = timeout })
 }
 
+// Timing returns the Timing of the newest table. It never blocks.
+func (f *Follower) Timing() timing.Model { return f.Table().Timing }
+
 // overtakenFor is how long a member that was overtaken gets no reads that another can answer.
-const overtakenFor = 10 * time.Second
+const overtakenFor = 10 * timing.T
 
 // Overtaken records that the node at the endpoint held a read that another member then answered.
 func (f *Follower) Overtaken(endpoint string) {
 	if !f.Table().Node(endpoint).Overtaken {
-		f.update(func(*routing.Table) { f.overtaken[endpoint] = time.Now().Add(overtakenFor) })
-		time.AfterFunc(overtakenFor, func() { f.update(func(*routing.Table) {}) })
+		hold := f.Timing().Of(overtakenFor)
+		f.update(func(*routing.Table) { f.overtaken[endpoint] = time.Now().Add(hold) })
+		time.AfterFunc(hold, func() { f.update(func(*routing.Table) {}) })
 	}
 }
 
@@ -117,6 +123,7 @@ func (f *Follower) update(change func(*routing.Table)) {
 	state, _ := f.State()
 	table := before.table.With(state, now)
 	change(table)
+	table.Timing = state.Timing.Max(f.own)
 	maps.DeleteFunc(f.overtaken, func(_ string, until time.Time) bool { return !now.Before(until) })
 	for i, n := range table.Nodes {
 		_, table.Nodes[i].Overtaken = f.overtaken[n.Endpoint]

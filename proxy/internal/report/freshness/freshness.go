@@ -16,18 +16,19 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// checkInterval is the interval between read barriers.
 	checkInterval = 250 * time.Millisecond
 	// lostAfter is how long the source of the watches may go unconfirmed. With the time to learn of a write and
-	// to check, a watch that misses one ends within 5 s.
-	lostAfter = 3750 * time.Millisecond
+	// to check, a watch that misses one ends within 5 T.
+	lostAfter = timing.T * 15 / 4
 	// lostElections replaces lostAfter for read barriers if that many election timeouts are longer.
 	lostElections = 4
 	// recoveryTime is how long confirmations may take once their cause of failure has ended.
-	recoveryTime = time.Second
+	recoveryTime = timing.T
 )
 
 // Condition is what the clients of a proxy get.
@@ -64,8 +65,8 @@ type evidence struct {
 
 // verdict derives the Condition from evidence. It reads no clock.
 type verdict struct {
-	quorumLimit time.Duration
-	condition   Condition
+	timing    timing.Model
+	condition Condition
 	// checked is the last call of update, and quorum its evidence.
 	checked, quorum time.Time
 	// graceUntil is the time before which the condition cannot get worse, and restored the end of the last NoQuorum.
@@ -74,6 +75,8 @@ type verdict struct {
 
 // update must be called at least every checkInterval.
 func (v *verdict) update(now time.Time, e evidence) {
+	recoveryTime, lostAfter := v.timing.Of(recoveryTime), v.timing.Of(lostAfter)
+	quorumLimit := max(lostAfter, v.timing.Elections(lostElections))
 	if pause := now.Sub(v.checked); pause > recoveryTime { // of this process
 		v.graceUntil = now.Add(min(pause, lostAfter))
 	} else if e.quorum.Sub(v.quorum) > recoveryTime && v.graceUntil.Sub(now) < recoveryTime { // of the nodes
@@ -82,13 +85,13 @@ func (v *verdict) update(now time.Time, e evidence) {
 	v.checked, v.quorum = now, e.quorum
 	next := Current
 	switch {
-	case e.leaderless || now.Sub(e.quorum) >= v.quorumLimit:
+	case e.leaderless || now.Sub(e.quorum) >= quorumLimit:
 		next = NoQuorum
 	case v.condition == NoQuorum:
 		v.restored = now // hubs and routes get their full time, because they may have failed with the nodes
-	case min(now.Sub(e.hub), now.Sub(v.restored)) >= lostAfter && e.quorum.Sub(e.hub) >= fanout.StaleAfter:
+	case min(now.Sub(e.hub), now.Sub(v.restored)) >= lostAfter && e.quorum.Sub(e.hub) >= v.timing.Of(fanout.StaleAfter):
 		next = NoHub // otherwise the quorum went first, and the hubs have missed nothing
-	case min(now.Sub(e.routed), now.Sub(v.restored)) >= v.quorumLimit:
+	case min(now.Sub(e.routed), now.Sub(v.restored)) >= quorumLimit:
 		next = NoRoute
 	}
 	// A pause makes all evidence old, so wait for new evidence before giving up.
@@ -151,7 +154,7 @@ func (f *Checker) Health() (Condition, <-chan struct{}) {
 // Lost returns a channel that is closed when watches that require a leader must end, which may be at once. It
 // first waits briefly if the cluster may have just recovered.
 func (f *Checker) Lost(ctx context.Context) <-chan struct{} {
-	f.await(ctx, recoveryTime, func(c Condition) bool { return c < NoHub })
+	f.await(ctx, f.config.Topology.Timing().Of(recoveryTime), func(c Condition) bool { return c < NoHub })
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.lost
@@ -246,7 +249,7 @@ func (f *Checker) check() (used bool) {
 	} else {
 		f.evidence = evidence{routed: now, quorum: now, hub: now}
 	}
-	f.verdict.quorumLimit = max(lostAfter, lostElections*table.Election)
+	f.verdict.timing = table.Timing
 	f.verdict.update(now, f.evidence)
 	after := f.verdict.condition
 	switch {

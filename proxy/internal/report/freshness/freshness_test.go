@@ -16,7 +16,7 @@ func TestVerdict(t *testing.T) {
 	datadriven.RunTest(t, "testdata/verdict", func(t *testing.T, d *datadriven.TestData) string {
 		began := time.Unix(1000, 0)
 		now, e := began, evidence{routed: began, quorum: began, hub: began}
-		v := verdict{quorumLimit: lostElections * time.Second, checked: began, quorum: began}
+		v := verdict{checked: began, quorum: began}
 		var out strings.Builder
 		for line := range strings.Lines(d.Input) {
 			duration, err := time.ParseDuration(strings.Fields(line)[0])

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,10 +11,11 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // relayTimeout is how long a member has to record a backup's report.
-const relayTimeout = time.Second
+const relayTimeout = timing.T
 
 // Backups implements statusv1.BackupsServer.
 type Backups struct {
@@ -31,7 +31,7 @@ func (b *Backups) Report(ctx context.Context, report *statusv1.ReportRequest) (*
 	if err := b.Permit(ctx); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
+	ctx, cancel := context.WithTimeout(ctx, b.Cluster.Timing().Of(relayTimeout))
 	defer cancel()
 	state, _ := b.Cluster.State()
 	var recorded atomic.Bool

@@ -25,10 +25,11 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // askTimeout is how long a member has to answer before it is listed as down.
-const askTimeout = 2 * time.Second
+const askTimeout = 2 * timing.T
 
 // Server implements statusv1.ClusterServer.
 type Server struct {
@@ -64,7 +65,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	if err := s.Permit(ctx); err != nil {
 		return nil, err
 	}
-	timeout := askTimeout
+	timeout := state.Timing.Of(askTimeout)
 	if deadline, ok := ctx.Deadline(); ok { // leave time to answer
 		timeout = min(timeout, (time.Until(deadline) / 2).Round(time.Millisecond))
 	}

@@ -10,11 +10,12 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // silenceTimeout is how long a service may announce nothing before it is listed as down. Services
 // announce themselves every second.
-const silenceTimeout = 3 * time.Second
+const silenceTimeout = 3 * timing.T
 
 // slot identifies a service instance across restarts of its process. Watch-hubs and lease-services have
 // unique names. Proxies on one host may share their name, so their address counts too.
@@ -29,13 +30,15 @@ type process struct {
 	// latest is the most recent announcement, and age the time since.
 	latest *consensusv1.Announcement
 	age    time.Duration
+	// silent is set if age has reached silenceTimeout.
+	silent bool
 	// joined is true if any node still has a stream from it, draining if it announced a shutdown.
 	joined, draining bool
 }
 
 // running reports whether the process responds. Releases that announce no version send no heartbeats.
 func (p *process) running() bool {
-	return p.joined && (p.age < silenceTimeout || p.latest.GetVersion() == "")
+	return p.joined && (!p.silent || p.latest.GetVersion() == "")
 }
 
 // crashed reports whether a process that is not running is known to have ended without shutting down.
@@ -94,7 +97,7 @@ func processes(state *cluster.State, members []member) []*process {
 		for _, r := range m.description.GetServices() {
 			p, known := find(r.GetAnnouncement())
 			if age := time.Duration(r.GetAgeMs()) * time.Millisecond; !known || age < p.age {
-				p.latest, p.age = r.GetAnnouncement(), age
+				p.latest, p.age, p.silent = r.GetAnnouncement(), age, age >= state.Timing.Of(silenceTimeout)
 			}
 			p.joined, p.draining = p.joined || !r.GetEnded(), p.draining || r.GetAnnouncement().GetDraining()
 		}

@@ -13,9 +13,10 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// reportInterval is the pause between two reports to the leader, and the timeout of one.
+// reportInterval is the pause between two reports to the leader.
 const reportInterval = 2 * time.Second
 
 // Server implements statusv1.UsageServer.
@@ -60,7 +61,7 @@ func (s *Server) exchange(ctx context.Context, request *statusv1.ExchangeRequest
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportInterval)
+	ctx, cancel := context.WithTimeout(ctx, state.Timing.Of(2*timing.T))
 	defer cancel()
 	return statusv1.NewNodeUsageClient(conn).Exchange(ctx, request)
 }

@@ -11,6 +11,7 @@ import (
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
@@ -23,8 +24,9 @@ type choices struct {
 }
 
 func newChoices(ctx context.Context) *choices {
+	log := slog.New(slog.DiscardHandler)
 	c := &choices{
-		Hubs: NewHubs(HubsConfig{Log: slog.New(slog.DiscardHandler)}), left: map[string]int{},
+		Hubs: NewHubs(HubsConfig{Log: log, Topology: topology.New(topology.Config{Log: log})}), left: map[string]int{},
 		a: routing.Hub{Name: "a", Run: 1, Address: "a:1"}, b: routing.Hub{Name: "b", Run: 1, Address: "b:1"},
 	}
 	for _, hub := range []routing.Hub{c.a, c.b} {
@@ -123,7 +125,7 @@ func TestUnresponsiveHub(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(5, c.a, c.b)
-		time.Sleep(StaleAfter + time.Second)
+		time.Sleep(time.Duration(StaleAfter) + time.Second)
 		c.hears(5, c.a)
 		require.Equal(t, []routing.Hub{c.a}, c.candidates(table, time.Now()))
 		c.hears(5, c.b)
@@ -191,9 +193,9 @@ func TestAHubThatFallsBehind(t *testing.T) {
 		}
 		require.Equal(t, []routing.Hub{c.a}, c.candidates(table, time.Now()))
 		require.Equal(t, time.Now(), c.CurrentAt())
-		time.Sleep(StaleAfter)
+		time.Sleep(time.Duration(StaleAfter))
 		c.reconcile(table)
-		require.Equal(t, StaleAfter, time.Since(c.CurrentAt()), "since the last message of the better hub")
+		require.Equal(t, time.Duration(StaleAfter), time.Since(c.CurrentAt()), "since the last message of the better hub")
 	})
 }
 

@@ -5,20 +5,23 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// StaleAfter is how long a hub may be silent, or lack a known revision, before watches leave it. A hub
 	// sends a message every second.
-	StaleAfter = 2500 * time.Millisecond
+	StaleAfter = timing.T * 5 / 2
 	// remembered is how long revision samples are kept, and so the longest lag that can be
 	// measured.
-	remembered = time.Minute
+	remembered = 60 * timing.T
 	// balanceAfter is how long the set of hubs must be stable before watches are rebalanced.
 	// balanceMax is the number of watches moved at a time.
 	balanceAfter = time.Second
 	balanceMax   = 1024
 )
+
+func (h *Hubs) timing() timing.Model { return h.config.Topology.Timing() }
 
 // sampled is the highest known revision at one point in time.
 type sampled struct {
@@ -49,7 +52,7 @@ func (h *Hubs) sample(now time.Time) {
 	if n, known := len(h.samples), h.known.Load(); n == 0 || h.samples[n-1].revision < known {
 		h.samples = append(h.samples, sampled{now, known})
 	}
-	for len(h.samples) > 1 && now.Sub(h.samples[1].at) >= remembered {
+	for len(h.samples) > 1 && now.Sub(h.samples[1].at) >= h.timing().Of(remembered) {
 		h.samples = h.samples[1:]
 	}
 }
@@ -57,7 +60,7 @@ func (h *Hubs) sample(now time.Time) {
 // lagAt returns how long a revision above position has been known, up to remembered. The caller holds h.mu.
 func (h *Hubs) lagAt(now time.Time, position int64) time.Duration {
 	if i := slices.IndexFunc(h.samples, func(s sampled) bool { return s.revision > position }); i >= 0 {
-		return min(now.Sub(h.samples[i].at), remembered)
+		return min(now.Sub(h.samples[i].at), h.timing().Of(remembered))
 	}
 	return 0
 }

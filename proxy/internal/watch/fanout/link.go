@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // linkLimits returns the limits of the send queue to one hub. When it is full, registrations wait
@@ -38,7 +39,7 @@ const (
 // silenceMax is how long a hub may be silent before its watches move to another. A hub sends a
 // message every second. Dropped packets do not end a stream, and with connection pings alone
 // watches would stall for 13 s.
-const silenceMax = 5 * time.Second
+const silenceMax = 5 * timing.T
 
 // askAfter is how long a hub may be silent before it is sent a health check. It leaves time for the
 // response to arrive before StaleAfter.
@@ -129,13 +130,13 @@ const handling = math.MaxInt64
 func (l *link) staleness(now time.Time) time.Duration {
 	staleness := time.Duration(l.lag.Load()) + max(0, l.silence(now, l.heard.Load()))
 	if since := l.unfitSince.Load(); since > 0 { // a hub waits as long as StaleAfter before it reports a problem
-		return max(staleness, StaleAfter+max(0, l.silence(now, since)))
+		return max(staleness, l.hubs.timing().Of(StaleAfter)+max(0, l.silence(now, since)))
 	}
 	return staleness
 }
 
 // stale reports whether watches should leave the hub.
-func (l *link) stale(now time.Time) bool { return l.staleness(now) >= StaleAfter }
+func (l *link) stale(now time.Time) bool { return l.staleness(now) >= l.hubs.timing().Of(StaleAfter) }
 
 // now returns the current time in the representation that heard uses.
 func (l *link) now() int64 { return max(1, int64(time.Since(l.began))) }
@@ -254,13 +255,13 @@ func (l *link) monitor(ctx context.Context, hub healthpb.HealthClient, silent fu
 		heard := l.heard.Load()
 		silence := l.silence(time.Now(), heard)
 		switch {
-		case silence >= silenceMax:
+		case silence >= l.hubs.timing().Of(silenceMax):
 			silent()
 			return
 		case heard == 0 || silence < askAfter: // the first message must arrive on the stream
 			continue
 		}
-		asked, done := context.WithTimeout(ctx, silenceMax-silence)
+		asked, done := context.WithTimeout(ctx, l.hubs.timing().Of(silenceMax)-silence)
 		if _, err := hub.Check(asked, &healthpb.HealthCheckRequest{}); err == nil {
 			l.heard.CompareAndSwap(heard, l.now())
 		}
@@ -340,7 +341,8 @@ func (l *link) judge(r *watchv1.HubResponse) {
 		if busy {
 			lag = min(lag, was)
 		}
-		if l.lag.Store(int64(lag)); lag >= StaleAfter && was < StaleAfter {
+		l.lag.Store(int64(lag))
+		if limit := l.hubs.timing().Of(StaleAfter); lag >= limit && was < limit {
 			h.config.Log.Info("watch-hub is lagging", "hub", l.hub.Name, "revision", r.GetLiveTo(), "known", h.known.Load())
 		}
 	}

@@ -6,13 +6,14 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// progressTimeout is how long a progress request waits for a barrier and for the watches to
 	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the revision
 	// that the watches have reached so far.
-	progressTimeout = 500 * time.Millisecond
+	progressTimeout = timing.T / 2
 	// progressCheckInterval is the initial poll interval while waiting for the watches. It grows by half
 	// each time, because each poll scans all watches of the stream.
 	progressCheckInterval = 200 * time.Microsecond
@@ -39,7 +40,7 @@ func (cs *clientStream) progress(ctx context.Context) {
 // If no barrier arrives in time, it returns the highest revision that the client's connection has
 // seen, and a late barrier triggers another response.
 func (cs *clientStream) reach(ctx context.Context) int64 {
-	bounded, cancel := context.WithTimeout(ctx, progressTimeout)
+	bounded, cancel := context.WithTimeout(ctx, cs.server.config.Hubs.timing().Of(progressTimeout))
 	defer cancel()
 	cs.server.config.Hubs.want(cs.raiseRevision(0)) // usually the barrier's revision, so the hubs can respond in parallel
 	revisions := make(chan int64)

@@ -47,7 +47,7 @@ func (cs *clientStream) withhold() (bool, error) {
 		return false, nil
 	case cs.withheldSince == nil:
 		cs.withheldSince = new(time.Now())
-	case time.Since(*cs.withheldSince) > cs.server.config.RightsTimeout:
+	case time.Since(*cs.withheldSince) > cs.server.config.Hubs.timing().Request():
 		return true, errUnconfirmed
 	}
 	return true, nil

@@ -55,9 +55,7 @@ type Config struct {
 	Barriers       *Barriers
 	Limits         watch.Limits
 	NotifyInterval time.Duration
-	// RightsTimeout is how long events wait for the client's rights to be confirmed before the stream ends.
-	RightsTimeout time.Duration
-	Observer      Observer
+	Observer       Observer
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
 	// not block.
 	Denied func(context.Context, watch.Denial)

@@ -221,13 +221,13 @@ func TestProgressWithoutABarrier(t *testing.T) {
 		began := time.Now()
 		c.requests <- ask
 		require.EqualValues(t, 12, raiseRevision())
-		require.Equal(t, progressTimeout, time.Since(began))
+		require.Equal(t, time.Duration(progressTimeout), time.Since(began))
 		time.Sleep(requestTimeout)
 		synctest.Wait()
 		require.Empty(t, ended)
 
 		server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {
-			time.Sleep(2 * progressTimeout)
+			time.Sleep(2 * time.Duration(progressTimeout))
 			return watch.Barrier{Header: wire.Header{Revision: 15}}, nil
 		})
 		c.requests <- ask

@@ -7,15 +7,15 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // overviewTimeout limits an overview request, so that the page keeps updating while members hang.
-const overviewTimeout = 3 * time.Second
+const overviewTimeout = 3 * timing.T
 
 // object is a JSON object.
 type object = map[string]any
@@ -30,7 +30,7 @@ func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Timing().Of(overviewTimeout))
 	defer cancel()
 	var state *pb.StatusResponse
 	var alarms *pb.AlarmResponse

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 //go:embed static
@@ -54,6 +55,8 @@ type Config struct {
 	Refused func(context.Context, error)
 	// Watches is kept at the number of the console's own watches.
 	Watches *atomic.Int64
+	// Timing returns the cluster's current timing.
+	Timing func() timing.Model
 	// Hosts are the names under which the console may be reached, besides localhost and IP addresses.
 	Hosts []string
 	// JaegerURL is the base URL of Jaeger's UI, or empty.

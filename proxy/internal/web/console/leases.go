@@ -7,17 +7,18 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	leasesPerPage = 50
 	// leaseTimeout limits the lookup of one lease, so that pages still load while no lease-service answers.
-	leaseTimeout = 2 * time.Second
+	leaseTimeout = 2 * timing.T
 )
 
 type lease struct {
@@ -31,7 +32,7 @@ type lease struct {
 }
 
 func (c console) lease(ctx context.Context, id int64, withKeys bool) lease {
-	ctx, cancel := context.WithTimeout(ctx, leaseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Timing().Of(leaseTimeout))
 	defer cancel()
 	response, err := pb.NewLeaseClient(c.Conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id, Keys: withKeys})
 	l := lease{

@@ -18,10 +18,11 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // describeTimeout bounds the call for alarms to a member that has just answered.
-const describeTimeout = 3 * time.Second
+const describeTimeout = 3 * timing.T
 
 // failoverTimeout is how long a linearizable read waits while its node is known not to answer. It is below
 // the timeout of the health command, so that the command prints the cause instead of timing out.
@@ -135,7 +136,7 @@ func (a *API) describe(ctx context.Context, id uint64, request *statusv1.Describ
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.config.Topology.Timing().Of(describeTimeout))
 	defer cancel()
 	return statusv1.NewNodeClient(conn).Describe(ctx, request)
 }
