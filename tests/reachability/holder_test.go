@@ -72,19 +72,29 @@ type leases struct {
 // keep grants 24 leases with the given TTLs in turn, and renews them through the named processes.
 func (r *rig) keep(ttls []int64, through ...string) *leases {
 	l := &leases{t: r.t, clients: map[clientv3.LeaseID]*clientv3.Client{}, renewals: map[clientv3.LeaseID]int{}}
+	var granting sync.WaitGroup
 	for _, name := range through {
 		client := r.ClientAt(r.t, r.ClientURL(name))
 		for i := range 24 / len(through) {
-			granted, err := client.Grant(r.t.Context(), ttls[i%len(ttls)])
-			require.NoError(r.t, err)
-			responses, err := client.KeepAlive(r.t.Context(), granted.ID)
-			require.NoError(r.t, err)
-			l.clients[granted.ID] = client
-			go l.count(granted.ID, responses)
+			granting.Go(func() { assert.NoError(r.t, l.grant(client, ttls[i%len(ttls)])) })
 		}
 	}
+	granting.Wait()
 	l.survive(1)
 	return l
+}
+
+func (l *leases) grant(client *clientv3.Client, ttl int64) error {
+	granted, err := client.Grant(l.t.Context(), ttl)
+	if err != nil {
+		return err
+	}
+	responses, err := client.KeepAlive(l.t.Context(), granted.ID)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.clients[granted.ID] = client
+	go l.count(granted.ID, responses)
+	return err
 }
 
 func (l *leases) count(id clientv3.LeaseID, responses <-chan *clientv3.LeaseKeepAliveResponse) {

@@ -41,10 +41,18 @@ type rig struct {
 
 func startRig(t *testing.T, start func(testing.TB, framework.Options) *framework.Cluster) *rig {
 	t.Helper()
+	return startRigWith(t, func(tb testing.TB, _ *relay.Network, options framework.Options) *framework.Cluster {
+		tb.Helper()
+		return start(tb, options)
+	})
+}
+
+func startRigWith(t *testing.T, start func(testing.TB, *relay.Network, framework.Options) *framework.Cluster) *rig {
+	t.Helper()
 	need.That(t, relay.Identifies(), "links can be cut only on Linux")
 	r := &rig{t: t, network: relay.New()}
 	t.Cleanup(r.network.Close)
-	r.Cluster = start(t, framework.Options{Via: func(tb testing.TB, name string, port int) int {
+	r.Cluster = start(t, r.network, framework.Options{Via: func(tb testing.TB, name string, port int) int {
 		tb.Helper()
 		via, err := r.network.Listen(tb.Context(), name, fmt.Sprint("127.0.0.1:", port))
 		require.NoError(tb, err)

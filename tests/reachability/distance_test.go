@@ -1,0 +1,143 @@
+package reachability
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/relay"
+	"github.com/holdfastdb/holdfast/tests/workload"
+)
+
+var farTrip = flag.Duration("round-trip", 550*time.Millisecond, "the round trip of TestFarMembers")
+
+// startFar starts a cluster in which any two processes are a round trip apart. Its members have the timeouts that suit
+// another round trip, tuned. The services of the split system get no flag.
+func startFar(t *testing.T, start func(testing.TB, framework.Options) *framework.Cluster, trip, tuned time.Duration) *rig {
+	t.Helper()
+	timeouts := []string{fmt.Sprint("--heartbeat-interval=", tuned.Milliseconds()), fmt.Sprint("--election-timeout=", 10*tuned.Milliseconds())}
+	return startRigWith(t, func(tb testing.TB, network *relay.Network, options framework.Options) *framework.Cluster {
+		tb.Helper()
+		via := options.Via
+		options.Via = func(tb testing.TB, name string, port int) int {
+			tb.Helper()
+			network.Inject(relay.Fault{To: name, Distance: trip / 2})
+			return via(tb, name, port)
+		}
+		options.Extra = map[string][]string{}
+		for _, name := range []string{"s1", "s2", "s3", "n1", "n2", "n3"} {
+			options.Extra[name] = timeouts
+		}
+		return start(tb, options)
+	})
+}
+
+// frontends returns the processes that serve clients, and those that own leases.
+func (r *rig) frontends() (serving, owners []string) {
+	if r.Name == "split" {
+		return []string{"proxy1", "proxy2"}, []string{"lease1", "lease2"}
+	}
+	members := []string{r.leader, r.other, r.follower}
+	return members, members
+}
+
+func (r *rig) status(through string) string {
+	out, _ := exec.CommandContext(r.t.Context(), framework.Program(r.t, "holdfast"), "status", "--endpoints", r.ClientURL(through)).CombinedOutput()
+	return strings.Join(strings.Fields(string(out)), " ")
+}
+
+// keepSteady renews leases at every frontend for longer than their TTL, and checks that no instance leaves meanwhile.
+func (r *rig) keepSteady(ttl int64, through ...string) *leases {
+	r.t.Helper()
+	_, owners := r.frontends()
+	for _, owner := range owners {
+		require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
+			code, body := framework.Get(r.t, r.httpURL(owner)+"/health")
+			require.Equal(ct, 200, code, body)
+		}, leaseTimeout, poll)
+	}
+	kept := r.keep([]int64{ttl}, through...)
+	epoch := r.epoch(owners[0])
+	kept.survive(4)
+	require.Equal(r.t, epoch, r.epoch(owners[0]), "the lease-service membership changed")
+	return kept
+}
+
+// watchWithAuth enables auth, and checks that a watch at the named process gets events.
+func (r *rig) watchWithAuth(name string) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.t.Context(), 3*leaseTimeout)
+	defer cancel()
+	user := workload.User{Name: "writer", Password: "secret", Key: "k"}
+	client := r.ClientAt(r.t, r.ClientURL(name))
+	require.NoError(r.t, workload.EnableAuth(ctx, client.ActiveConnection(), user))
+	client, err := clientv3.New(clientv3.Config{Endpoints: client.Endpoints(), Username: user.Name, Password: user.Password, Context: ctx})
+	require.NoError(r.t, err)
+	defer client.Close()
+	events := client.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithCreatedNotify())
+	require.True(r.t, (<-events).Created)
+	for i := range 3 {
+		_, err := client.Put(ctx, "k", fmt.Sprint(i))
+		require.NoError(r.t, err)
+		select {
+		case response := <-events:
+			require.NoError(r.t, response.Err())
+			require.Len(r.t, response.Events, 1)
+		case <-time.After(timeout):
+			require.FailNow(r.t, "the watch is silent")
+		}
+	}
+}
+
+func TestFarMembers(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
+		"standalone": framework.StandaloneCluster, "split": framework.Split,
+	} {
+		t.Run(name+"/leases", func(t *testing.T) {
+			t.Parallel()
+			r := startFar(t, start, *farTrip, *farTrip)
+			serving, owners := r.frontends()
+			kept := r.keepSteady(int64(20**farTrip/time.Second), serving[:2]...)
+			require.NotContains(t, r.status(serving[0]), "too short")
+
+			lost := owners[len(owners)-1]
+			require.Positive(t, r.owned(lost))
+			r.Kill(t, lost, syscall.SIGKILL)
+			require.Eventually(t, func() bool {
+				sum := 0
+				for _, owner := range slices.DeleteFunc(slices.Clone(owners), func(name string) bool { return name == lost }) {
+					sum += r.owned(owner)
+				}
+				return sum == len(kept.clients)
+			}, leaseTimeout, poll)
+			kept.survive(2)
+		})
+		t.Run(name+"/auth", func(t *testing.T) {
+			t.Parallel()
+			r := startFar(t, start, *farTrip, *farTrip)
+			r.watchWithAuth(r.watched)
+		})
+	}
+}
+
+// etcd works at this distance without tuning.
+func TestFarMembersWithDefaultTimeouts(t *testing.T) {
+	t.Parallel()
+	r := startFar(t, framework.StandaloneCluster, 300*time.Millisecond, 100*time.Millisecond)
+	serving, _ := r.frontends()
+	r.keepSteady(5, serving...)
+	require.Regexp(t, `too short for a round trip of 3\d\d ms.* Set --heartbeat-interval 3[05]0 --election-timeout 3[05]00 on every voter`, r.status(r.leader))
+	r.watchWithAuth(r.follower)
+}
