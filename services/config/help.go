@@ -12,6 +12,9 @@ type command struct{ name, summary string }
 // Summary sets the sentence that follows the usage lines in the help text.
 func (s *Set) Summary(text string) { s.summary = text }
 
+// Examples sets the lines that precede the list of subcommands in the help text.
+func (s *Set) Examples(text string) { s.examples = text }
+
 // Command lists a subcommand in the help text. The program dispatches it before parsing flags.
 func (s *Set) Command(name, summary string) { s.commands = append(s.commands, command{name, summary}) }
 
@@ -24,6 +27,9 @@ func (s *Set) WriteHelp(w io.Writer) error {
 	}
 	if s.summary != "" {
 		fmt.Fprintf(&b, "\n%s\n", s.summary)
+	}
+	if s.examples != "" {
+		fmt.Fprintf(&b, "\nExamples:\n%s", s.examples)
 	}
 	if len(s.commands) > 0 {
 		b.WriteString("\nCommands:\n")

@@ -22,6 +22,7 @@ type Set struct {
 	all      *pflag.FlagSet
 	groups   []*group
 	summary  string
+	examples string
 	commands []command
 	etcds    *pflag.FlagSet // all of etcd's flags; the service's own flags take precedence
 

@@ -51,7 +51,8 @@ func (prog Program) commandTree(set *config.Set, security *config.TLS, src confi
 	root.SetHelpCommand(help)
 	root.AddCommand(help, prog.healthCommand(set, security, src), versionCommand(), completionCommand(root.Name()), describeCommand())
 	set.Summary(prog.Summary)
-	listCommands(set, root, "")
+	set.Examples(prog.Examples)
+	listCommands(set, root, prog.Commands, "")
 	return root
 }
 

@@ -1,9 +1,11 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -75,11 +77,27 @@ var replacements = map[string]string{
 	"gateway":    "give clients all client URLs, or put a load balancer such as HAProxy in front of them",
 }
 
+// clientCommands are those of etcdctl, which a program may offer below its command ctl.
+var clientCommands = strings.Fields(`alarm auth check compact compaction defrag del downgrade elect endpoint get lease lock make-mirror member
+	move-leader put role txn user watch`)
+
 func unknownCommand(cmd *cobra.Command, name string) error {
 	if instead, ok := replacements[name]; ok && !cmd.HasParent() {
 		return failure.New(failure.Config, fmt.Sprintf("etcd's %s command is not supported: %s", name, instead))
 	}
-	return usageError(cmd, "unknown command %q", config.RedactArgs([]string{name})[0])
+	if name == "save" && cmd.Name() == "snapshot" {
+		return usageError(cmd, "unknown command %q: did you mean `holdfast ctl snapshot save`?", name)
+	}
+	shown := config.RedactArgs([]string{name})[0]
+	cmd.SuggestionsMinimumDistance = 2
+	suggestions := cmd.SuggestionsFor(name)
+	if slices.Contains(clientCommands, name) && slices.ContainsFunc(cmd.Commands(), func(c *cobra.Command) bool { return c.Name() == "ctl" }) {
+		suggestions = []string{"ctl " + name}
+	}
+	if len(suggestions) > 0 && name != "" {
+		return usageError(cmd, "unknown command %q: did you mean `%s %s`?", shown, cmd.CommandPath(), suggestions[0])
+	}
+	return usageError(cmd, "unknown command %q", shown)
 }
 
 func usageError(cmd *cobra.Command, format string, args ...any) error {
@@ -108,12 +126,18 @@ func writeHelp(cmd *cobra.Command) error {
 // helpColumns is the width of the help text.
 const helpColumns = 120
 
-// listCommands adds every runnable command below cmd to the server's help text.
-func listCommands(set *config.Set, cmd *cobra.Command, prefix string) {
-	for _, sub := range cmd.Commands() {
+// listCommands adds every runnable command below cmd to the server's help text: first those in declared, in
+// that order, and then the built-in ones.
+func listCommands(set *config.Set, cmd *cobra.Command, declared []Command, prefix string) {
+	position := func(sub *cobra.Command) int {
+		return slices.IndexFunc(declared, func(c Command) bool { return c.Use == sub.Use })
+	}
+	subs := slices.Clone(cmd.Commands())
+	slices.SortStableFunc(subs, func(a, b *cobra.Command) int { return cmp.Compare(uint(position(a)), uint(position(b))) }) // -1 goes last
+	for _, sub := range subs {
 		switch {
 		case sub.HasSubCommands():
-			listCommands(set, sub, prefix+sub.Name()+" ")
+			listCommands(set, sub, declared[position(sub)].Commands, prefix+sub.Name()+" ")
 		case !sub.Hidden:
 			set.Command(prefix+sub.Name(), sub.Short)
 		}

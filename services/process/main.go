@@ -53,7 +53,9 @@ type Program struct {
 	Name string
 	// Summary is one sentence for the help text and the man page.
 	Summary string
-	// Commands are the program's own subcommands.
+	// Examples are lines for the top of the help text. They may be empty.
+	Examples string
+	// Commands are the program's own subcommands, the most common first.
 	Commands []Command
 	// Flags are the shared settings. Declare must declare them along with the program's own.
 	Flags   Flags

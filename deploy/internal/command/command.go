@@ -20,6 +20,15 @@ import (
 // heapHeadroom is how many bytes a busy process may allocate between garbage collections.
 const heapHeadroom = 128 << 20
 
+const examples = `  holdfast                                 Run one member for clients on localhost:2379
+  holdfast ctl put greeting hello          Write a key; ctl has all commands of etcdctl
+  holdfast status                          See whether the cluster works, and what to do if not
+  holdfast status --events                 See what has happened to it
+  holdfast top                             See who causes the load
+  holdfast backup run --to /mnt/backup     Back up every change
+  holdfast COMMAND --help                  See a command's flags; those of a member follow below
+`
+
 // Main runs the holdfast command and exits.
 func Main() { process.Exec("holdfast", heapHeadroom, run) }
 
@@ -27,7 +36,9 @@ func Main() { process.Exec("holdfast", heapHeadroom, run) }
 func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	return standalone.Serve(func(prog process.Program) error {
 		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
-		prog.Commands = append(migrate.Extend(consensus.Commands(prog.Name)), ctl.Command(), status.Command(), top.Command(), backup.Command())
+		prog.Examples = examples
+		prog.Commands = append([]process.Command{status.Command(), ctl.Command(), top.Command(), backup.Command()},
+			migrate.Extend(consensus.Commands(prog.Name))...)
 		return prog.Main(ctx, src, stdout, stderr)
 	})
 }

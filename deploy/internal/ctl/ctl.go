@@ -29,10 +29,11 @@ func Command() process.Command {
 	}
 }
 
-func run(_ context.Context, src config.Source, _, _ io.Writer) error {
+func run(ctx context.Context, src config.Source, _, _ io.Writer) error {
 	signal.Reset(os.Interrupt, syscall.SIGTERM) // etcdctl does not follow the context that these cancel
 	cobra.EnablePrefixMatching = true
 	os.Args = append([]string{os.Args[0]}, src.Args...)
+	go noteRefused(context.WithoutCancel(ctx), src, os.Stderr)
 	ctlv3.MustStart()
 	return nil
 }

@@ -137,11 +137,14 @@ func (r *report) tables(rows int, traces bool) string {
 	if r.Incomplete != "" {
 		fmt.Fprintf(t, "Incomplete: %s\n", r.Incomplete)
 	}
-	row("\nCALLS/S", "BYTES/S", "TIME", "ADDRESS", "USER", "CERTIFICATE")
+	title := func(text string) { fmt.Fprintf(t, "\n%s\n", text) }
+	title("Busiest clients")
+	row("CALLS/S", "BYTES/S", "TIME", "ADDRESS", "USER", "CERTIFICATE")
 	for _, c := range first(r.Clients, rows) {
 		row(append(c.cells(), c.Address, c.User, c.Certificate)...)
 	}
-	row("\nCALLS/S", "BYTES/S", "TIME", "PREFIX")
+	title("Busiest prefixes")
+	row("CALLS/S", "BYTES/S", "TIME", "PREFIX")
 	for _, p := range first(r.Prefixes, rows) {
 		row(append(p.cells(), p.Prefix)...)
 	}
@@ -151,12 +154,14 @@ func (r *report) tables(rows int, traces bool) string {
 		}
 		row(cells...)
 	}
-	slow("\nTOOK", "AGO", "METHOD", "CODE", "CLIENT", "TRACE", "KEY")
+	title("Slowest requests")
+	slow("TOOK", "AGO", "METHOD", "CODE", "CLIENT", "TRACE", "KEY")
 	for _, s := range first(r.Slowest, rows) {
 		slow(fmt.Sprintf("%.1fms", float64(s.DurationUs)/1000), (time.Duration(s.AgeMs/1000) * time.Second).String(),
 			s.Method, s.Code, cmp.Or(s.User, s.Certificate, s.Address), s.TraceID, s.Key)
 	}
-	row("\nSTORED", "KEYS", "REVISIONS", "PREFIX")
+	title("Largest prefixes, with history")
+	row("STORED", "KEYS", "REVISIONS", "PREFIX")
 	total := r.Total
 	total.Prefix = "(total)"
 	for _, s := range append(slices.Clip(first(r.Storage, rows)), total) {

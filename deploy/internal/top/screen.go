@@ -21,6 +21,7 @@ func (s *source) refresh(ctx context.Context, screen *os.File) error {
 	const home = "\x1b[H\x1b[2J"
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
+	defer func() { _, _ = screen.WriteString("\r\x1b[K") }() // clears the last line for the shell
 	defer watchKeys(os.Stdin, quit)()
 	for first := true; ; first = false {
 		var lines []string
@@ -33,9 +34,9 @@ func (s *source) refresh(ctx context.Context, screen *os.File) error {
 			lines = []string{printable(err.Error())}
 		default:
 			width, height, _ := term.GetSize(int(screen.Fd()))                  // 0 if unknown
-			lines = r.fit(int(s.rows), cmp.Or(width, 80), cmp.Or(height, 24)-1) // the cursor takes a line
+			lines = r.fit(int(s.rows), cmp.Or(width, 80), cmp.Or(height, 24)-1) // the last line says how to quit
 		}
-		if _, err := screen.WriteString(home + strings.Join(lines, "\r\n") + "\r\n"); err != nil {
+		if _, err := screen.WriteString(home + strings.Join(lines, "\r\n") + "\r\nPress q to quit. "); err != nil {
 			return err
 		}
 		_ = clock.Pause(ctx, refreshInterval) // the next round checks ctx

@@ -22,7 +22,7 @@ func TestFit(t *testing.T) {
 		require.LessOrEqual(t, runewidth.StringWidth(line), 80, line)
 	}
 	require.Contains(t, lines[len(lines)-1], "(total)")
-	require.Equal(t, 3, strings.Count(strings.Join(lines, ""), "/registry/"))
+	require.Equal(t, 2, strings.Count(strings.Join(lines, ""), "/registry/"))
 	require.Equal(t, 5, strings.Count(strings.Join(r.fit(5, 200, 50), ""), trace+"  "+key))
 	require.Empty(t, r.fit(5, 1, 0))
 }

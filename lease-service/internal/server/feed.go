@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -222,7 +223,11 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 		}
 	}
 	if s.core.Epoch() != epoch {
-		s.cfg.Logger.Info("lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
+		level := slog.LevelInfo
+		if view := s.core.View(); len(view.GetInstances())+len(view.GetDeparted()) <= 1 { // no lease has moved
+			level = slog.LevelDebug
+		}
+		s.cfg.Logger.Log(context.Background(), level, "lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
 		signal(s.beatNow)
 	}
 	s.announceLocked(events)

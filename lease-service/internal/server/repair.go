@@ -125,7 +125,7 @@ func (s *Service) take(now time.Duration, table *sequencer.Table) {
 	if s.core.Epoch() != epoch {
 		signal(s.beatNow)
 	}
-	s.cfg.Logger.Info("lease table read", "sequence", table.Sequence, "leases", s.core.Known(), "owned", s.core.Owned(), "epoch", s.core.Epoch(),
+	s.cfg.Logger.Debug("lease table read", "sequence", table.Sequence, "leases", s.core.Known(), "owned", s.core.Owned(), "epoch", s.core.Epoch(),
 		"memory_bytes", s.core.Bytes())
 	s.changedLocked()
 }

@@ -157,7 +157,7 @@ func (s *Service) changedLocked() {
 	}
 	if serving := s.core.Serving(now); serving != s.served {
 		s.served = serving
-		s.cfg.Logger.Info("permission to acknowledge keepalives changed", "held", serving, "epoch", s.core.Epoch(), "owned", s.core.Owned())
+		s.cfg.Logger.Debug("permission to acknowledge keepalives changed", "held", serving, "epoch", s.core.Epoch(), "owned", s.core.Owned())
 	}
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/config"
@@ -23,14 +24,14 @@ func updateReference(path string, programs []command) error {
 	return os.WriteFile(path, []byte(page), 0o600)
 }
 
-// withReference returns page with one table of flags per program after the marker.
+// withReference returns page with a current table of commands, and one table of flags per program after the marker.
 func withReference(page string, programs []command) (string, error) {
 	written, _, found := strings.Cut(page, marker)
 	if !found {
 		return "", fmt.Errorf("the line %q is missing", marker)
 	}
 	var b strings.Builder
-	b.WriteString(written + marker)
+	b.WriteString(commandTable.ReplaceAllLiteralString(written, commands(programs)) + marker)
 	for _, program := range programs {
 		fmt.Fprintf(&b, "\n### %s\n\n| Flag | Variable | Default | Description |\n| --- | --- | --- | --- |\n", program.Use)
 		for _, f := range program.Flags {
@@ -46,6 +47,38 @@ func withReference(page string, programs []command) (string, error) {
 		}
 	}
 	return b.String(), nil
+}
+
+const commandTitles = "| Command | Programs | Purpose |\n| --- | --- | --- |\n"
+
+var commandTable = regexp.MustCompile(regexp.QuoteMeta(commandTitles) + `(\|.*\n)*`)
+
+// commands returns the table of all runnable commands.
+func commands(programs []command) string {
+	var listed []command
+	in := map[string][]string{}
+	var visit func(program, prefix string, c command)
+	visit = func(program, prefix string, c command) {
+		for _, sub := range c.Commands {
+			if sub.Use = prefix + sub.Use; len(sub.Commands) > 0 {
+				visit(program, sub.Use+" ", sub)
+			} else if in[sub.Use] = append(in[sub.Use], "`"+program+"`"); len(in[sub.Use]) == 1 {
+				listed = append(listed, sub)
+			}
+		}
+	}
+	for _, program := range programs {
+		visit(program.Use, "", program)
+	}
+	rows := []string{commandTitles}
+	for _, c := range listed {
+		where := strings.Join(in[c.Use], ", ")
+		if len(in[c.Use]) == len(programs) {
+			where = "All"
+		}
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", c.Use, where, escape(c.Summary)))
+	}
+	return strings.Join(rows, "")
 }
 
 // choices returns a sentence that lists the values of a config.Choice, and "" for other types.

@@ -122,7 +122,7 @@ func (e *Engine) Run(ctx context.Context) error {
 			failed <- err
 		}
 	})
-	e.config.Log.Info("following the cluster's change feed", "cluster_id", fmt.Sprintf("%016x", clusterID))
+	e.config.Log.Debug("following the cluster's change feed", "cluster_id", fmt.Sprintf("%016x", clusterID))
 	close(e.started)
 	return e.loop(ctx, failed)
 }

@@ -177,7 +177,7 @@ func (s *stream) sendHeartbeats(ctx context.Context) {
 }
 
 func (e *Engine) open(s *stream, name string) {
-	e.config.Log.Info("proxy connected", "proxy", name, "stream", s.id)
+	e.config.Log.Debug("proxy connected", "proxy", name, "stream", s.id)
 	e.streams[s.id] = s
 	s.unfit.Store(e.unhealthy.Load())
 	e.core.Open(s.id, s.queue)
@@ -188,7 +188,7 @@ func (e *Engine) open(s *stream, name string) {
 }
 
 func (e *Engine) close(s *stream, name string) {
-	e.config.Log.Info("proxy disconnected", "proxy", name, "stream", s.id)
+	e.config.Log.Debug("proxy disconnected", "proxy", name, "stream", s.id)
 	s.sendQueue.Close()
 	delete(e.streams, s.id)
 	e.core.Close(s.id)

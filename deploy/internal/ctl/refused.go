@@ -1,0 +1,68 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// noteAfter is how long etcdctl runs before its endpoints are checked. Most commands have ended by then.
+const noteAfter = time.Second
+
+// noteRefused writes a line if nothing listens at any endpoint. etcdctl waits for its timeout in that case, because
+// the server may be starting, and then reports only the timeout.
+func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
+	if clock.Pause(ctx, noteAfter) != nil {
+		return
+	}
+	addresses := endpoints(src)
+	for _, address := range addresses {
+		socket, err := config.ParseSocket(config.DialAddress(address))
+		if err != nil {
+			return
+		}
+		conn, err := new(net.Dialer).DialContext(ctx, socket.Network, socket.Address)
+		if err == nil {
+			_ = conn.Close() // nothing was written
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ENOENT) {
+			return
+		}
+	}
+	if len(addresses) > 0 {
+		_, _ = fmt.Fprintf(stderr, "holdfast: nothing listens at %q: start a member, or name one with --endpoints\n",
+			config.Redact(strings.Join(addresses, ",")))
+	}
+}
+
+// endpoints returns the addresses that etcdctl uses, or nil if it looks them up in DNS.
+func endpoints(src config.Source) []string {
+	flags := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	flags.SetOutput(io.Discard)
+	addresses := flags.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "")
+	domain := flags.StringP("discovery-srv", "d", "", "")
+	if flags.Parse(src.Args) != nil || *domain != "" {
+		return nil
+	}
+	for _, variable := range src.Env {
+		switch name, value, _ := strings.Cut(variable, "="); {
+		case value == "":
+		case name == "ETCDCTL_DISCOVERY_SRV":
+			return nil
+		case name == "ETCDCTL_ENDPOINTS" && !flags.Changed("endpoints"):
+			*addresses = strings.Split(value, ",")
+		}
+	}
+	return *addresses
+}
