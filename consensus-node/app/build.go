@@ -119,7 +119,7 @@ func (n *Node) openDisk() error {
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
-			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.metrics.Defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
+			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
 			OnDamage:  func() { offer(n.damaged, struct{}{}) },
 			OnDurable: func(uint64) { offer(n.durable, struct{}{}) },
 			OnFailure: func(err error) {
@@ -220,6 +220,11 @@ func (n *Node) buildTransport(applied *apply.View) {
 	}
 }
 
+func (n *Node) defragmented(took time.Duration) {
+	n.metrics.Defragmented(took)
+	n.timeline.Defragmented(n.cfg.Name, took)
+}
+
 // claimSnapshot runs before a received snapshot is written to the data directory.
 func (n *Node) claimSnapshot(bytes int64) (release func(), _ error) {
 	if err := n.dir.CheckPins(); err != nil {
@@ -279,7 +284,7 @@ func (n *Node) buildAPI() {
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
 		Warnings: n.dir.RejectedWarnings,
-		RunID:    rand.Uint64(),
+		RunID:    rand.Uint64(), Events: &n.timeline,
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,

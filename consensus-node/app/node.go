@@ -112,6 +112,7 @@ type Node struct {
 	// API.
 	server   *api.Server
 	describe *describe.Service
+	timeline describe.Events
 	space    *writeguard.Guard
 	registry *discovery.Registry
 	tokens   authorize.Tokens

@@ -51,6 +51,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
 		{Name: "compaction", Run: compaction.Run},
 		{Name: "growth", Run: n.describe.Run},
+		{Name: "events", Run: func(ctx context.Context) error { return n.describe.Observe(ctx, n.cfg.Name) }},
 		{Name: "feed", Run: feed.Run},
 		{Name: "leaders", Run: n.watchLeader},
 		{Name: "changelog", Run: n.markCurrent},

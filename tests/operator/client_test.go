@@ -33,12 +33,20 @@ func TestCtl(t *testing.T) {
 		{"ctl get", "Error: get command needs one argument", 128},
 		{"help ctl", "member", 0},
 		{"vers", `unknown command "vers"`, 1},
+		{"get foo", "did you mean `holdfast ctl get`?", 1},
+		{"stauts", "did you mean `holdfast status`?", 1},
+		{"backup lsit", "did you mean `holdfast backup list`?", 1},
+		{"--help", "follow below\n\nCommands:\n  status ", 0},
+		{"status --events", " became the leader in term ", 0},
 		{"status --endpoints=" + strings.Replace(endpoint, "http:", "https:", 1), "the server does not use TLS", 1},
 	} {
 		output, code := holdfast(t, []string{"ETCDCTL_ENDPOINTS=" + endpoint}, strings.Fields(c.args)...)
 		require.Contains(t, output, c.want)
 		require.Equal(t, c.code, code, c.args)
 	}
+	output, code := holdfast(t, []string{"ETCDCTL_ENDPOINTS=unix://" + t.TempDir() + "/none"}, "ctl", "get", "k")
+	require.Contains(t, output, "nothing listens at")
+	require.NotZero(t, code)
 	watch := start(t, "", nil, "holdfast", "ctl", "--endpoints", endpoint, "--dial-timeout=30s", "watch", "--rev=2", "ctl", "--", "echo", "changed")
 	watch.Await(t, "hello\nchanged\n")
 	stop(t, watch)

@@ -161,7 +161,7 @@ func TestSplitMembersFail(t *testing.T) {
 		"lease1 lease-service": "unhealthy", "lease2 lease-service": "unhealthy",
 	})
 	awaitStatus(t, c, want, 1)
-	awaitVerdict(t, c.Endpoints()[0], 1, `\Afailed: Writes and linearizable reads fail: there is no quorum$`)
+	awaitVerdict(t, c.Endpoints()[0], 1, `\Afailed: Writes and linearizable reads fail: there is no quorum. 1 of 3 voters reachable; writes need 2; down: \w+, \w+$`)
 
 	c.Kill(t, "n1", syscall.SIGKILL)
 	address = framework.HostPort(t, c.PeerURL("n1"))
@@ -229,7 +229,8 @@ func TestStandaloneMemberFails(t *testing.T) {
 	c.Kill(t, "s3", syscall.SIGKILL)
 	set("s3", "down")
 	awaitStatus(t, c, want, 1)
-	awaitVerdict(t, c.ClientURL("s1"), 1, works, `^degraded: 2 of 3 voters; one more failure stops writes$`, `1 of 3 Holdfast processes down: s3$`)
+	awaitVerdict(t, c.ClientURL("s1"), 1, works,
+		`\Afailed: 1 of 3 Holdfast processes down: s3. That leaves 2 of 3 voters; one more failure stops writes\n  next: .*\nok: .*\n\n`)
 	requireProbesPass(t, c, c.ClientURL("s1"))
 	requireSuccess(t, "holdfast", "health", "--listen-client-urls", c.ClientURL("s1"))
 	awaitStatusErrors(t, c, "^$") // as in etcd, a member reports only on itself

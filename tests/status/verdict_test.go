@@ -15,8 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// works matches the first line while clients notice no problem.
-const works = `\Aok: Reads, writes, watches and leases work$`
+// works matches the finding that clients notice no problem.
+const works = `^ok: Reads, writes, watches and leases work$`
 
 // awaitVerdict waits until the output of `holdfast status` matches all patterns and it exits with the code.
 func awaitVerdict(t *testing.T, endpoint string, code int, patterns ...string) (output string) {

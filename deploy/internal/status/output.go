@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -70,12 +68,24 @@ func newFinding(f *statusv1.Finding) finding {
 	return finding{word(statusv1.Severity_name[int32(f.GetSeverity())]), f.GetText(), f.GetNextStep()}
 }
 
+// event is one event in the JSON output.
+type event struct {
+	Time time.Time `json:"time"`
+	Kind string    `json:"kind"`
+	Text string    `json:"text"`
+}
+
+func newEvent(e *statusv1.Event) event {
+	return event{time.Now().Add(-time.Duration(e.GetAgeMs()) * time.Millisecond).UTC().Round(time.Second), e.GetKind(), e.GetText()}
+}
+
 func writeJSON(w io.Writer, overview *statusv1.OverviewResponse) error {
 	out := struct {
 		ClusterID string    `json:"cluster_id"`
 		Findings  []finding `json:"findings"`
 		Processes []row     `json:"processes"`
 		Instances []row     `json:"instances"`
+		Events    []event   `json:"events,omitempty"`
 	}{ClusterID: fmt.Sprintf("%x", overview.GetClusterId())}
 	for _, i := range overview.GetInstances() {
 		out.Instances = append(out.Instances, newRow(i))
@@ -86,52 +96,12 @@ func writeJSON(w io.Writer, overview *statusv1.OverviewResponse) error {
 	for _, f := range overview.GetVerdict().GetFindings() {
 		out.Findings = append(out.Findings, newFinding(f))
 	}
+	for _, e := range overview.GetEvents() {
+		out.Events = append(out.Events, newEvent(e))
+	}
 	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(out)
-}
-
-func writeTable(w io.Writer, overview *statusv1.OverviewResponse) error {
-	const padding = 2
-	var text []string
-	for _, f := range overview.GetVerdict().GetFindings() {
-		text = append(text, newFinding(f).Severity+": "+escape(f.GetText())+"\n")
-		if f.GetNextStep() != "" {
-			text = append(text, "  next: "+escape(f.GetNextStep())+"\n")
-		}
-	}
-	processes := overview.GetVerdict().GetProcesses()
-	titles := []string{"NAME", "ROLE", "ID", "ADDRESS", "VERSION", "LAG"}
-	withVerified := slices.ContainsFunc(processes, func(i *statusv1.Instance) bool { return i.VerifiedAgeMs != nil })
-	if withVerified { // older releases do not report it
-		titles = append(titles, "VERIFIED")
-	}
-	text = append(text, "\n"+strings.Join(titles, "\t")+"\tHEALTH\n")
-	for _, i := range processes {
-		r, lag := newRow(i), ""
-		if r.Lag != nil {
-			lag = strconv.FormatUint(*r.Lag, 10)
-		}
-		if r.Reason != "" {
-			r.Health += " (" + r.Reason + ")"
-		}
-		cells := []string{r.Name, r.Role, r.ID, r.Address, r.Version, lag}
-		if age, ok := verifiedAge(i); ok {
-			cells = append(cells, age.Truncate(time.Second).String()+" ago")
-		} else if withVerified {
-			cells = append(cells, "")
-		}
-		cells = append(cells, r.Health)
-		for c, cell := range cells {
-			cells[c] = cmp.Or(escape(cell), "-")
-		}
-		text = append(text, strings.Join(cells, "\t")+"\n")
-	}
-	table := tabwriter.NewWriter(w, 0, 0, padding, ' ', 0)
-	if _, err := io.WriteString(table, strings.Join(text, "")); err != nil {
-		return err
-	}
-	return table.Flush()
 }
 
 // escape replaces unprintable characters with Go escapes, so that a name cannot add rows to the table

@@ -121,7 +121,7 @@ func TestSlowEndpoints(t *testing.T) {
 		out, err := run(t, "--endpoints", strings.Join([]string{paused, stuck, first}, ","), "--command-timeout=1m")
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), 30*time.Second)
-		require.Regexp(t, "\nwarning: Not compared with the other endpoints: .*"+paused, out)
+		require.Regexp(t, "^warning: Not compared with the other endpoints: .*"+paused, out)
 		require.Contains(t, out, stuck+": no response in time")
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"strings"
 	"time"
 
@@ -43,10 +44,11 @@ func Command() process.Command {
 	}
 }
 
-func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeout *time.Duration) {
+func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeout *time.Duration, events *bool) {
 	return connect.Declare(f, "", "127.0.0.1:2379"),
 		f.StringP("write-out", "w", "table", "Output format: table or json."),
-		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response.")
+		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response."),
+		f.Bool("events", false, "Also list recent leader changes, joins, removals, slow members, alarms, compactions and defragmentations.")
 }
 
 // Run runs the command with the arguments after "status". It prints the overview even if it returns
@@ -54,9 +56,9 @@ func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeo
 func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) error {
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	connection, format, timeout := declare(flags)
+	connection, format, timeout, events := declare(flags)
 	err := connect.Parse(flags, config.Source{Args: args, Env: env})
-	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": writeTable, "json": writeJSON}[*format]
+	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": screenOf(stdout, env).writeTable, "json": writeJSON}[*format]
 	switch {
 	case errors.Is(err, pflag.ErrHelp):
 		_, err := io.WriteString(stdout, usage+flags.FlagUsages())
@@ -82,10 +84,27 @@ func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) er
 	if err != nil {
 		return err
 	}
+	if !*events {
+		overview.Events = nil
+	}
 	if err := write(stdout, overview); err != nil {
 		return err
 	}
-	return failures(overview.GetVerdict())
+	if err = failures(overview.GetVerdict()); err != nil && *format == "table" && sharedWithErrors(stdout) {
+		return failure.New(failure.Unavailable, "the status is failed") // the table begins with the cause
+	}
+	return err
+}
+
+// sharedWithErrors reports whether the reader of w also sees the standard error, as on a terminal.
+func sharedWithErrors(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	out, outErr := file.Stat()
+	errs, errsErr := os.Stderr.Stat()
+	return outErr == nil && errsErr == nil && os.SameFile(out, errs)
 }
 
 func badInput(format string, args ...any) error {

@@ -163,7 +163,7 @@ func fetch(ctx context.Context, via *connect.Dialer, endpoint string) (*statusv1
 		return nil, fmt.Errorf("cannot log in: %w", cluster.Cause(err))
 	}
 	for range attemptsMax {
-		overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{})
+		overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{Events: true})
 		switch code := grpcstatus.Code(err); {
 		case err == nil:
 			return overview, nil

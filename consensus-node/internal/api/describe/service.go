@@ -32,6 +32,7 @@ type Service struct {
 	AutoCompaction bool
 	// Warnings, if set, returns those about the data directory.
 	Warnings func() []string
+	Events   *Events
 	// RunID is the value of DescribeResponse.Run.
 	RunID uint64
 
@@ -95,6 +96,9 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		if warning := compareInitialCluster(s.InitialCluster, urls); warning != "" {
 			response.Warnings = append(response.Warnings, warning)
 		}
+	}
+	if request.GetEvents() {
+		response.Events = s.Events.list(time.Now())
 	}
 	if request.GetRaftStatus() {
 		response.RaftStatus, err = s.Backend.Raft.StatusJSON(ctx)

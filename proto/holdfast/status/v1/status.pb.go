@@ -214,7 +214,9 @@ func (Health) EnumDescriptor() ([]byte, []int) {
 }
 
 type OverviewRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also return events.
+	Events        bool `protobuf:"varint,1,opt,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -249,6 +251,76 @@ func (*OverviewRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *OverviewRequest) GetEvents() bool {
+	if x != nil {
+		return x.Events
+	}
+	return false
+}
+
+// Event is something that has happened to the cluster.
+type Event struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	AgeMs uint64                 `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// One of "start", "leader", "member", "degraded", "alarm", "compaction" and "defragmentation".
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// All members use the same text for one event.
+	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Event) Reset() {
+	*x = Event{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Event) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Event) ProtoMessage() {}
+
+func (x *Event) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Event.ProtoReflect.Descriptor instead.
+func (*Event) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Event) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *Event) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Event) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type OverviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 0 if the proxy has never reached a node.
@@ -267,14 +339,16 @@ type OverviewResponse struct {
 	// The highest revision of the members that answered; 0 if none did.
 	Revision int64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Unset if the proxy reaches no leader, or the leader's linearizable reads time out.
-	Leadership    *Leadership `protobuf:"bytes,8,opt,name=leadership,proto3" json:"leadership,omitempty"`
+	Leadership *Leadership `protobuf:"bytes,8,opt,name=leadership,proto3" json:"leadership,omitempty"`
+	// What the members that answered remember, oldest first, if it was requested.
+	Events        []*Event `protobuf:"bytes,9,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[1]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -286,7 +360,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[1]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -299,7 +373,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *OverviewResponse) GetClusterId() uint64 {
@@ -358,6 +432,13 @@ func (x *OverviewResponse) GetLeadership() *Leadership {
 	return nil
 }
 
+func (x *OverviewResponse) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 // Leadership is one term of one process as the leader.
 type Leadership struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -371,7 +452,7 @@ type Leadership struct {
 
 func (x *Leadership) Reset() {
 	*x = Leadership{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +464,7 @@ func (x *Leadership) String() string {
 func (*Leadership) ProtoMessage() {}
 
 func (x *Leadership) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[2]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +477,7 @@ func (x *Leadership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leadership.ProtoReflect.Descriptor instead.
 func (*Leadership) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Leadership) GetMemberId() uint64 {
@@ -433,7 +514,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -445,7 +526,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[3]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -458,7 +539,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Verdict) GetFindings() []*Finding {
@@ -487,7 +568,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -499,7 +580,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[4]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -512,7 +593,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Finding) GetSeverity() Severity {
@@ -562,7 +643,7 @@ type Instance struct {
 
 func (x *Instance) Reset() {
 	*x = Instance{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +655,7 @@ func (x *Instance) String() string {
 func (*Instance) ProtoMessage() {}
 
 func (x *Instance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[5]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +668,7 @@ func (x *Instance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instance.ProtoReflect.Descriptor instead.
 func (*Instance) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Instance) GetName() string {
@@ -663,14 +744,16 @@ func (x *Instance) GetVerifiedAgeMs() uint64 {
 type DescribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also return raft_status, which waits for the Raft loop.
-	RaftStatus    bool `protobuf:"varint,1,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
+	RaftStatus bool `protobuf:"varint,1,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
+	// Also return events.
+	Events        bool `protobuf:"varint,2,opt,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +765,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[6]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,12 +778,19 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DescribeRequest) GetRaftStatus() bool {
 	if x != nil {
 		return x.RaftStatus
+	}
+	return false
+}
+
+func (x *DescribeRequest) GetEvents() bool {
+	if x != nil {
+		return x.Events
 	}
 	return false
 }
@@ -737,14 +827,16 @@ type DescribeResponse struct {
 	HeartbeatMs uint32 `protobuf:"varint,17,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ElectionMs  uint32 `protobuf:"varint,18,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
 	// The fastest recent round trip to each connected member, in microseconds, by member ID.
-	RoundTripUs   map[uint64]uint64 `protobuf:"bytes,19,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	RoundTripUs map[uint64]uint64 `protobuf:"bytes,19,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// What the node has seen since its start, oldest first, if it was requested.
+	Events        []*Event `protobuf:"bytes,20,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +848,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +861,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DescribeResponse) GetVersion() string {
@@ -891,6 +983,13 @@ func (x *DescribeResponse) GetRoundTripUs() map[uint64]uint64 {
 	return nil
 }
 
+func (x *DescribeResponse) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 // Growth is the change of a member's database in a recent period without a compaction.
 type Growth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -910,7 +1009,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1021,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1034,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Growth) GetPeriodMs() uint64 {
@@ -992,7 +1091,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1103,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1116,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReportRequest) GetName() string {
@@ -1070,7 +1169,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1181,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1194,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
 }
 
 type BackupRecord struct {
@@ -1109,7 +1208,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1220,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1233,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BackupRecord) GetReport() *ReportRequest {
@@ -1166,7 +1265,7 @@ type Registration struct {
 
 func (x *Registration) Reset() {
 	*x = Registration{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1277,7 @@ func (x *Registration) String() string {
 func (*Registration) ProtoMessage() {}
 
 func (x *Registration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1290,7 @@ func (x *Registration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registration.ProtoReflect.Descriptor instead.
 func (*Registration) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Registration) GetAnnouncement() *v1.Announcement {
@@ -1219,8 +1318,13 @@ var File_holdfast_status_v1_status_proto protoreflect.FileDescriptor
 
 const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\n" +
-	"\x1fholdfast/status/v1/status.proto\x12\x12holdfast.status.v1\x1a%holdfast/consensus/v1/consensus.proto\"\x11\n" +
-	"\x0fOverviewRequest\"\x87\x03\n" +
+	"\x1fholdfast/status/v1/status.proto\x12\x12holdfast.status.v1\x1a%holdfast/consensus/v1/consensus.proto\")\n" +
+	"\x0fOverviewRequest\x12\x16\n" +
+	"\x06events\x18\x01 \x01(\bR\x06events\"F\n" +
+	"\x05Event\x12\x15\n" +
+	"\x06age_ms\x18\x01 \x01(\x04R\x05ageMs\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"\xba\x03\n" +
 	"\x10OverviewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12:\n" +
@@ -1234,7 +1338,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\brevision\x18\a \x01(\x03R\brevision\x12>\n" +
 	"\n" +
 	"leadership\x18\b \x01(\v2\x1e.holdfast.status.v1.LeadershipR\n" +
-	"leadershipB\t\n" +
+	"leadership\x121\n" +
+	"\x06events\x18\t \x03(\v2\x19.holdfast.status.v1.EventR\x06eventsB\t\n" +
 	"\a_leasesB\n" +
 	"\n" +
 	"\b_watchesB\r\n" +
@@ -1264,10 +1369,11 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x0fverified_age_ms\x18\n" +
 	" \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01B\x06\n" +
 	"\x04_lagB\x12\n" +
-	"\x10_verified_age_ms\"2\n" +
+	"\x10_verified_age_ms\"J\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
-	"raftStatus\"\x8d\x06\n" +
+	"raftStatus\x12\x16\n" +
+	"\x06events\x18\x02 \x01(\bR\x06events\"\xc0\x06\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1288,7 +1394,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x11 \x01(\rR\vheartbeatMs\x12\x1f\n" +
 	"\velection_ms\x18\x12 \x01(\rR\n" +
 	"electionMs\x12Y\n" +
-	"\rround_trip_us\x18\x13 \x03(\v25.holdfast.status.v1.DescribeResponse.RoundTripUsEntryR\vroundTripUs\x1a>\n" +
+	"\rround_trip_us\x18\x13 \x03(\v25.holdfast.status.v1.DescribeResponse.RoundTripUsEntryR\vroundTripUs\x121\n" +
+	"\x06events\x18\x14 \x03(\v2\x19.holdfast.status.v1.EventR\x06events\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
@@ -1363,55 +1470,58 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
 	(Health)(0),              // 2: holdfast.status.v1.Health
 	(*OverviewRequest)(nil),  // 3: holdfast.status.v1.OverviewRequest
-	(*OverviewResponse)(nil), // 4: holdfast.status.v1.OverviewResponse
-	(*Leadership)(nil),       // 5: holdfast.status.v1.Leadership
-	(*Verdict)(nil),          // 6: holdfast.status.v1.Verdict
-	(*Finding)(nil),          // 7: holdfast.status.v1.Finding
-	(*Instance)(nil),         // 8: holdfast.status.v1.Instance
-	(*DescribeRequest)(nil),  // 9: holdfast.status.v1.DescribeRequest
-	(*DescribeResponse)(nil), // 10: holdfast.status.v1.DescribeResponse
-	(*Growth)(nil),           // 11: holdfast.status.v1.Growth
-	(*ReportRequest)(nil),    // 12: holdfast.status.v1.ReportRequest
-	(*ReportResponse)(nil),   // 13: holdfast.status.v1.ReportResponse
-	(*BackupRecord)(nil),     // 14: holdfast.status.v1.BackupRecord
-	(*Registration)(nil),     // 15: holdfast.status.v1.Registration
-	nil,                      // 16: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	(*v1.BusLink)(nil),       // 17: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 18: holdfast.consensus.v1.Announcement
+	(*Event)(nil),            // 4: holdfast.status.v1.Event
+	(*OverviewResponse)(nil), // 5: holdfast.status.v1.OverviewResponse
+	(*Leadership)(nil),       // 6: holdfast.status.v1.Leadership
+	(*Verdict)(nil),          // 7: holdfast.status.v1.Verdict
+	(*Finding)(nil),          // 8: holdfast.status.v1.Finding
+	(*Instance)(nil),         // 9: holdfast.status.v1.Instance
+	(*DescribeRequest)(nil),  // 10: holdfast.status.v1.DescribeRequest
+	(*DescribeResponse)(nil), // 11: holdfast.status.v1.DescribeResponse
+	(*Growth)(nil),           // 12: holdfast.status.v1.Growth
+	(*ReportRequest)(nil),    // 13: holdfast.status.v1.ReportRequest
+	(*ReportResponse)(nil),   // 14: holdfast.status.v1.ReportResponse
+	(*BackupRecord)(nil),     // 15: holdfast.status.v1.BackupRecord
+	(*Registration)(nil),     // 16: holdfast.status.v1.Registration
+	nil,                      // 17: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	(*v1.BusLink)(nil),       // 18: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 19: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
-	8,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
-	6,  // 1: holdfast.status.v1.OverviewResponse.verdict:type_name -> holdfast.status.v1.Verdict
-	5,  // 2: holdfast.status.v1.OverviewResponse.leadership:type_name -> holdfast.status.v1.Leadership
-	7,  // 3: holdfast.status.v1.Verdict.findings:type_name -> holdfast.status.v1.Finding
-	8,  // 4: holdfast.status.v1.Verdict.processes:type_name -> holdfast.status.v1.Instance
-	0,  // 5: holdfast.status.v1.Finding.severity:type_name -> holdfast.status.v1.Severity
-	1,  // 6: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
-	2,  // 7: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
-	15, // 8: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	17, // 9: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	11, // 10: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	14, // 11: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	16, // 12: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	12, // 13: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	18, // 14: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 15: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	9,  // 16: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	12, // 17: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	4,  // 18: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	10, // 19: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	13, // 20: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	18, // [18:21] is the sub-list for method output_type
-	15, // [15:18] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
+	7,  // 1: holdfast.status.v1.OverviewResponse.verdict:type_name -> holdfast.status.v1.Verdict
+	6,  // 2: holdfast.status.v1.OverviewResponse.leadership:type_name -> holdfast.status.v1.Leadership
+	4,  // 3: holdfast.status.v1.OverviewResponse.events:type_name -> holdfast.status.v1.Event
+	8,  // 4: holdfast.status.v1.Verdict.findings:type_name -> holdfast.status.v1.Finding
+	9,  // 5: holdfast.status.v1.Verdict.processes:type_name -> holdfast.status.v1.Instance
+	0,  // 6: holdfast.status.v1.Finding.severity:type_name -> holdfast.status.v1.Severity
+	1,  // 7: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
+	2,  // 8: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
+	16, // 9: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	18, // 10: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	12, // 11: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	15, // 12: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	17, // 13: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	4,  // 14: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
+	13, // 15: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	19, // 16: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 17: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	10, // 18: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	13, // 19: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 20: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	11, // 21: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	14, // 22: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	20, // [20:23] is the sub-list for method output_type
+	17, // [17:20] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -1419,16 +1529,16 @@ func file_holdfast_status_v1_status_proto_init() {
 	if File_holdfast_status_v1_status_proto != nil {
 		return
 	}
-	file_holdfast_status_v1_status_proto_msgTypes[1].OneofWrappers = []any{}
-	file_holdfast_status_v1_status_proto_msgTypes[5].OneofWrappers = []any{}
-	file_holdfast_status_v1_status_proto_msgTypes[7].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[2].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[6].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

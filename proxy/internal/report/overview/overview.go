@@ -8,7 +8,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -56,7 +58,7 @@ type member struct {
 
 // Overview asks all members concurrently. It fails only if the proxy has never seen a member list, or
 // Permit fails.
-func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
+func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
 	state, _ := s.Cluster.State()
 	if len(state.Members) == 0 {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: no member list is known: %v",
@@ -79,7 +81,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 			members[i].current = report.ReplicaCurrent
 		}
 		asking.Go(func() {
-			switch err := s.ask(ctx, &members[i]); {
+			switch err := s.ask(ctx, &members[i], request.GetEvents()); {
 			case err == nil:
 				members[i].Err = nil
 			case m.Err != nil: // the Join stream's error is the more precise one
@@ -93,6 +95,7 @@ func (s *Server) Overview(ctx context.Context, _ *statusv1.OverviewRequest) (*st
 	asking.Wait()
 	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
 	identify(overview, state, members)
+	overview.Events = mergeEvents(members)
 	return overview, nil
 }
 
@@ -109,7 +112,7 @@ var errStarting = errors.New("the consensus node that this proxy contacts is sti
 
 // ask fills in the member's answers, or none if it fails. For a member that was unreachable it waits
 // for the next connection attempt, so that one that has just started is not listed as down.
-func (s *Server) ask(ctx context.Context, m *member) error {
+func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 	conn, err := s.Cluster.Pool().Get(m.Address)
 	if err != nil {
 		return err
@@ -122,7 +125,7 @@ func (s *Server) ask(ctx context.Context, m *member) error {
 		_, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Credentials: access.Internal()})
 		barrier <- err
 	}()
-	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{}, grpc.WaitForReady(m.Err != nil))
+	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{Events: events}, grpc.WaitForReady(m.Err != nil))
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return err
 	}
@@ -164,7 +167,7 @@ func memberRows(members []member) []verdict.Instance {
 			setHealth(row, statusv1.Health_HEALTH_DOWN, m.Err.Error())
 		} else {
 			row.Lag = new(commit - m.status.GetRaftAppliedIndex())
-			problems := m.status.GetErrors()
+			problems := nameAlarms(m.status.GetErrors(), members)
 			if m.current != nil && !*m.current {
 				problems = append(problems, "it does not keep up with the leader, so other members serve its reads")
 			}
@@ -182,6 +185,25 @@ func memberRows(members []member) []verdict.Instance {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetMemberId(), b.GetMemberId()))
 	})
 	return rows
+}
+
+// alarmError matches an alarm among the errors of a Status, which have the protobuf text format.
+var alarmError = regexp.MustCompile(`^memberID:\s*(\d+)\s+alarm:\s*(\w+)\s*$`)
+
+// nameAlarms returns the errors of a Status, with a member's name or hexadecimal ID in place of each decimal ID.
+func nameAlarms(errs []string, members []member) []string {
+	errs = slices.Clone(errs)
+	for i, text := range errs {
+		if match := alarmError.FindStringSubmatch(text); match != nil {
+			id, _ := strconv.ParseUint(match[1], 10, 64) // it was printed from a uint64
+			name := ""
+			if at := slices.IndexFunc(members, func(m member) bool { return m.ID == id }); at >= 0 {
+				name = members[at].Name
+			}
+			errs[i] = fmt.Sprintf("alarm:%s on %s", match[2], cmp.Or(name, strconv.FormatUint(id, 16)))
+		}
+	}
+	return errs
 }
 
 // role returns the member's role. term is the highest in which any member knows a leader.

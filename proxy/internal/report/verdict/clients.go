@@ -173,13 +173,3 @@ func (c cluster) margin() *statusv1.Finding {
 	}
 	return f
 }
-
-// slowVoters names the degraded voters, or returns nil.
-func (c cluster) slowVoters() *statusv1.Finding {
-	slow := c.voters().where(func(m Instance) bool { return m.reports(DegradedPrefix) })
-	if len(slow) == 0 {
-		return nil
-	}
-	return finding(degraded, "Check the disk, CPU or network that is named below. A member returns by itself once it is fast again.",
-		"Much slower than the other voters, which take over the work: %s", slow.names())
-}

@@ -68,23 +68,3 @@ func absorb(row *statusv1.Instance, service Instance) {
 func label(row *statusv1.Instance) string {
 	return cmp.Or(row.GetName(), fmt.Sprintf("%x", row.GetMemberId()))
 }
-
-// processFindings names the processes that are down, and those that report a problem.
-func processFindings(rows []*statusv1.Instance) []*statusv1.Finding {
-	list := func(health statusv1.Health, severity statusv1.Severity, state, nextStep string) *statusv1.Finding {
-		var names []string
-		for _, row := range rows {
-			if row.GetHealth() == health {
-				names = append(names, label(row))
-			}
-		}
-		if names == nil {
-			return nil
-		}
-		return finding(severity, nextStep, "%d of %d Holdfast processes %s: %s", len(names), len(rows), state, strings.Join(names, ", "))
-	}
-	return present(
-		list(down, failed, "down", "Restart what has stopped. If a process is running, check its log and the network to it."),
-		list(unhealthy, degraded, "unhealthy", "See the reasons below."),
-	)
-}

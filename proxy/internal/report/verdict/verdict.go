@@ -77,7 +77,7 @@ func (c cluster) verdict() *statusv1.Verdict {
 	nats, natsFindings := c.nats()
 	backups, backupFindings := c.backups()
 	findings := slices.Concat(
-		c.experience(), []*statusv1.Finding{c.margin(), c.slowVoters()}, processFindings(own), natsFindings, backupFindings,
+		c.causes(own), natsFindings, backupFindings,
 		[]*statusv1.Finding{c.nearQuota(), c.uncompacted(), c.evenVoters(), c.mixedVersions()}, c.tooFar(), ownWarnings(own),
 	)
 	return &statusv1.Verdict{Findings: present(findings...), Processes: slices.Concat(own, nats, backups)}

@@ -83,7 +83,7 @@ func TestFindings(t *testing.T) {
 		works    = "^OK Reads, writes, watches and leases work\n"
 		well     = works + "OK 3 of 3 voters; 1 can fail without stopping writes\n"
 		quiet    = well + "$"
-		lastOne  = works + "DEGRADED 2 of 3 voters; one more failure stops writes\n"
+		lastOne  = works + "DEGRADED 2 of 3 voters; one more failure stops writes\n$"
 		noLeader = "etcdserver: no leader"
 		lowDisk  = health.MemberFaultPrefix + health.LowDiskSpace
 		damaged  = health.MemberFaultPrefix + "/data/member/snap/db: the database is damaged: stored data has changed on disk"
@@ -95,10 +95,12 @@ func TestFindings(t *testing.T) {
 		want   string
 	}{
 		{"a file above the quota", func(cluster) {}, quiet},
-		{"a voter down", func(c cluster) { c.kill(n3) }, lastOne + "FAILED 1 of 6 Holdfast processes down: n3\n$"},
+		{"a voter down", func(c cluster) { c.kill(n3) }, works + "FAILED 1 of 6 Holdfast processes down: n3. That leaves 2 of 3 voters; one more failure stops writes\n$"},
 		{"a voter that the leader does not hear", func(c cluster) { c.complain(Stalled, n3) }, lastOne},
+		{"a slow voter", func(c cluster) { c.complain(DegradedPrefix+"disk", n3) }, well + "DEGRADED Much slower .*: n3\n$"},
+		{"a proxy down without a quorum", func(c cluster) { c.kill(n1, n2, proxy); c.complain(noLeader, n3) }, "n1, n2\nFAILED 1 of 6 .* down: proxy\n$"},
 		{"a stale alarm", func(c cluster) { c.complain(noLeader+"; alarm:NOSPACE", n3) }, lastOne},
-		{"a leader that has lost its quorum", func(c cluster) { c.kill(n2, n3); c.complain(Stalled, n1) }, "^FAILED .*no quorum\n.*1 of 3 voters reachable"},
+		{"a leader that has lost its quorum", func(c cluster) { c.kill(n2, n3); c.complain(Stalled, n1) }, "^FAILED .*no quorum. 1 of 3 voters reachable; writes need 2; down: n2, n3\n$"},
 		{"a stalled leader", func(c cluster) { c.complain(Stalled, n1) }, "^FAILED .*no timely answer"},
 		{"a proxy that reaches only the leader", func(c cluster) { c.kill(n2, n3) }, works + ".*cannot confirm"},
 		{"a proxy that reaches only followers", func(c cluster) { c.kill(n1) }, "^FAILED Writes fail at this endpoint"},
@@ -106,7 +108,7 @@ func TestFindings(t *testing.T) {
 		{"a proxy that is cut off", func(c cluster) { c.complain("RAFT NO LEADER", proxy) }, "^DEGRADED .*fail at proxy"},
 
 		{"a disarmed full quota", func(c cluster) { c[n1].Status.DbSizeInUse = 21e6 }, "^FAILED Writes are refused: the quota is full"},
-		{"an alarm after a compaction", func(c cluster) { c.complain("alarm:NOSPACE", n1, n2, n3) }, "^FAILED .*12 kB of 20 MB in use now\nOK 3 of 3"},
+		{"an alarm after a compaction", func(c cluster) { c.complain("alarm:NOSPACE", n1, n2, n3) }, "^FAILED .*12 kB of 20 MB in use now\nOK 3 of 3.*\n$"},
 		{"an alarm after freeing a part", func(c cluster) {
 			c.complain("alarm:NOSPACE", n1, n2, n3)
 			c[n1].Status.DbSizeInUse = 12e6
@@ -125,7 +127,7 @@ func TestFindings(t *testing.T) {
 		{"a damaged leader that hands over", func(c cluster) { c.complain(damaged, n1) }, "^DEGRADED Reads may fail until .*\nDEGRADED 2 of 3"},
 		{"a damaged follower", func(c cluster) { c.complain(damaged, n3) }, lastOne},
 
-		{"no services", func(c cluster) { c.kill(hub, lease) }, "^FAILED Watches get no events.*\nFAILED Keepalives fail"},
+		{"no services", func(c cluster) { c.kill(hub, lease) }, "^FAILED Watches get no events.*\nFAILED Keepalives fail.*\nOK 3 of 3.*\n$"},
 		{"an unreachable hub", func(c cluster) { c.complain(`watch-hub "hub" at hub:1 is unreachable`, proxy) }, "^DEGRADED Watches are stalled"},
 		{"an unreachable lease-service", func(c cluster) { c.complain("proxies cannot reach this lease-service", lease) }, well},
 		{"a link to NATS", func(c cluster) {

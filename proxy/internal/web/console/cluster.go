@@ -37,7 +37,7 @@ func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	var asking sync.WaitGroup
 	asking.Go(func() { state, _ = pb.NewMaintenanceClient(c.Conn).Status(ctx, &pb.StatusRequest{}) })
 	asking.Go(func() { alarms, _ = pb.NewMaintenanceClient(c.Conn).Alarm(ctx, &pb.AlarmRequest{}) })
-	cluster, err := statusv1.NewClusterClient(c.Conn).Overview(ctx, &statusv1.OverviewRequest{})
+	cluster, err := statusv1.NewClusterClient(c.Conn).Overview(ctx, &statusv1.OverviewRequest{Events: true})
 	asking.Wait()
 	if err != nil {
 		return nil, err
@@ -50,6 +50,9 @@ func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	response := object{
 		"cluster": fmt.Sprintf("%x", cluster.GetClusterId()), "watches": cluster.Watches, "leases": cluster.Leases,
 		"instances": list(cluster.GetInstances(), instance), "processes": list(cluster.GetVerdict().GetProcesses(), instance),
+		"events": list(cluster.GetEvents(), func(e *statusv1.Event) object {
+			return object{"ageMs": e.GetAgeMs(), "kind": e.GetKind(), "text": e.GetText()}
+		}),
 		"findings": list(cluster.GetVerdict().GetFindings(), func(f *statusv1.Finding) object {
 			return object{"severity": word(f.GetSeverity()), "text": f.GetText(), "nextStep": f.GetNextStep()}
 		}),

@@ -1,10 +1,11 @@
 // @ts-check
 // Shows the server's verdict on the cluster, and its processes.
 
-import {card, dim, h, number} from './dom.js';
+import {card, dim, h, number, table} from './dom.js';
 
 /**
  * @typedef {{severity: string, text: string, nextStep: string}} Finding
+ * @typedef {{ageMs: number, kind: string, text: string}} Happening
  * @typedef {{name: string, role: string, address: string, version: string, lag: ?number, health: string, reason: string}} Process
  */
 
@@ -14,8 +15,13 @@ const tiers = [
   ['Lease-services', ['lease-service']], ['NATS', ['nats']], ['Backup', ['backup']],
 ];
 
+const severities = ['failed', 'degraded', 'warning', 'ok'];
+
+/** @type {(findings: Finding[]) => Finding[]} */
+const worstFirst = findings => [...findings].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity));
+
 /** @type {(findings: Finding[]) => Element} */
-export const verdict = findings => h('section', {id: 'verdict'}, findings.map(f =>
+export const verdict = findings => h('section', {id: 'verdict'}, worstFirst(findings).map(f =>
   h('div', {class: `finding ${f.severity}`}, h('span', {class: 'tag'}, f.severity), h('div', {}, h('p', {}, f.text),
     f.nextStep && h('p', {class: 'dim'}, f.nextStep.split(/`(holdfast [\w ]+)`/).map((part, i) => i % 2 ? h('code', {}, part) : part))))));
 
@@ -32,3 +38,8 @@ function processCard(p) {
     h('div', {}, h('span', {class: 'state'}, p.health), p.lag !== null && dim(` · lag ${number(p.lag)}`)),
     h('div', {class: 'dim'}, p.address), p.reason && h('div', {}, p.reason));
 }
+
+/** @type {(events: Happening[], limit: number) => Element} */
+export const timeline = (events, limit) => card('events', 'What happened', events.length > limit && h('a', {href: '#events'}, 'All events'),
+  table(['When', 'Event'], events.slice(-limit).reverse().map(e => [new Date(Date.now() - e.ageMs).toLocaleString(), e.text]),
+    'No member remembers an event.'));

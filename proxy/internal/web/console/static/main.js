@@ -5,13 +5,14 @@ import {LoginNeeded, get, report, request} from './api.js';
 import {card, h} from './dom.js';
 import {key} from './history.js';
 import {keys, leases} from './keys.js';
-import {overview, slow} from './overview.js';
+import {events, overview, slow} from './overview.js';
 
 const pages = new Map([
   ['overview', {show: overview, title: 'Overview', root: true}],
   ['keys', {show: keys, title: 'Keys', root: false}],
   ['key', {show: key, title: '', root: false}],
   ['leases', {show: leases, title: 'Leases', root: false}],
+  ['events', {show: events, title: 'Events', root: true}],
   ['slow', {show: slow, title: 'Slow requests', root: true}],
 ]);
 const [main, nav, user] = ['main', 'nav', '#user'].map(selector => /** @type {Element} */ (document.querySelector(selector)));

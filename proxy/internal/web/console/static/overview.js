@@ -4,12 +4,13 @@
 import {every, get} from './api.js';
 import {chart} from './chart.js';
 import {address, bytes, card, dim, h, keyLink, number, prefixLink, redraw, table, text} from './dom.js';
-import {processes, verdict} from './health.js';
+import {processes, timeline, verdict} from './health.js';
 
 /**
  * @typedef {import('./api.js').Page} Page
  * @typedef {import('./dom.js').Shown} Shown
  * @typedef {{cluster: string, findings: import('./health.js').Finding[], processes: import('./health.js').Process[], revision?: number,
+ *   events: import('./health.js').Happening[],
  *   watches: ?number, leases: ?number, space?: {size: number, used: number, quota: number}, alarms?: {alarm: string, member: string}[]}} State
  * @typedef {{user: string, certificate: string, address: string}} Client
  * @typedef {{calls: number, bytes: number, time: number, client: Client, prefix: Shown}} Load
@@ -22,8 +23,8 @@ const silenceMs = 8000;
 /** @param {Page} page */
 export async function overview(page) {
   const row = (/** @type {Element[]} */ ...cards) => h('div', {class: 'row'}, cards);
-  const [health, cluster, totals, rate, latency, errors, prefixes, clients, storage] = Array.from({length: 9}, () => row());
-  page.main.append(health, cluster, totals, row(rate, latency, errors), row(prefixes, clients, storage));
+  const [health, cluster, totals, rate, latency, errors, prefixes, clients, storage, happened] = Array.from({length: 10}, () => row());
+  page.main.append(health, cluster, totals, row(rate, latency, errors), row(prefixes, clients, storage), happened);
   const forget = () => {
     health.replaceChildren(verdict([{severity: 'failed', text: 'The state of the cluster is unknown', nextStep: 'Run `holdfast status` with all endpoints.'}]));
     cluster.replaceChildren();
@@ -36,6 +37,7 @@ export async function overview(page) {
     health.replaceChildren(verdict(state.findings));
     cluster.replaceChildren(processes(state.cluster, state.processes));
     totals.replaceChildren(spaceCard(state), countsCard(state));
+    redraw(happened, timeline(state.events, rows));
   });
   every(page, 2, async () => {
     const load = await get(page, 'load');
@@ -111,4 +113,9 @@ export async function slow(page) {
           client(s.client), s.code, bytes(s.bytes), trace(s.trace)]),
       'No recent calls.')));
   });
+}
+
+/** @param {Page} page */
+export async function events(page) {
+  every(page, 2, async () => redraw(page.main, timeline((await get(page, 'overview')).events, Infinity)));
 }

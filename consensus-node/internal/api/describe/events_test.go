@@ -1,0 +1,48 @@
+package describe
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+)
+
+func (e *Events) texts() (texts []string) {
+	for _, event := range e.list(time.Now()) {
+		texts = append(texts, event.GetText())
+	}
+	return texts
+}
+
+func TestChangesBecomeEvents(t *testing.T) {
+	before := observation{
+		leader: 1, term: 2, members: map[uint64]member.Member{1: {Name: "a"}, 2: {Name: "b", Learner: true}, 3: {Name: "c"}},
+		degraded: map[uint64]string{2: "cpu"}, alarms: apply.Alarms{{Member: 3, Type: pb.AlarmType_CORRUPT}},
+	}
+	after := observation{
+		leader: 2, term: 4, members: map[uint64]member.Member{1: {Name: "a"}, 2: {Name: "b"}, 10: {Name: "c"}},
+		degraded: map[uint64]string{1: "disk"}, alarms: apply.Alarms{{Member: 1, Type: pb.AlarmType_NOSPACE}}, compacted: 7,
+	}
+	var events Events
+	events.compare(time.Now(), before, after)
+	events.compare(time.Now(), after, after)
+	require.Equal(t, []string{
+		"b became the leader in term 4", "a became much slower than the others: disk", "b (2) was promoted to a voter",
+		"b is no longer degraded", "c (3) was removed", "c (a) joined", "CORRUPT alarm cleared for c", "NOSPACE alarm raised for a",
+		"history compacted to revision 7",
+	}, events.texts())
+}
+
+func TestOneKindDoesNotDisplaceTheOthers(t *testing.T) {
+	var events Events
+	events.Defragmented("a", time.Second)
+	for i := range 100 {
+		events.add(time.Now(), "compaction", "%d", i)
+	}
+	require.Len(t, events.texts(), 1+eventsMax)
+	require.Equal(t, []string{"a was defragmented in 1s", "68"}, events.texts()[:2])
+}

@@ -1,0 +1,62 @@
+package describe
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// observeInterval is the resolution of events other than leader changes.
+const observeInterval = time.Second
+
+// Observe records events until ctx ends. It begins once the node has caught up, because what it replays before is old.
+func (s *Service) Observe(ctx context.Context, name string) error {
+	s.Events.add(time.Now(), "start", "%s started", name)
+	ticker := clock.Boottime{}.NewTicker(observeInterval)
+	defer ticker.Stop()
+	var before observation
+	for first := s.Backend.Raft.Status().Term; ctx.Err() == nil; {
+		_, changed := s.Backend.Raft.Leadership()
+		if before.members != nil || s.Backend.Node.Readable(ctx) == nil {
+			after, err := s.observe()
+			if err != nil {
+				return nil // the node is stopping
+			}
+			if before.members == nil { // only an election counts, and only if this node has seen it
+				before, before.term = after, first
+			}
+			if _, named := after.members[after.leader]; !named { // the next observation may have the leader
+				after.leader, after.term = 0, before.term
+			}
+			s.Events.compare(time.Now(), before, after)
+			before = after
+		}
+		select {
+		case <-ticker.C():
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+func (s *Service) observe() (observation, error) {
+	view, err := s.Backend.Node.Current()
+	if err != nil {
+		return observation{}, err
+	}
+	defer view.Release()
+	raft := s.Backend.Raft.Status()
+	o := observation{
+		leader: raft.Leader, term: raft.Term, members: map[uint64]member.Member{}, degraded: s.Backend.Raft.Degraded(),
+		alarms: view.Alarms, compacted: view.KV.CompactRevision(),
+	}
+	for _, m := range view.Members.Members() {
+		if m.Started() {
+			o.members[m.ID] = m
+		}
+	}
+	return o, nil
+}

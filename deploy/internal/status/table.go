@@ -1,0 +1,134 @@
+package status
+
+import (
+	"cmp"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mattn/go-runewidth"
+	"golang.org/x/term"
+
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+)
+
+// screen describes the output. The zero value is a file or a pipe, whose lines are neither wrapped nor coloured.
+type screen struct {
+	width  int
+	colour bool
+}
+
+func screenOf(w io.Writer, env []string) screen {
+	file, ok := w.(interface{ Fd() uintptr })
+	if !ok || !term.IsTerminal(int(file.Fd())) {
+		return screen{}
+	}
+	width, _, _ := term.GetSize(int(file.Fd())) // 0 if unknown
+	plain := func(variable string) bool {
+		return variable == "TERM=dumb" || strings.HasPrefix(variable, "NO_COLOR=") && variable != "NO_COLOR="
+	}
+	return screen{width: width, colour: !slices.ContainsFunc(env, plain)}
+}
+
+// colours has the SGR parameters of severities and of health.
+var colours = map[string]string{
+	"failed": "1;31", "down": "1;31", "degraded": "33", "unhealthy": "33", "warning": "33", "ok": "32", "healthy": "32",
+}
+
+func (s screen) paint(word string) string {
+	if !s.colour || colours[word] == "" {
+		return word
+	}
+	return "\x1b[" + colours[word] + "m" + word + "\x1b[0m"
+}
+
+// line returns start, word in its colour, and text. It wraps text between words, and indents the further lines.
+func (s screen) line(start, word, text string) string {
+	const indent = "    "
+	out, column := []string{start, s.paint(word)}, runewidth.StringWidth(start+word)
+	for i, part := range strings.Split(text, " ") {
+		switch width := runewidth.StringWidth(part); {
+		case i == 0:
+			out, column = append(out, part), column+width
+		case s.width > 0 && column+1+width > s.width:
+			out, column = append(out, "\n", indent, part), len(indent)+width
+		default:
+			out, column = append(out, " ", part), column+1+width
+		}
+	}
+	return strings.Join(out, "") + "\n"
+}
+
+// writeTable writes the findings, worst first, then the processes and any events.
+func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) error {
+	var text []string
+	findings := slices.Clone(overview.GetVerdict().GetFindings())
+	slices.SortStableFunc(findings, func(a, b *statusv1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
+	for _, f := range findings {
+		text = append(text, s.line("", newFinding(f).Severity, ": "+escape(f.GetText())))
+		if f.GetNextStep() != "" {
+			text = append(text, s.line("  ", "next", ": "+escape(f.GetNextStep())))
+		}
+	}
+	processes := overview.GetVerdict().GetProcesses()
+	starts := align(cells(processes))
+	text = append(text, "\n", s.line(starts[0], "HEALTH", ""))
+	for n, i := range processes {
+		r, reason := newRow(i), ""
+		if r.Reason != "" {
+			reason = " (" + escape(r.Reason) + ")"
+		}
+		text = append(text, s.line(starts[n+1], r.Health, reason))
+	}
+	if len(overview.GetEvents()) > 0 {
+		text = append(text, "\nTIME (UTC)           EVENT\n")
+	}
+	for _, e := range overview.GetEvents() {
+		text = append(text, s.line(newEvent(e).Time.Format(time.DateTime), "", "  "+escape(e.GetText())))
+	}
+	_, err := io.WriteString(w, strings.Join(text, ""))
+	return err
+}
+
+// cells returns the titles and the rows of the table, without its last column.
+func cells(processes []*statusv1.Instance) [][]string {
+	rows := [][]string{{"NAME", "ROLE", "ID", "ADDRESS", "VERSION", "LAG", "VERIFIED"}}
+	for _, i := range processes {
+		r, lag, verified := newRow(i), "", ""
+		if r.Lag != nil {
+			lag = strconv.FormatUint(*r.Lag, 10)
+		}
+		if age, ok := verifiedAge(i); ok {
+			verified = age.Truncate(time.Second).String() + " ago"
+		}
+		row := []string{r.Name, r.Role, r.ID, r.Address, r.Version, lag, verified}
+		for c, cell := range row {
+			row[c] = cmp.Or(escape(cell), "-")
+		}
+		rows = append(rows, row)
+	}
+	if !slices.ContainsFunc(processes, func(i *statusv1.Instance) bool { return i.VerifiedAgeMs != nil }) { // older releases do not report it
+		for n, row := range rows {
+			rows[n] = row[:len(row)-1]
+		}
+	}
+	return rows
+}
+
+// align joins the cells of each row, and pads each to the width of its column.
+func align(rows [][]string) []string {
+	const padding = 2
+	lines := make([]string, len(rows))
+	for c := range rows[0] {
+		width := 0
+		for _, row := range rows {
+			width = max(width, runewidth.StringWidth(row[c]))
+		}
+		for n, row := range rows {
+			lines[n] += runewidth.FillRight(row[c], width+padding)
+		}
+	}
+	return lines
+}
