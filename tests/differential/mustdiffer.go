@@ -128,7 +128,7 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"Downgrade that begins"}, instead: noDowngrade,
-			Reason: "there is no older version of Holdfast, so it returns Unimplemented",
+			Reason: "Holdfast is rolled back by restarting its members, so it returns Unimplemented",
 		},
 		{
 			What: []string{"WatchResponse.fragment"}, watch: func(_ *watchLog, r *pb.WatchResponse) { r.Fragment = false },

@@ -16,7 +16,8 @@ import (
 )
 
 // errNoDowngrade is returned where etcd would start a downgrade.
-var errNoDowngrade = status.Error(codes.Unimplemented, "holdfast: downgrade is not implemented: there is no older version of Holdfast")
+var errNoDowngrade = status.Error(codes.Unimplemented,
+	`holdfast: downgrade is not implemented: to roll back, restart each member with the earlier version; see "Versions" in docs/operations.md`)
 
 // Downgrade matches etcd for invalid requests, for validating a target, and for cancelling when no
 // downgrade is in progress. It never starts one.
