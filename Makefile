@@ -131,10 +131,10 @@ clean-data:
 
 # ---- Documentation ------------------------------------------------------------------------------
 
-## docs: Regenerate the flag reference in docs/configuration.md
+## docs: Regenerate the flag reference in docs/flags.md
 .PHONY: docs
 docs: build
-	go run ./tests/docs/docgen -reference docs/configuration.md
+	go run ./tests/docs/docgen -reference docs/flags.md
 
 ## man: Generate man pages into bin/man/man1
 .PHONY: man

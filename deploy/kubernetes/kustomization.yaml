@@ -4,7 +4,7 @@
 #   deploy/kubernetes/secrets.sh certs | kubectl apply --server-side -f -
 #   kubectl apply -k deploy/kubernetes
 #
-# To upgrade a cluster that runs without TLS, first read the steps in docs/deployment.md.
+# To upgrade a cluster that runs without TLS, first read the steps in docs/kubernetes.md.
 #
 # `make manifests` generates the resources, except the namespace, from deploy/helm/holdfast.
 #

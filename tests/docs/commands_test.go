@@ -92,7 +92,7 @@ func freeShift(t *testing.T) int {
 	t.Helper()
 	for range 100 {
 		shift, free := 32001+rand.IntN(500)-2379, true
-		for _, port := range []int{2379, 2380, 2479, 2480, 2579, 2580} {
+		for _, port := range []int{2379, 2380, 2381, 2479, 2480, 2481, 2579, 2580, 2581} {
 			l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:"+strconv.Itoa(port+shift))
 			free = err == nil && l.Close() == nil && free
 		}
@@ -119,15 +119,12 @@ func (r *reader) stopServer(t *testing.T) {
 	}
 }
 
-// script runs an sh block. A block that starts members in the background runs as a whole, and any
+// script runs an sh block. A block that starts a process in the background runs as a whole, and any
 // other block line by line.
 func (r *reader) script(t *testing.T, text string) {
 	t.Helper()
 	if strings.Contains(text, " &\n") {
-		members, start := strings.Count(regexp.MustCompile(`cluster=\S+`).FindString(text), "http://"), r.shell.seen
-		require.Positive(t, members, "no member list in:\n%s", text)
 		r.shell.run(t, r.shifted(text))
-		r.shell.awaitFrom(t, start, fmt.Sprintf(`(?s)(?:.*?%s){%d}`, readyLine, members))
 		return
 	}
 	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", "")) {
@@ -161,11 +158,10 @@ func (r *reader) command(t *testing.T, command string) string {
 		r.shell.run(t, "kill -9 "+r.server.await(t, `(?m)^`+name+` pid (\d+) metrics`)[1])
 		r.server.await(t, name+` pid \d+ exited`)
 		return r.shell.run(t, command)
-	case strings.HasPrefix(command, "bin/etcdctl watch "):
-		watcher := openTerminal(t, r.dir, r.env)
-		watcher.start(t, "exec "+command)
-		watcher.await(t, "^PUT\ngreeting\nhello\n")
-		watcher.interrupt(t)
+	case command == "holdfast status": // the tour runs it while a member is down
+		output := r.shell.run(t, "if "+command+"; then false; fi")
+		require.Contains(t, output, "down: m")
+		return output
 	case regexp.MustCompile(`^(make (test|bench|images|lint|ci)|docker)`).MatchString(command):
 		// These are too slow or need Docker. TestNamedTargetsExist checks that they exist.
 	default:

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// bumpFlags are the flags that docs/operations.md gives for Kubernetes.
+// bumpFlags are the flags that docs/recovery.md gives for Kubernetes.
 var bumpFlags = []string{"--bump-revision", "1000000000", "--mark-compacted"}
 
 // TestRestore restores a snapshot behind a running API server. The informers must drop the lost
@@ -87,7 +87,7 @@ func (s *system) requireListedAgain(t *testing.T, before map[*informer]report) {
 	}
 }
 
-// restore replaces the members by the steps of docs/operations.md. Like a supervisor, it restarts the
+// restore replaces the members by the steps of docs/recovery.md. Like a supervisor, it restarts the
 // other services once they have exited.
 func (s *store) restore(t *testing.T, snapshot string, flags ...string) {
 	t.Helper()

@@ -22,12 +22,12 @@ func built(t *testing.T) []command {
 func TestFlagReferenceIsCurrent(t *testing.T) {
 	root, err := framework.Root()
 	require.NoError(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "configuration.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "flags.md"))
 	require.NoError(t, err)
 	want, err := withReference(string(page), built(t))
 	require.NoError(t, err)
 	require.Contains(t, want, "| `--nats-url` | `HOLDFAST_NATS_URL` |")
-	require.Equal(t, want, string(page), "docs/configuration.md is stale: run make docs")
+	require.Equal(t, want, string(page), "docs/flags.md is stale: run make docs")
 }
 
 func TestManPages(t *testing.T) {

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/config"
@@ -31,9 +30,9 @@ func withReference(page string, programs []command) (string, error) {
 		return "", fmt.Errorf("the line %q is missing", marker)
 	}
 	var b strings.Builder
-	b.WriteString(commandTable.ReplaceAllLiteralString(written, commands(programs)) + marker)
+	b.WriteString(written + marker + "\n## Commands\n\n" + commands(programs))
 	for _, program := range programs {
-		fmt.Fprintf(&b, "\n### %s\n\n| Flag | Variable | Default | Description |\n| --- | --- | --- | --- |\n", program.Use)
+		fmt.Fprintf(&b, "\n## %s\n\n| Flag | Variable | Default | Description |\n| --- | --- | --- | --- |\n", program.Use)
 		for _, f := range program.Flags {
 			if f.Name == "help" || f.Name == "version" { // not settings
 				continue
@@ -48,10 +47,6 @@ func withReference(page string, programs []command) (string, error) {
 	}
 	return b.String(), nil
 }
-
-const commandTitles = "| Command | Programs | Purpose |\n| --- | --- | --- |\n"
-
-var commandTable = regexp.MustCompile(regexp.QuoteMeta(commandTitles) + `(\|.*\n)*`)
 
 // commands returns the table of all runnable commands.
 func commands(programs []command) string {
@@ -70,7 +65,7 @@ func commands(programs []command) string {
 	for _, program := range programs {
 		visit(program.Use, "", program)
 	}
-	rows := []string{commandTitles}
+	rows := []string{"| Command | Programs | Purpose |\n| --- | --- | --- |\n"}
 	for _, c := range listed {
 		where := strings.Join(in[c.Use], ", ")
 		if len(in[c.Use]) == len(programs) {

@@ -60,7 +60,7 @@ func (c cluster) noLeader() *statusv1.Finding {
 	case len(leaders) == 0 && slices.ContainsFunc(voters, func(m Instance) bool { return m.reports("neither side has a majority") }):
 		return finding(failed, "See the reasons below.", fail+"the members' data differs")
 	case running < c.quorum():
-		return finding(failed, `Start or reconnect the voters that are down. If their data is lost, see "Disaster recovery" in docs/operations.md.`,
+		return finding(failed, `Start or reconnect the voters that are down. If their data is lost, see docs/recovery.md.`,
 			fail+"there is no quorum")
 	case len(leaders) > 0:
 		return finding(failed, "Check the members' disks and CPU, and the network between them in both directions.",
@@ -83,7 +83,7 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 			"Reads may fail until the leader, %s, whose database is damaged, has handed over to a healthy voter", label(leader.Instance))
 	}
 	return finding(failed, `Bring back a voter with intact data. If there is none, restore a backup or accept the data as it is: `+
-		`see "Damaged data" in docs/operations.md.`,
+		`see "Damaged data" in docs/recovery.md.`,
 		"Reads fail: the database of the leader, %s, is damaged, and no healthy voter can take over", label(leader.Instance))
 }
 
