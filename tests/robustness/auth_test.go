@@ -28,23 +28,24 @@ const tokenTTL = "--auth-token-ttl=604800"
 
 // worker returns the user of the workload. It has a permission for all keys, but not the role root.
 func worker() workload.User {
-	return workload.User{Name: "worker", Password: "worker-password", Key: "\x00", End: "\x00"}
+	return workload.User{Name: "worker", Password: password("worker"), Key: "\x00", End: "\x00"}
 }
 
-// secure reports whether the system runs with mutual TLS and authentication.
+// secure reports whether the system runs with mutual TLS.
 func (s *system) secure() bool { return s.Credentials != nil }
 
 // enableAuth enables authentication and logs in once. That token must work at every endpoint through
 // all faults. etcd forgets its tokens at a restart, so its clients use only certificates.
 func (s *system) enableAuth(t *testing.T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
+	ctx, cancel := s.withTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	conn := s.Conn(t, s.Endpoints()[0])
 	require.NoError(t, workload.EnableAuth(ctx, conn, worker()))
 	s.authEnabled = true
+	s.logIn(t)
 	s.refusesStrangers(ctx, t)
-	if !s.oracle() {
+	if s.secure() && !s.oracle() {
 		var err error
 		s.token, err = worker().Login(ctx, conn)
 		require.NoError(t, err)
@@ -58,7 +59,7 @@ func (s *system) refusesStrangers(ctx context.Context, t *testing.T) {
 		stranger := pb.NewKVClient(s.ConnAs(t, "stranger", s.nodeURL(n.name)))
 		require.Eventually(t, func() bool { // an etcd member checks before it has caught up
 			_, err := stranger.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
-			return errors.Is(err, rpctypes.ErrGRPCPermissionDenied)
+			return errors.Is(err, rpctypes.ErrGRPCPermissionDenied) || !s.secure() && errors.Is(err, rpctypes.ErrGRPCUserEmpty)
 		}, recoverTimeout, pollPause, "%s serves an unknown user", n.name)
 	}
 }
@@ -67,7 +68,7 @@ func (s *system) refusesStrangers(ctx context.Context, t *testing.T) {
 // with the token or with a certificate.
 func (s *system) workerClient(t *testing.T, name string, options []grpc.DialOption, endpoints ...string) *clientv3.Client {
 	t.Helper()
-	commonName := worker().Name
+	commonName, options := worker().Name, append(options, grpc.WithPerRPCCredentials(latestToken{s, worker().Name}))
 	if s.token != nil && crc32.ChecksumIEEE([]byte(name))%2 == 0 {
 		commonName, options = "", append(options, s.token)
 	}

@@ -132,10 +132,7 @@ func (r *run) otherURL(t *testing.T, name string) string {
 	t.Helper()
 	port, err := r.network.Listen(t.Context(), name, localAddress(r.Ports[name].Peer))
 	require.NoError(t, err)
-	if r.secure() {
-		return "https://" + localAddress(port)
-	}
-	return "http://" + localAddress(port)
+	return r.url(port)
 }
 
 // freshName is one that no process had before.

@@ -19,14 +19,19 @@ import (
 // guest is a user that may read only a key that no client writes.
 const guest = "guest"
 
-func (s *system) addGuest(t *testing.T) {
+// addUsers adds the guest and the admin, and enables authentication.
+func (s *system) addUsers(t *testing.T) {
 	t.Helper()
 	ctx, client := t.Context(), s.ClientAs(t, root, s.Endpoints()[0])
 	must := func(_ any, err error) { require.NoError(t, err) }
-	must(client.UserAddWithOptions(ctx, guest, "", &clientv3.UserAddOptions{NoPassword: true}))
+	must(client.UserAdd(ctx, guest, password(guest)))
 	must(client.RoleAdd(ctx, guest))
 	must(client.RoleGrantPermission(ctx, guest, guest, "", clientv3.PermissionType(clientv3.PermRead)))
 	must(client.UserGrantRole(ctx, guest, guest))
+	must(client.UserAdd(ctx, admin, password(admin)))
+	must(client.UserGrantRole(ctx, admin, root))
+	s.enableAuth(t)
+	s.token = nil // certificates stay valid through restores and while auth is disabled
 }
 
 // setAuth enables or disables authentication through any endpoint that works.
@@ -59,9 +64,9 @@ func (x *trial) setAuth(t *testing.T, enabled bool) {
 func reenableAuth(t *testing.T, x *trial, args []string) {
 	x.setAuth(t, false)
 	x.monitor.observe(recent)
-	for usable := args[0] == "healthy"; !usable; {
+	for usable := args[0] == "healthy" || len(x.catalog.links) == 0; !usable; {
 		x.outage.heal()
-		pick(x.rng, linkFaults(x.standalone())).begin(t, x.outage, x.rng)
+		pick(x.rng, x.catalog.links).begin(t, x.outage, x.rng)
 		x.monitor.locked(func() {
 			s := x.monitor.situation()
 			usable = slices.ContainsFunc(x.Endpoints(), func(url string) bool { return s.reach(x.serving[url]) == intact })

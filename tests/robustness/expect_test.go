@@ -18,7 +18,7 @@ const (
 	dead
 )
 
-// The bounds are in the monitor's time, which runs slower on an overloaded machine.
+// The bounds are in the monitor's time, which runs slower with a longer election timeout and on an overloaded machine.
 const (
 	// recent is how long a success counts as evidence that an operation works.
 	recent = 2 * time.Second
@@ -36,10 +36,14 @@ const (
 type situation struct {
 	standalone bool
 	voters     []string
-	learner    string
-	leader     string                 // of the highest term, or ""
-	up         []string               // the running services and members
-	links      map[relay.Link]quality // by dialler and target
+	// learner has just joined. No expectation at another process depends on it, or on the nonvoters.
+	learner   string
+	nonvoters []string
+	// mixed is set while some processes run the latest release instead of the build under test.
+	mixed  bool
+	leader string                 // of the highest term, or ""
+	up     []string               // the running services and members
+	links  map[relay.Link]quality // by dialler and target
 }
 
 // link returns the quality of the connection from one process to another. Nodes dial each other.
@@ -82,6 +86,22 @@ func (s situation) reach(name string) quality {
 	return slices.Max(paths)
 }
 
+// leaderless reports whether no voter can get a majority.
+func (s situation) leaderless() bool {
+	return !slices.ContainsFunc(s.voters, func(voter string) bool { return s.quorum(voter) < dead })
+}
+
+// calm reports whether all voters run and no link has a fault, except those of nonvoters to others than the endpoint.
+func (s situation) calm(endpoint string) bool {
+	ignored := except(s.nonvoters, endpoint)
+	for link := range s.links {
+		if !slices.Contains(ignored, link.From) && !slices.Contains(ignored, link.To) {
+			return false
+		}
+	}
+	return len(except(s.voters, s.up...)) == 0
+}
+
 // best returns the best quality among the running processes of a kind.
 func (s situation) best(kind string, of func(name string) quality) quality {
 	q := dead
@@ -97,7 +117,11 @@ type experience struct {
 	endpoint                         bool
 	reads, writes, watches, renewals bool
 	// silent is set if a watch that requires a leader is open and lacks an event that is not recent.
-	silent  bool
+	silent bool
+	// prompt is set if a call that requires a leader has recently returned at once, with or without an error.
+	prompt bool
+	// slow is set if the latest write took much longer than those before the first fault.
+	slow    bool
 	healthy bool
 	reason  string
 }
@@ -127,6 +151,10 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		suspect(e.healthy && isolated, "is healthy although it reaches no node", healthBound)
 		return list
 	}
+	if !s.standalone && slices.Contains(s.nonvoters, name) {
+		expect(e.healthy, reach, "is unhealthy although the leader reaches it")
+		return list
+	}
 	if name == s.learner {
 		// It is unhealthy until it has the data, even if it forwards reads. The admin port of a node refuses them.
 		expect(e.healthy, reach, "is unhealthy although the leader reaches it")
@@ -142,6 +170,9 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		expect(e.watches, max(reach, feed), "delivers no events")
 		expect(e.renewals, max(reach, owner), "leaves keepalives unanswered")
 		suspect(e.silent, "keeps a stale watch open", silenceBound)
+		// In the latest release, a member that does not vote keeps naming the last leader.
+		suspect(!e.prompt && s.leaderless() && (!s.mixed || len(s.nonvoters) == 0), "lets a call that requires a leader wait", serviceBound)
+		suspect(e.slow && s.calm(name), "stays slower than before the faults", impairedBound)
 		serves, failing = e.reads && e.writes && e.watches, !e.reads || !e.writes || !e.watches && hubs == intact
 	}
 	suspect(e.healthy && failing, "is healthy although its clients fail", healthBound)

@@ -12,7 +12,8 @@ import (
 // TestExpectations checks that the monitor suspects each kind of failure, and only where it is one.
 func TestExpectations(t *testing.T) {
 	nodes, proxy := []string{"n1", "n2", "n3"}, []string{"proxy1"}
-	failing := experience{endpoint: true}
+	failing := experience{endpoint: true, prompt: true}
+	slow := experience{endpoint: true, reads: true, writes: true, watches: true, renewals: true, healthy: true, slow: true}
 	noEvents := experience{endpoint: true, reads: true, writes: true, renewals: true}
 	everything := []string{"serves no reads", "serves no writes", "delivers no events", "leaves keepalives unanswered"}
 	for name, c := range map[string]struct {
@@ -26,6 +27,9 @@ func TestExpectations(t *testing.T) {
 		"no link to the leader":      {oneWay(proxy, nodes[:1]), "proxy1", failing, nil},
 		"an election is due":         {oneWay(append(proxy, nodes...), nodes[:1]), "proxy1", failing, everything},
 		"no quorum":                  {oneWay(nodes, nodes), "proxy1", failing, nil},
+		"waits without a quorum":     {oneWay(nodes, nodes), "proxy1", experience{endpoint: true}, []string{"lets a call that requires a leader wait"}},
+		"slow after a fault":         {nil, "proxy1", slow, []string{"stays slower than before the faults"}},
+		"slow during a fault":        {oneWay(proxy, nodes[2:]), "proxy1", slow, nil},
 		"no link to the lease owner": {oneWay(proxy, []string{"lease1"}), "proxy1", failing, everything},
 		"no link to the hub":         {oneWay(proxy, []string{"hub1"}), "proxy1", noEvents, nil},
 		"stale watch":                {oneWay(proxy, nodes), "proxy1", experience{endpoint: true, silent: true}, []string{"keeps a stale watch open"}},
@@ -47,5 +51,12 @@ func TestExpectations(t *testing.T) {
 			texts = append(texts, found.text)
 		}
 		require.Equal(t, c.want, slices.Compact(texts), name)
+
+		without := s.suspicions(c.process, c.got)
+		s.nonvoters, s.up = []string{"n6"}, append(s.up, "n6")
+		for _, link := range between(s.nonvoters, s.up) {
+			s.links[link] = dead
+		}
+		require.Equal(t, without, s.suspicions(c.process, c.got), "%s: a broken replica excuses nothing", name)
 	}
 }

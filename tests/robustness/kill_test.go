@@ -95,13 +95,13 @@ func terminate(t *testing.T, r *run, rng *rand.Rand) {
 }
 
 // pause stops a process, as a debugger, a slow disk or a busy machine does, for less or more than an election takes.
-func pause(t *testing.T, r *run, rng *rand.Rand) { r.stop(t, rng, pick(rng, r.Processes())) }
+func pause(t *testing.T, r *run, rng *rand.Rand) { r.suspend(t, rng, pick(rng, r.Processes())) }
 
-func pauseLeader(t *testing.T, r *run, rng *rand.Rand) { r.stop(t, rng, r.leader(t).name) }
+func pauseLeader(t *testing.T, r *run, rng *rand.Rand) { r.suspend(t, rng, r.leader(t).name) }
 
-func pauseBus(t *testing.T, r *run, rng *rand.Rand) { r.stop(t, rng, "nats") }
+func pauseBus(t *testing.T, r *run, rng *rand.Rand) { r.suspend(t, rng, "nats") }
 
-func (r *run) stop(t *testing.T, rng *rand.Rand, name string) {
+func (r *run) suspend(t *testing.T, rng *rand.Rand, name string) {
 	t.Helper()
 	d := duration(rng, 100*time.Millisecond, 1500*time.Millisecond)
 	if rng.IntN(2) == 0 {

@@ -17,6 +17,7 @@ var (
 	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
 	onlyFlag     = flag.String("only", "", "only these faults (kill-leader,pause), or scenarios of TestAvailability (killed:*)")
 	clustersFlag = flag.Int("clusters", 1, "how many clusters of each system TestAvailability runs side by side")
+	configFlag   = flag.String("config", "", "choices that TestAvailability does not draw, for example voters=5,tls=on or plain,distance=far")
 	releaseFlag  = flag.String("release", "", "run TestAvailability on this released commit, for example 8cfe286f")
 
 	powerLossRoundsFlag = flag.Int("power-loss-rounds", 1, "how often the power fails during each activity")
@@ -29,6 +30,12 @@ func TestMain(m *testing.M) {
 		os.Exit(2)
 	}
 	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdutl")...))
+}
+
+// timed reports whether -duration asks for a long run.
+func timed() (given bool) {
+	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "duration" })
+	return given
 }
 
 func seed(t *testing.T) uint64 {

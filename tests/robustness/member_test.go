@@ -86,7 +86,7 @@ func (r *run) ask(t *testing.T, rng *rand.Rand, c memberChange) error {
 	t.Helper()
 	conn := r.ConnAs(t, root, pick(rng, r.Endpoints()))
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), askTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), askTimeout*r.scale)
 	defer cancel()
 	err := c.ask(ctx, pb.NewClusterClient(conn))
 	if code := workload.Code(err); !r.oracle() && (code == codes.Unknown || code == codes.Internal) {
@@ -138,7 +138,7 @@ func (r *run) agreed(t *testing.T) {
 	nodes := r.present()
 	for {
 		list := r.listed(t)
-		require.Len(t, list, len(nodes), "members: %v", list)
+		require.Len(t, list, len(nodes)+len(r.nonvoters), "members: %v", list)
 		for _, n := range nodes {
 			m := memberOf(list, n.id)
 			require.NotNil(t, m, "%s, member %x, is not in %v", n.name, n.id, list)

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// tick is one step of the monitor's time.
+	// tick is one step of the monitor's time. It takes as many times longer as the election timeout has seconds.
 	tick = 200 * time.Millisecond
 	// The machine has stalled if a tick takes stalledTick, or a server waits for a CPU for stalledShare of the
 	// time. The servers' own timeouts then expire, so the bounds start again and a lost lease is excused.
@@ -47,7 +47,15 @@ type monitor struct {
 	probes  map[string]*probe
 	since   map[suspicion]time.Duration
 	leader  string
-	term    uint64
+	// leaderSince is when the leader or its term last changed.
+	leaderSince time.Duration
+	term        uint64
+	// lateness is how much longer the latest tick took than on an idle machine.
+	lateness time.Duration
+	// roundTrip is the longest one between two sites.
+	roundTrip time.Duration
+	// mixed is as in situation. full is set while the quota is being filled, and nothing is expected.
+	mixed, full bool
 	// acknowledged is the highest revision that a probe has written.
 	acknowledged int64
 	// authSince is when authentication was enabled, or never.
@@ -59,12 +67,14 @@ type monitor struct {
 	leases  map[int64]*keptLease
 }
 
-func startMonitor(ctx context.Context, t *testing.T, r *run, o *outage, report func(string)) *monitor {
+func startMonitor(ctx context.Context, t *testing.T, x *trial) *monitor {
 	t.Helper()
+	r := x.run
 	m := &monitor{
-		run: r, outage: o, report: report, now: recent, acknowledged: 1,
+		run: r, outage: x.outage, report: func(text string) { x.violation(t, text) }, now: recent, acknowledged: 1, mixed: x.config.on("mixed"),
 		probes: map[string]*probe{}, leases: map[int64]*keptLease{},
 	}
+	_, m.roundTrip = x.config.roundTrips()
 	m.ticked = sync.NewCond(&m.mu)
 	m.ctx, m.cancel = context.WithCancel(ctx)
 	file, err := os.Create(filepath.Join(r.Data, "tick"))
@@ -73,13 +83,13 @@ func startMonitor(ctx context.Context, t *testing.T, r *run, o *outage, report f
 		defer file.Close()
 		for stopped := false; !stopped; {
 			begun := time.Now()
-			awaitTick()
+			awaitTick(r.scale)
 			_, err := file.WriteAt([]byte{0}, 0)
 			if err := errors.Join(err, file.Sync()); err != nil {
 				t.Error(err)
 			}
 			stopped = m.ctx.Err() != nil
-			m.step(time.Since(begun) > stalledTick)
+			m.step(time.Since(begun) - tick*r.scale)
 		}
 	})
 	m.running.Go(func() { m.watchCPU(t) })
@@ -113,20 +123,21 @@ func (m *monitor) locked(f func()) {
 // situation returns the current situation. m.mu must be held.
 func (m *monitor) situation() situation {
 	voters, running := m.run.names(), m.run.Running()
-	idle := append(except(ofKind(running, "node"), append(voters, m.learner)...), m.unfit)
+	idle := append(except(ofKind(running, "node"), slices.Concat(voters, m.run.nonvoters, []string{m.learner})...), m.unfit)
 	return situation{
-		standalone: m.run.standalone(), voters: voters, learner: m.learner, leader: m.leader,
+		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader, mixed: m.mixed,
 		up: except(running, idle...), links: m.outage.qualities(),
 	}
 }
 
 // step advances the time by one tick.
-func (m *monitor) step(stalled bool) {
+func (m *monitor) step(lateness time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.ticked.Broadcast()
 	previous := m.counted
-	stalled = stalled || m.starved > stalledShare
+	stalled := tick+lateness/m.run.scale > stalledTick || m.starved > stalledShare
+	m.lateness = lateness
 	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-m.starved)*float64(tick))
 	s, running, before := m.situation(), m.run.Running(), m.since
 	m.since = map[suspicion]time.Duration{}
@@ -134,7 +145,7 @@ func (m *monitor) step(stalled bool) {
 		if stalled || s.reach(name) != intact {
 			p.excused = m.now
 		}
-		if stalled || !slices.Contains(running, name) {
+		if stalled || m.full || !slices.Contains(running, name) {
 			continue
 		}
 		e := p.experience()

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 // operatorActions returns the variants of each action. Every action leaves the processes that it found.
@@ -30,6 +29,9 @@ func operatorActions(kind string) [][]scenario {
 	return append(upgrades,
 		variants("restore", restore, "same-token new-token", "auth-on auth-off", left),
 		variants("volume", replaceVolume, "wiped stale", "leader follower"),
+		variants("copy", startCopies, "one most all", "beside", "same-token new-token"),
+		variants("replace-member", replaceMember, "leader follower"),
+		variants("fill-quota", fillQuota),
 		variants("change-address", changeAddress, moved),
 		variants("scale-up", scaleUp, added, "reachable dropped refused"),
 		variants("raise-replicas", raiseReplicas, sizes),
@@ -62,32 +64,43 @@ func (x *trial) withRole(t *testing.T, name string) []string {
 // retire stops a process for good.
 func (x *trial) retire(t *testing.T, signal syscall.Signal, name string) {
 	t.Helper()
-	x.outage.end(t, signal, name)
+	x.stop(t, signal, name)
 	x.removed[name] = true
 }
 
 // rollBackAndUpgrade moves every process to the latest release and back.
 func rollBackAndUpgrade(t *testing.T, x *trial, _ []string) {
-	releases, order := framework.Releases(), x.upgradeOrder(t)
+	order := append(slices.Clone(x.nonvoters), x.upgradeOrder(t)...)
+	x.monitor.locked(func() { x.monitor.mixed = true })
 	for _, name := range slices.Backward(order) {
-		x.replace(t, name, releases[len(releases)-1].Program)
+		x.restart(t, name, func() { x.configure(t, name, latestRelease) })
 	}
 	for _, name := range order {
-		x.replace(t, name, x.build)
+		x.restart(t, name, func() { x.configure(t, name, x.buildOf(name)) })
 	}
+	x.monitor.locked(func() { x.monitor.mixed = x.config.on("mixed") })
+}
+
+// replaceMember removes a running voter and adds it again, as etcd's manual does.
+func replaceMember(t *testing.T, x *trial, args []string) {
+	x.remove(t, x.rng, x.node(t, x.withRole(t, args[0])[0]))
 }
 
 // changeAddress moves a process to another peer port, and later back.
 func changeAddress(t *testing.T, x *trial, args []string) {
 	name := x.withRole(t, args[0])[0]
 	move := func(port int, url string) {
-		flags := []string{"--listen-peer-urls", "https://" + localAddress(port)}
+		flags := []string{"--listen-peer-urls", x.url(port)}
 		if kindOf(name) == "node" {
 			x.change(t, x.rng, updating(x.node(t, name).id, url))
+			if x.config.on("auto-membership") { // or it would move back
+				flags = append(flags, "--initial-advertise-peer-urls", url,
+					"--initial-cluster", strings.Replace(x.initialCluster(x.first), x.PeerURL(name), url, 1))
+			}
 		} else {
 			flags = append(flags, "--advertise-peer-urls", url)
 		}
-		x.outage.end(t, syscall.SIGTERM, name)
+		x.stop(t, syscall.SIGTERM, name)
 		x.Restart(t, name, flags...)
 		x.hold()
 	}
@@ -95,7 +108,7 @@ func changeAddress(t *testing.T, x *trial, args []string) {
 	require.NoError(t, err)
 	via, err := x.network.Listen(t.Context(), name, localAddress(free["n1"].Peer))
 	require.NoError(t, err)
-	move(free["n1"].Peer, "https://"+localAddress(via))
+	move(free["n1"].Peer, x.url(via))
 	move(x.Ports[name].Peer, x.PeerURL(name))
 }
 
@@ -107,7 +120,8 @@ func scaleUp(t *testing.T, x *trial, args []string) {
 	if !member {
 		name = kind + name[1:]
 	}
-	url, links := x.Reserve(t, name), oneWay(x.Processes(), []string{name})
+	x.define(t, name)
+	url, links := x.PeerURL(name), oneWay(x.Processes(), []string{name})
 	if kind == "proxy" {
 		links = oneWay([]string{name}, x.services)
 	}
@@ -116,16 +130,15 @@ func scaleUp(t *testing.T, x *trial, args []string) {
 			apply(x.outage, link)
 		}
 	}
-	var flags []string
 	if member {
-		flags = []string{"--initial-cluster", x.initialCluster(append(x.names(), name)), "--initial-cluster-state", "existing"}
+		x.setFlags(name, "--initial-cluster", x.initialCluster(append(x.members(), name)), "--initial-cluster-state", "existing")
 		x.change(t, x.rng, adding(url, true))
 		x.monitor.locked(func() { x.monitor.learner = name })
 	}
 	if kind == "replica" {
-		flags = append(flags, "--replica=true")
+		x.Redefine(name, func(p *runner.Process) { p.Args = append(p.Args, "--replica=true") })
 	}
-	x.LaunchNew(t, name, flags...)
+	x.Launch(t, name)
 	x.monitor.addProbe(t, name, kind == "proxy")
 	x.monitor.sleep(recent) // for its start
 	x.hold()
@@ -150,10 +163,12 @@ func raiseReplicas(t *testing.T, x *trial, args []string) {
 	}
 	names := x.names()
 	for len(names) < to {
-		names = append(names, x.newName(t))
+		names = append(names, x.freshName())
+		x.define(t, names[len(names)-1])
 	}
 	for _, name := range names[from:] {
-		x.LaunchNew(t, name, "--initial-cluster", x.initialCluster(names))
+		x.setFlags(name, "--initial-cluster", x.initialCluster(names))
+		x.Launch(t, name)
 		x.monitor.addProbe(t, name, false)
 	}
 	x.monitor.sleep(recent) // for their start

@@ -31,7 +31,7 @@ func (o *outage) choose(t *testing.T, rng *rand.Rand, r role, unwanted ...string
 	if o.firstLeader == "" {
 		o.firstLeader = o.leader(t).name
 	}
-	return r.choose(rng, except(o.Processes(), unwanted...), o.firstLeader)
+	return r.choose(rng, except(o.Processes(), unwanted...), o.nonvoters, o.firstLeader)
 }
 
 func (o *outage) degrade(link relay.Link, q quality) {
@@ -49,26 +49,14 @@ func (o *outage) qualities() map[relay.Link]quality {
 	return maps.Clone(o.links)
 }
 
-// heal ends all link faults.
+// heal ends all link faults. Distances and bandwidths stay.
 func (o *outage) heal() {
 	for _, undo := range o.undo {
 		undo()
 	}
-	o.network.Heal()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.links, o.undo, o.firstLeader = nil, nil, ""
-}
-
-// end stops those of the processes that run.
-func (o *outage) end(t *testing.T, signal syscall.Signal, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		if slices.Contains(o.Running(), name) {
-			o.Kill(t, name, signal)
-			o.Wait(t, name)
-		}
-	}
 }
 
 // condition is a fault that lasts until the outage is repaired, and can overlap with any other.
@@ -102,7 +90,7 @@ func onDials(q quality, fault relay.Fault) effect {
 	return func(o *outage, link relay.Link) {
 		o.degrade(link, q)
 		fault.From, fault.To = link.From, link.To
-		o.network.Inject(fault)
+		o.undo = append(o.undo, o.network.Inject(fault))
 	}
 }
 
@@ -116,6 +104,7 @@ func onPackets(mode relay.Mode, directions func(from, to []string) []relay.Link)
 		o.degrade(link, q)
 		o.degrade(relay.Link{From: link.To, To: link.From}, q)
 		o.network.Set(mode, links...)
+		o.undo = append(o.undo, func() { o.network.Set(relay.Passed, links...) })
 	}
 }
 
@@ -135,7 +124,7 @@ func flap(o *outage, link relay.Link) {
 		for i := 0; ctx.Err() == nil; i++ {
 			mode := []relay.Mode{relay.Held, relay.Passed, relay.Refused, relay.Passed}[i%4]
 			end := o.network.Inject(relay.Fault{From: link.From, To: link.To, Mode: mode})
-			_ = clock.Pause(ctx, period) // the loop checks ctx
+			_ = clock.Pause(ctx, period*o.scale) // the loop checks ctx
 			end()
 		}
 	})
@@ -204,5 +193,5 @@ func (f processFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
 	names := except(o.choose(t, rng, f.role), o.stopped...)
 	t.Logf("  %v %v; %s leads", f.signal, names, o.firstLeader)
 	o.stopped = append(o.stopped, names...)
-	o.end(t, f.signal, names...)
+	o.stop(t, f.signal, names...)
 }

@@ -2,6 +2,7 @@ package robustness
 
 import (
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,7 +62,8 @@ func muteLeader(t *testing.T, r *run, rng *rand.Rand) {
 // briefLinkFault injects a generated link fault, often for less time than its detection takes.
 // TestAvailability checks what must keep working during a longer one.
 func briefLinkFault(t *testing.T, r *run, rng *rand.Rand) {
-	f, d := pick(rng, linkFaults(r.standalone())), duration(rng, cutShortest, cutLongest)
+	kind, _, _ := strings.Cut(r.Name, "-")
+	f, d := pick(rng, newCatalog(kind).within(kind, config{}.with(t, "plain")).links), duration(rng, cutShortest, cutLongest)
 	t.Logf("  %s for %v", f.name(), d.Round(time.Millisecond))
 	broken := &outage{system: r.system}
 	defer broken.heal()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -30,7 +31,10 @@ type probe struct {
 	endpoint bool
 	client   workload.Client
 
-	read, written, delivered time.Duration // the last successes
+	read, written, delivered, answered time.Duration // the last successes
+	// latency is the real time that the latest write took. usual is the least of the first few, under usualLeader.
+	latency, usual time.Duration
+	usualLeader    string
 	// awaited is the revision that the open watch has lacked since awaitedSince.
 	awaited, seen int64
 	awaitedSince  time.Duration
@@ -51,13 +55,12 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	}
 	p := &probe{monitor: m, name: name, endpoint: endpoint, failures: map[string]error{}}
 	m.locked(func() { m.probes[name] = p })
-	url, healthURL := r.ClientURL(name), r.ClientURL(name)
-	if port := r.Ports[name].Metrics; port != 0 {
-		healthURL = "http://" + localAddress(port)
-	}
-	web := &http.Client{Timeout: workload.OpTimeout, Transport: &http.Transport{TLSClientConfig: r.TLSConfig(t, "")}}
-	t.Cleanup(web.CloseIdleConnections)
-	p.repeat("health", func(ctx context.Context) error { return p.checkHealth(ctx, web, healthURL+"/health") })
+	url, healthURL, web := r.ClientURL(name), r.healthURL(name), r.webClient(t)
+	p.repeat("health", func(ctx context.Context) error {
+		healthy, reason := askHealth(ctx, web, healthURL)
+		p.locked(func() { p.healthy, p.reason = healthy, reason })
+		return nil
+	})
 	if kind == "hub" || kind == "lease" {
 		return
 	}
@@ -71,10 +74,16 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	if !endpoint {
 		return
 	}
-	p.repeat("write", func(ctx context.Context) error { return p.put(ctx, "probe/"+name, 0) })
+	p.repeat("write", p.write)
 	p.repeat("watch", p.watch)
 	p.repeat("grant", p.grant)
 	p.repeat("keepalive", p.renew)
+	plain, admin, file := r.ConnAs(t, worker().Name, url), r.ClientAs(t, root, url), filepath.Join(t.TempDir(), "snapshot")
+	p.repeat("require-leader", func(ctx context.Context) error { return p.requireLeader(ctx, plain) })
+	p.repeat("snapshot", func(ctx context.Context) error { return p.checkSnapshot(ctx, admin, file) })
+	if !r.authEnabled {
+		return
+	}
 	for _, user := range []string{"", guest} {
 		conn := r.ConnAs(t, user, url)
 		p.repeat("intruder", func(ctx context.Context) error { return p.intrude(ctx, conn, user) })
@@ -107,29 +116,46 @@ func (p *probe) experience() experience {
 	}
 	isRecent := func(at time.Duration) bool { return p.now-at < recent }
 	kept, silent := p.kept(), !isRecent(p.awaitedSince)
+	// As in etcd, any voter may win an election, however far it is.
+	limit := 2*p.usual + 50*time.Millisecond + 5*p.lateness
+	if p.leader != p.usualLeader {
+		limit += 2 * p.roundTrip
+	}
 	return experience{
+		prompt: isRecent(p.answered), slow: p.usual > 0 && p.latency > limit,
 		endpoint: p.endpoint, reads: isRecent(p.read), writes: isRecent(p.written), watches: isRecent(p.delivered) && !silent,
 		renewals: len(kept) > 0 && !slices.ContainsFunc(kept, func(l *keptLease) bool { return !isRecent(l.renewed) }),
 		silent:   silent, healthy: p.healthy, reason: p.reason,
 	}
 }
 
-// checkHealth counts a timeout as unhealthy, as a load balancer does.
-func (p *probe) checkHealth(ctx context.Context, web *http.Client, url string) error {
+func (s *system) healthURL(name string) string {
+	if port := s.Ports[name].Metrics; port != 0 {
+		return "http://" + localAddress(port) + "/health"
+	}
+	return s.ClientURL(name) + "/health"
+}
+
+func (s *system) webClient(t *testing.T) *http.Client {
+	t.Helper()
+	web := &http.Client{Timeout: workload.OpTimeout * s.scale, Transport: &http.Transport{TLSClientConfig: s.TLSConfig(t, "")}}
+	t.Cleanup(web.CloseIdleConnections)
+	return web
+}
+
+// askHealth counts a timeout as unhealthy, as a load balancer does.
+func askHealth(ctx context.Context, web *http.Client, url string) (healthy bool, reason string) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
-		return err
+		return false, err.Error()
 	}
-	var body []byte
 	response, err := web.Do(request)
-	if err == nil {
-		defer response.Body.Close()
-		body, err = io.ReadAll(response.Body)
+	if err != nil {
+		return false, err.Error()
 	}
-	p.locked(func() {
-		p.healthy, p.reason = err == nil && response.StatusCode == http.StatusOK, strings.TrimSpace(string(body))
-	})
-	return err
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	return err == nil && response.StatusCode == http.StatusOK, strings.TrimSpace(string(body))
 }
 
 func (p *probe) noteLeader(ctx context.Context, n *node) error {
@@ -142,6 +168,9 @@ func (p *probe) noteLeader(ctx context.Context, n *node) error {
 	leads := slices.ContainsFunc(p.run.present(), func(m *node) bool { return m.name == p.name && m.id == status.Leader })
 	p.locked(func() {
 		if leads && status.RaftTerm >= p.term {
+			if p.leader != p.name || p.term != status.RaftTerm {
+				p.leaderSince = p.now
+			}
 			p.leader, p.term = p.name, status.RaftTerm
 		} else if p.leader == p.name {
 			p.leader = ""
@@ -165,6 +194,30 @@ func (p *probe) get(ctx context.Context) error {
 	}
 	p.locked(func() { p.read = p.now })
 	return nil
+}
+
+// requireLeader makes a read that requires a leader, without clientv3's retries.
+func (p *probe) requireLeader(ctx context.Context, conn *grpc.ClientConn) error {
+	ctx, cancel := p.run.withTimeout(clientv3.WithRequireLeader(ctx), recent/2)
+	defer cancel()
+	_, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("probe/" + p.name)})
+	if ctx.Err() == nil {
+		p.locked(func() { p.answered = p.now })
+	}
+	return err
+}
+
+// write makes a put, and measures it.
+func (p *probe) write(ctx context.Context) error {
+	begun := time.Now()
+	err := p.put(ctx, "probe/"+p.name, 0)
+	took := time.Since(begun)
+	p.locked(func() {
+		if p.latency = took; err == nil && p.now <= 2*recent && (p.usual == 0 || took < p.usual) {
+			p.usual, p.usualLeader = took, p.leader
+		}
+	})
+	return err
 }
 
 func (p *probe) put(ctx context.Context, key string, lease int64) error {

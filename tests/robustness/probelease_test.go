@@ -37,19 +37,19 @@ func (p *probe) kept() (list []*keptLease) {
 
 // grant replaces the leases that have ended. Each gets a key, so that any probe's watch sees its end.
 func (p *probe) grant(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTTL/2) // a later response leaves no time to renew
+	ctx, cancel := context.WithTimeout(ctx, probeTTL*p.run.scale/2) // a later response leaves no time to renew
 	defer cancel()
-	var missing int
+	ttl, missing := probeTTL*p.run.scale, 0
 	p.locked(func() { missing = probeLeases - len(p.kept()) })
 	for range missing {
-		l := &keptLease{&history.Lease{ID: rand.Int64N(1<<62) + 1, TTL: probeTTL, GrantCall: p.run.Now()}, p, p.time()}
+		l := &keptLease{&history.Lease{ID: rand.Int64N(1<<62) + 1, TTL: ttl, GrantCall: p.run.Now()}, p, p.time()}
 		l.Granted(history.Unknown, 0)
 		p.run.AddLease(l.Lease)
-		request := &pb.LeaseGrantRequest{ID: l.ID, TTL: int64(probeTTL / time.Second)}
+		request := &pb.LeaseGrantRequest{ID: l.ID, TTL: int64(ttl / time.Second)}
 		if _, err := pb.NewLeaseClient(p.client.ActiveConnection()).LeaseGrant(ctx, request); err != nil {
 			return err
 		}
-		l.Granted(history.Done, probeTTL)
+		l.Granted(history.Done, ttl)
 		p.locked(func() { p.leases[l.ID] = l })
 		if err := p.put(ctx, fmt.Sprintf("probe/%x", l.ID), l.ID); err != nil {
 			return err

@@ -2,11 +2,9 @@ package robustness
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,50 +15,41 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
-// backup is a continuous backup that runs for the whole trial.
+// backup is a snapshot, and optionally a continuous backup that runs for the whole trial.
 type backup struct {
+	// bucket is "" if no continuous backup runs.
 	program, bucket string
-	connect         []string
 	// snapshot is a file from before the first write. After its restore, everything that a service
 	// remembers is wrong.
 	snapshot string
 }
 
-func startBackup(t *testing.T, s *system, program string) *backup {
+func startBackup(t *testing.T, s *system, program string, continuous bool) *backup {
 	t.Helper()
-	b := &backup{
-		program: program, bucket: t.TempDir(), snapshot: filepath.Join(t.TempDir(), "first.db"),
-		connect: append(s.TLSFlags(t, root), "--endpoints", strings.Join(s.Endpoints(), ",")),
+	b := &backup{program: program, snapshot: filepath.Join(t.TempDir(), "first.db")}
+	require.NoError(t, saveSnapshot(t.Context(), s.ClientAs(t, root, s.Endpoints()[0]), b.snapshot))
+	if continuous {
+		b.bucket = t.TempDir()
+		args := []string{"backup", "run", "--to", b.bucket, "--temp-dir", t.TempDir(), "--flush-interval=1s", "--endpoints", strings.Join(s.front(), ",")}
+		cmd := exec.Command(program, append(args, s.rootFlags(t)...)...)
+		cmd.SysProcAttr = runner.ChildAttributes()
+		launch.Start(t, cmd, recoverTimeout)
 	}
-	stream, err := s.ClientAs(t, root, s.Endpoints()[0]).SnapshotWithVersion(t.Context())
-	require.NoError(t, err)
-	defer stream.Snapshot.Close()
-	data, err := io.ReadAll(stream.Snapshot)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(b.snapshot, data, 0o600))
-
-	var output strings.Builder
-	args := append([]string{"backup", "run", "--to", b.bucket, "--temp-dir", t.TempDir(), "--flush-interval=1s"}, b.connect...)
-	process := runner.New(runner.Layout{Tiers: [][]runner.Process{{{Name: "backup", Path: program, Args: args, Dir: b.bucket}}}},
-		runner.Options{Output: &output})
-	require.NoError(t, process.Start(t.Context()))
-	t.Cleanup(func() {
-		_ = process.Stop(t.Context()) // the context has ended, so this kills it
-		if t.Failed() {
-			t.Log(output.String())
-		}
-	})
 	return b
 }
 
 // verify replays the whole backup and compares it with the cluster. It waits for the snapshot of a new timeline.
-func (b *backup) verify(t *testing.T) {
+func (b *backup) verify(t *testing.T, s *system) {
 	t.Helper()
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		execute(c, b.program, append([]string{"backup", "verify", "--from", b.bucket}, b.connect...)...)
-	}, 2*recoverTimeout, time.Second, "VIOLATION the backup does not match the cluster")
+	if b.bucket == "" {
+		return
+	}
+	args := append([]string{"backup", "verify", "--from", b.bucket, "--endpoints", strings.Join(s.front(), ",")}, s.rootFlags(t)...)
+	require.EventuallyWithT(t, func(c *assert.CollectT) { execute(c, b.program, args...) },
+		2*recoverTimeout*s.scale, time.Second, "VIOLATION the backup does not match the cluster")
 }
 
 func execute(t require.TestingT, program string, args ...string) {
@@ -68,75 +57,80 @@ func execute(t require.TestingT, program string, args ...string) {
 	require.NoError(t, err, "%s %v: %s", program, args, output)
 }
 
-// setData replaces the contents of a member's data directory, which may be a mount point.
+// setData replaces the data directory of a stopped member with a copy of source.
 func (s *system) setData(t *testing.T, name, source string) {
 	t.Helper()
-	dir := filepath.Join(s.Data, name)
-	entries, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	for _, entry := range entries {
-		require.NoError(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
-	}
-	execute(t, "cp", "-a", source+"/.", dir)
+	require.NoError(t, os.RemoveAll(s.dataDir(name)))
+	execute(t, "cp", "-a", source, s.dataDir(name))
 }
 
-// restore restores all members from a snapshot in which auth is enabled, and leaves the services of one
-// role running. Like a supervisor, it restarts those that exit.
+// restoreData replaces the data directory of a stopped member with a snapshot, for a cluster of the listed members.
+func (x *trial) restoreData(t *testing.T, tool, snapshot, name string, listed []string) {
+	t.Helper()
+	require.NoError(t, os.RemoveAll(x.dataDir(name)))
+	execute(t, tool, "snapshot", "restore", snapshot, "--data-dir", x.dataDir(name), "--name", name,
+		"--initial-advertise-peer-urls", x.PeerURL(name), "--initial-cluster", x.initialCluster(listed), "--initial-cluster-token", x.clusterToken)
+}
+
+// restore restores all voters from the first snapshot, and leaves the services of one role running. Like
+// a supervisor, it restarts those that exit.
 func restore(t *testing.T, x *trial, args []string) {
-	left := except(x.withRole(t, args[2]), append(x.names(), "nats")...)
-	x.setAuth(t, args[1] == "auth-on")
+	left := except(x.withRole(t, args[2]), append(x.members(), "nats")...)
+	if x.config.on("auth") && !x.ended {
+		x.setAuth(t, args[1] == "auth-on")
+	}
 	x.checkHistory(t)
-	x.outage.end(t, syscall.SIGKILL, except(x.others("nats"), left...)...)
-	newToken := fmt.Sprint("restored-", x.rng.Uint32())
+	x.stop(t, syscall.SIGKILL, except(x.others("nats"), left...)...)
+	if args[0] == "new-token" {
+		x.clusterToken = fmt.Sprint("restored-", x.rng.Uint32())
+	}
+	x.listVoters()
 	tool := pick(x.rng, []string{x.backup.program, framework.Program(t, "etcdutl")})
 	if x.oracle() {
 		tool = framework.Program(t, "etcdutl")
 	}
 	t.Logf("  %s restores; %v keep running", filepath.Base(tool), left)
 	for _, name := range x.first {
-		var token string
-		x.Redefine(name, func(p *runner.Process) {
-			p.Args = slices.Clone(p.Args)
-			at := slices.Index(p.Args, "--initial-cluster-token") + 1
-			if args[0] == "new-token" {
-				p.Args[at] = newToken
-			}
-			token = p.Args[at]
-		})
-		dir := filepath.Join(t.TempDir(), name)
-		execute(t, tool, "snapshot", "restore", x.backup.snapshot, "--data-dir", dir, "--name", name,
-			"--initial-advertise-peer-urls", x.PeerURL(name), "--initial-cluster", x.initialCluster(x.first), "--initial-cluster-token", token)
-		x.setData(t, name, dir)
+		x.restoreData(t, tool, x.backup.snapshot, name, x.first)
+	}
+	for _, name := range x.nonvoters {
+		require.NoError(t, os.RemoveAll(x.dataDir(name)))
 	}
 	x.StartAll(t, x.first...)
-	for begun := time.Now(); len(except(left, x.Running()...)) < len(left) && time.Since(begun) < recoverTimeout; {
+	for begun := time.Now(); len(except(left, x.Running()...)) < len(left) && time.Since(begun) < recoverTimeout*x.scale; {
 		x.last(t, changePause)
 	}
-	x.StartAll(t, except(x.Processes(), x.Running()...)...)
-	x.describe(t, x.first)
-	x.authEnabled = true
+	x.StartAll(t, except(x.services, x.Running()...)...)
+	x.authEnabled = x.config.on("auth")
+	x.logIn(t)
+	x.identify(t, x.first)
 	x.startClients(t)
 }
 
-// replaceVolume restarts a member on an empty volume or on an older copy of its own. The member may
-// refuse to run, but must not mislead clients. It is then replaced as the manual says.
+// replaceVolume restarts a member on an empty volume or on an older copy of its own. The member may refuse to run,
+// but must not mislead clients. With automatic membership it must then recover, and otherwise it is replaced.
 func replaceVolume(t *testing.T, x *trial, args []string) {
 	n, contents := x.node(t, x.withRole(t, args[1])[0]), t.TempDir()
 	if args[0] == "stale" {
-		x.outage.end(t, syscall.SIGKILL, n.name)
-		execute(t, "cp", "-a", filepath.Join(x.Data, n.name)+"/.", contents)
+		x.stop(t, syscall.SIGKILL, n.name)
+		contents = x.copyData(t, []string{n.name})[n.name]
 		x.Start(t, n.name)
 		x.monitor.observe(recent)
 	}
-	x.outage.end(t, syscall.SIGKILL, n.name)
+	x.stop(t, syscall.SIGKILL, n.name)
 	// Raft can lose a write that only this member and one other have.
 	x.progress(t, "without "+n.name, n.name)
 	x.monitor.locked(func() { x.monitor.unfit = n.name })
 	x.setData(t, n.name, contents)
 	x.Launch(t, n.name)
 	x.hold()
-	x.outage.end(t, syscall.SIGKILL, n.name)
-	x.change(t, x.rng, removing(n.id))
+	if x.config.on("auto-membership") && !x.config.on("mixed") {
+		x.awaitMembers(t)
+		x.monitor.locked(func() { x.monitor.unfit = "" })
+		return
+	}
+	x.stop(t, syscall.SIGKILL, n.name)
+	x.discard(t, n.name)
 	x.gone(t, n)
 	x.monitor.locked(func() { x.monitor.unfit = "" })
 	x.again(t, x.rng, n.name)

@@ -47,6 +47,8 @@ type run struct {
 
 	// slowdown multiplies the pauses of the clients.
 	slowdown int
+	// uncompacted leaves the compactor out.
+	uncompacted bool
 
 	writers, readers sync.WaitGroup
 	troubles         []trouble // in their order
@@ -73,16 +75,22 @@ func startRun(t *testing.T, s *system, seed uint64) *run {
 }
 
 // paced returns a pause of the clients at the speed of this run.
-func (r *run) paced(pause time.Duration) time.Duration { return pause * time.Duration(r.slowdown) }
+func (r *run) paced(pause time.Duration) time.Duration {
+	return pause * time.Duration(r.slowdown) * r.scale
+}
+
+// reconnectSoon makes a client find an endpoint soon after its return, however long it was away.
+func reconnectSoon() grpc.DialOption {
+	return grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff: backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 2 * time.Second}, MinConnectTimeout: 5 * time.Second,
+	})
+}
 
 // dial returns a named client. With a single endpoint, its connections are tracked individually.
 func (r *run) dial(t *testing.T, name string, endpoints ...string) workload.Client {
 	t.Helper()
 	c := workload.Client{Name: name}
-	// Who was away for long is found again soon.
-	options := []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-		Backoff: backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 2 * time.Second}, MinConnectTimeout: 5 * time.Second,
-	})}
+	options := []grpc.DialOption{reconnectSoon()}
 	if len(endpoints) == 1 {
 		c.Conns = &workload.Connections{}
 		options = append(options, grpc.WithStatsHandler(c.Conns))
@@ -106,11 +114,11 @@ func (r *run) watchers(ctx context.Context, t *testing.T) {
 			r.Bare(ctx, bare, len(through)%2 == 0, func(err error) { r.streamEnded(through, err) })
 		})
 	}
-	c, h := r.dial(t, "watch-all", r.Endpoints()...), workload.Everything("watcher through all", false)
+	c, h := r.dial(t, "watch-all", r.front()...), workload.Everything("watcher through all", false)
 	r.reference = append(r.reference, h)
 	r.readers.Go(func() { r.Watch(ctx, c, h, 0) })
 	for i := range 2 {
-		past := r.dial(t, fmt.Sprintf("past%d", i), r.Endpoints()...)
+		past := r.dial(t, fmt.Sprintf("past%d", i), r.front()...)
 		r.readers.Go(func() { r.Past(ctx, past) })
 	}
 	r.readers.Go(func() { r.hash(ctx) })
@@ -130,15 +138,18 @@ func (r *run) clients(ctx context.Context, t *testing.T) {
 		r.writers.Go(func() { r.KV(ctx, c, r.paced(opPause)) })
 	}
 	for i := range 3 {
-		c := r.dial(t, fmt.Sprintf("all%d", i), r.Endpoints()...)
+		c := r.dial(t, fmt.Sprintf("all%d", i), r.front()...)
 		r.writers.Go(func() { r.KV(ctx, c, r.paced(opPause)) })
 	}
 	for i := range 4 {
-		c := r.dial(t, fmt.Sprintf("lease%d", i), r.Endpoints()[i%len(r.Endpoints()):]...)
+		c := r.dial(t, fmt.Sprintf("lease%d", i), r.front()[i%len(r.front()):]...)
 		r.writers.Go(func() { r.HoldLeases(ctx, c) })
 	}
-	if r.secure() {
+	if r.authEnabled {
 		r.writers.Go(func() { r.changeRoles(ctx) })
+	}
+	if r.uncompacted {
+		return
 	}
 	c := workload.Client{Name: "compactor", Client: r.ClientAs(t, root, r.Endpoints()...)}
 	const compactEvery = 2 * time.Second

@@ -7,24 +7,26 @@ import (
 	"time"
 )
 
-// awaitTick takes one tick on an idle machine, and longer while goroutines have to wait for a CPU.
-func awaitTick() {
+// awaitTick takes scale ticks on an idle machine, and longer while goroutines have to wait for a CPU.
+func awaitTick(scale time.Duration) {
 	const wakeups = 4
-	for range wakeups {
+	for range wakeups * scale {
 		time.Sleep(tick / wakeups)
 	}
 }
 
-// withStretchedTimeout is like context.WithTimeout, but counts ticks.
-func withStretchedTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		defer cancel()
-		for ; timeout > 0 && ctx.Err() == nil; timeout -= tick {
-			awaitTick()
-		}
-	}()
-	return ctx, cancel
+// stretchedTimeouts returns a function like context.WithTimeout that counts ticks of the given scale.
+func stretchedTimeouts(scale time.Duration) func(context.Context, time.Duration) (context.Context, context.CancelFunc) {
+	return func(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+		ctx, cancel := context.WithCancel(ctx)
+		go func() {
+			defer cancel()
+			for timeout *= scale; timeout > 0 && ctx.Err() == nil; timeout -= tick {
+				awaitTick(1)
+			}
+		}()
+		return ctx, cancel
+	}
 }
 
 // starvation measures how long the kernel has kept runnable threads waiting. One server can starve while

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -25,6 +26,8 @@ type system struct {
 	// first are the names of the nodes that it began with. All of them are there again once a fault is over, though perhaps as
 	// other members; one more may be there too.
 	first []string
+	// nonvoters are the replicas and learners that stay for the whole run.
+	nonvoters []string
 	// services are the processes that are no nodes.
 	services []string
 	// serving is the process behind each client URL.
@@ -33,6 +36,10 @@ type system struct {
 	// token sends the token of the user worker. It is nil if the clients have none.
 	token       grpc.DialOption
 	authEnabled bool
+	tokens      sync.Map // by user; see logIn
+	balancer    string   // its URL, or ""
+	// scale is the election timeout in seconds. It multiplies the bounds, and the pauses of the clients.
+	scale time.Duration
 	// withTimeout bounds the waits for a recovery.
 	withTimeout func(context.Context, time.Duration) (context.Context, context.CancelFunc)
 
@@ -92,6 +99,44 @@ func (s *system) Processes() []string {
 	return slices.DeleteFunc(s.Cluster.Processes(), func(name string) bool { return s.removed[name] })
 }
 
+// members returns the names of the voters that the system began with, and of the members that never vote.
+func (s *system) members() []string { return slices.Concat(s.first, s.nonvoters) }
+
+// Endpoints returns the client URLs of the proxies, or of all standalone members.
+func (s *system) Endpoints() (urls []string) {
+	if !s.standalone() {
+		return s.Cluster.Endpoints()
+	}
+	for _, name := range s.members() {
+		urls = append(urls, s.ClientURL(name))
+	}
+	return urls
+}
+
+// url returns the URL of a local port.
+func (s *system) url(port int) string {
+	if s.secure() {
+		return "https://" + localAddress(port)
+	}
+	return "http://" + localAddress(port)
+}
+
+// stop ends those of the processes that run. They get the signal at the same time.
+func (s *system) stop(t *testing.T, signal syscall.Signal, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if slices.Contains(s.Running(), name) {
+			_ = syscall.Kill(s.PID(t, name), signal) // it may have exited by itself meanwhile
+		}
+	}
+	s.eventually(t, serviceBound, func() error {
+		if left := except(names, except(names, s.Running()...)...); len(left) > 0 {
+			return fmt.Errorf("VIOLATION %v do not exit after %v", left, signal)
+		}
+		return nil
+	})
+}
+
 // skipFault reports as a skipped subtest that a fault cannot be injected here. The other faults still run.
 func skipFault(t *testing.T, name, reason string) {
 	t.Helper()
@@ -106,9 +151,7 @@ func startSystem(t *testing.T, kind string) *system {
 // startWith starts a system with the given options. With TLS, it also enables authentication.
 func startWith(t *testing.T, kind string, options framework.Options) *system {
 	t.Helper()
-	require.True(t, *releaseFlag == "" || options.Build != nil, "only TestAvailability takes -release")
-	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}, withTimeout: context.WithTimeout}
-	t.Cleanup(s.network.Close)
+	require.Empty(t, *releaseFlag, "only TestAvailability takes -release")
 	start, names := framework.Split, []string{"n1", "n2", "n3"}
 	switch kind {
 	case "standalone":
@@ -122,20 +165,15 @@ func startWith(t *testing.T, kind string, options framework.Options) *system {
 		skipFault(t, "cuts", "links can be cut only on Linux")
 	}
 	options.Data = t.TempDir()
-	s.disk = mountDisk(t, filepath.Join(options.Data, names[len(names)-1]))
-	options.Via = func(tb testing.TB, name string, port int) int {
-		tb.Helper()
-		via, err := s.network.Listen(tb.Context(), name, localAddress(port))
-		require.NoError(tb, err)
-		return via
-	}
+	disk := mountDisk(t, filepath.Join(options.Data, names[len(names)-1]))
 	if options.TLS {
 		options.Extra = map[string][]string{}
 		for _, name := range names {
 			options.Extra[name] = []string{tokenTTL}
 		}
 	}
-	s.Cluster = start(t, options)
+	s := startRelayed(t, start, options)
+	s.disk = disk
 	s.describe(t, names)
 	if s.secure() {
 		s.enableAuth(t)
@@ -143,17 +181,40 @@ func startWith(t *testing.T, kind string, options framework.Options) *system {
 	return s
 }
 
+// startRelayed starts a cluster whose processes reach each other through relays.
+func startRelayed(t *testing.T, start func(testing.TB, framework.Options) *framework.Cluster, options framework.Options) *system {
+	t.Helper()
+	s := &system{network: relay.New(), serving: map[string]string{}, removed: map[string]bool{}, withTimeout: context.WithTimeout, scale: 1}
+	t.Cleanup(s.network.Close)
+	options.Via = func(tb testing.TB, name string, port int) int {
+		tb.Helper()
+		via, err := s.network.Listen(tb.Context(), name, localAddress(port))
+		require.NoError(tb, err)
+		return via
+	}
+	s.Cluster = start(t, options)
+	return s
+}
+
 // describe finds out who is who.
 func (s *system) describe(t *testing.T, names []string) {
 	t.Helper()
+	s.first = names
 	for i, endpoint := range s.Endpoints() {
 		if s.standalone() {
-			s.serving[endpoint] = names[i]
+			s.serving[endpoint] = s.members()[i]
 		} else {
 			s.serving[endpoint] = fmt.Sprintf("proxy%d", i+1)
 		}
 	}
-	s.first, s.nodes, s.services = names, nil, nil
+	s.services = except(s.Processes(), ofKind(s.Processes(), "node")...)
+	s.identify(t, names)
+}
+
+// identify makes the named processes the nodes, and asks them for their IDs.
+func (s *system) identify(t *testing.T, names []string) {
+	t.Helper()
+	var nodes []*node
 	for _, name := range names {
 		n := &node{name: name, conn: s.dialNode(t, name)}
 		ctx, cancel := s.withTimeout(t.Context(), recoverTimeout)
@@ -161,16 +222,14 @@ func (s *system) describe(t *testing.T, names []string) {
 		status, err := n.status(ctx)
 		require.NoError(t, err)
 		n.id = status.Header.MemberId
-		for _, other := range s.nodes {
+		for _, other := range nodes {
 			require.NotEqual(t, other.id, n.id, "%s and %s say they are the same member", other.name, name)
 		}
-		s.enter(n)
+		nodes = append(nodes, n)
 	}
-	for _, name := range s.Processes() {
-		if !slices.Contains(names, name) {
-			s.services = append(s.services, name)
-		}
-	}
+	s.listing.Lock()
+	defer s.listing.Unlock()
+	s.nodes = nodes
 }
 
 // dialNode is a connection to the port on which a node answers for itself.

@@ -34,7 +34,7 @@ type role struct {
 }
 
 func roles(standalone bool) []role {
-	list := []role{{"leader", "node", false}, {"follower", "node", false}, {"all", "", true}}
+	list := []role{{"leader", "node", false}, {"follower", "node", false}, {"nonvoter", "node", false}, {"voters", "node", true}, {"all", "", true}}
 	if standalone {
 		return list
 	}
@@ -43,7 +43,6 @@ func roles(standalone bool) []role {
 		{"lease", "lease", false},
 		{"proxy", "proxy", false},
 		{"nats", "nats", false},
-		{"nodes", "node", true},
 		{"hubs", "hub", true},
 		{"leases", "lease", true},
 		{"proxies", "proxy", true},
@@ -53,7 +52,7 @@ func roles(standalone bool) []role {
 // connects reports whether a process of this role dials one of the other.
 func (r role) connects(to role) bool {
 	switch {
-	case r == to && (r.every || r.name == "leader"):
+	case r == to && (r.every || r.name == "leader" || r.name == "nonvoter"):
 		return false
 	case r.kind == "":
 		return to.kind != "proxy"
@@ -64,18 +63,22 @@ func (r role) connects(to role) bool {
 	}
 }
 
-// choose returns those of the processes that have the role.
-func (r role) choose(rng *rand.Rand, processes []string, leader string) []string {
-	if r.kind != "" {
-		processes = ofKind(processes, r.kind)
+// choose returns those of the processes that have the role. There may be none.
+func (r role) choose(rng *rand.Rand, processes, nonvoters []string, leader string) []string {
+	if r.name == "nonvoter" {
+		processes = nonvoters
+	} else if r.kind != "" {
+		processes = except(ofKind(processes, r.kind), nonvoters...)
 	}
-	switch {
+	switch others := except(processes, leader); {
 	case r.every:
 		return processes
 	case r.name == "leader":
 		return []string{leader}
+	case len(others) == 0:
+		return nil
 	default:
-		return []string{pick(rng, except(processes, leader))}
+		return []string{pick(rng, others)}
 	}
 }
 

@@ -3,15 +3,13 @@ package robustness
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 const (
@@ -21,36 +19,42 @@ const (
 	faultTime = 5 * time.Second
 )
 
-// trial is a cluster with mutual TLS, a backup, a light workload and a monitor. A restore replaces the
-// run and the monitor, because it begins a new history.
+// trial is a configured cluster with a light workload and a monitor. A restore replaces the run and the
+// monitor, because it begins a new history.
 type trial struct {
 	*run
+	*setup
 	rng     *rand.Rand
-	build   func(testing.TB, string) string
+	catalog catalog
 	outage  *outage
 	monitor *monitor
 	backup  *backup
+	web     *http.Client
 
 	stopWriters, stopReaders func()
+	// ended is set while the clients are stopped, and their history has been checked.
+	ended bool
 
 	reporting sync.Mutex
 	current   string          // the name of the latest scenario
 	reported  map[string]bool // during that scenario
 }
 
-func startTrial(t *testing.T, kind string, seed uint64) *trial {
+func startTrial(t *testing.T, kind string, c config, seed uint64) *trial {
 	t.Helper()
-	x := &trial{rng: rand.New(rand.NewPCG(seed, 0)), build: framework.Program, current: "the start", reported: map[string]bool{}}
-	if *releaseFlag != "" {
-		at := slices.IndexFunc(framework.Releases(), func(r framework.Release) bool { return r.Commit == *releaseFlag })
-		require.GreaterOrEqual(t, at, 0, "-release=%s is not a released commit", *releaseFlag)
-		x.build = framework.Releases()[at].Program
+	x := &trial{
+		setup: startConfigured(t, kind, c, seed), rng: rand.New(rand.NewPCG(seed, 0)), catalog: newCatalog(kind).within(kind, c),
+		current: "the start", reported: map[string]bool{},
 	}
-	s := startWith(t, kind, framework.Options{TLS: true, Build: x.build})
-	s.token = nil // certificates stay valid through restores and while auth is disabled
-	s.withTimeout = withStretchedTimeout
-	s.addGuest(t)
-	x.outage, x.backup = &outage{system: s}, startBackup(t, s, x.build(t, "holdfast"))
+	s := x.setup.system
+	t.Logf("%s -config=%s; the latest release on %v", timestamp(), c, x.released)
+	if c.on("auth") {
+		s.addUsers(t)
+	}
+	if c.on("balancer") {
+		s.startBalancer(t)
+	}
+	x.outage, x.web, x.backup = &outage{system: s}, s.webClient(t), startBackup(t, s, x.build(t, "holdfast"), c.on("backup"))
 	x.startClients(t)
 	t.Cleanup(func() {
 		x.outage.heal()
@@ -64,28 +68,33 @@ func startTrial(t *testing.T, kind string, seed uint64) *trial {
 	return x
 }
 
-// startClients begins a history. The cluster must be at revision 1, with authentication enabled.
+// startClients adds the members that do not vote, and begins a history. The cluster must be at revision 1.
 func (x *trial) startClients(t *testing.T) {
 	t.Helper()
-	x.run = startRun(t, x.outage.system, x.rng.Uint64())
-	x.slowdown = lightLoad
+	x.run, x.ended = startRun(t, x.outage.system, x.rng.Uint64()), false
+	for _, name := range x.nonvoters {
+		x.admit(t, name)
+	}
+	x.slowdown, x.uncompacted, x.CompactsPrevious = lightLoad, !x.config.on("compaction"), x.config.on("mixed")
 	x.troubles = []trouble{{until: never}} // there is no quiet period, so only goneTimeout bounds late expiries
-	x.stopWriters, x.stopReaders = x.begin(t, func(ctx context.Context, t *testing.T) {
-		x.monitor = startMonitor(ctx, t, x.run, x.outage, func(text string) { x.violation(t, text) })
-	})
+	x.stopWriters, x.stopReaders = x.begin(t, func(ctx context.Context, t *testing.T) { x.monitor = startMonitor(ctx, t, x) })
 	for _, name := range x.Processes() {
 		x.monitor.addProbe(t, name, x.standalone() || kindOf(name) == "proxy")
 	}
 	x.monitor.observe(recent)
 }
 
-// checkHistory stops the clients, and checks their record and the backup.
+// checkHistory stops the clients, and checks their record and the backup, unless that has been done.
 func (x *trial) checkHistory(t *testing.T) {
 	t.Helper()
+	if x.ended {
+		return
+	}
+	x.ended = true
 	x.monitor.stop()
-	t.Logf("the monitor counted %v of %v", x.monitor.counted.Round(tick), x.Now().Round(tick))
+	t.Logf("the monitor counted %v of %v", (x.monitor.counted * x.scale).Round(tick), x.Now().Round(tick))
 	x.finish(t, x.stopWriters, x.stopReaders)
-	x.backup.verify(t)
+	x.backup.verify(t, x.outage.system)
 	x.checkTopology(t)
 }
 
@@ -117,11 +126,16 @@ func timestamp() string { return time.Now().Format("15:04:05.000") }
 // play runs a scenario, repairs the cluster and waits until it works again.
 func (x *trial) play(t *testing.T, s scenario) {
 	t.Helper()
+	if x.ended {
+		restore(t, x, []string{"new-token", "auth-on", "none"})
+	}
 	t.Logf("%s %s", timestamp(), s.name)
 	x.reporting.Lock()
 	x.current, x.reported = s.name, map[string]bool{}
 	x.reporting.Unlock()
-	s.play(t, x)
+	if s.play(t, x); x.ended {
+		return
+	}
 	x.repair(t)
 	x.progress(t, "after "+s.name)
 }

@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -43,11 +45,17 @@ func (s *system) upgradeOrder(t *testing.T) []string {
 // replace restarts one process with another build, and waits until clients make progress again.
 func (r *run) replace(t *testing.T, name string, build func(testing.TB, string) string) {
 	t.Helper()
+	r.restart(t, name, func() { r.UseBuild(t, name, build) })
+}
+
+// restart is like replace, with a function that changes the build.
+func (r *run) restart(t *testing.T, name string, change func()) {
+	t.Helper()
 	r.CompactsPrevious = true // the build before or after is a release
 	r.during(func() {
-		r.Kill(t, name, syscall.SIGTERM)
-		r.Wait(t, name)
-		r.UseBuild(t, name, build)
+		require.Contains(t, r.Running(), name)
+		r.stop(t, syscall.SIGTERM, name)
+		change()
 		r.Start(t, name)
 	})
 	r.progress(t, "after replacing "+name)
