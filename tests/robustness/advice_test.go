@@ -53,9 +53,7 @@ func (x *trial) complaints(t *testing.T) map[string]string {
 // that ask for it. If no member becomes healthy, it forces a new cluster on keeper, as the manual says.
 func (x *trial) followAdvice(t *testing.T, keeper string) {
 	t.Helper()
-	for _, name := range except(x.members(), x.Running()...) {
-		x.Launch(t, name)
-	}
+	x.launch(t, except(x.members(), x.Running()...)...)
 	var said map[string]string
 	err := x.await(t, impairedBound, func() error {
 		said = x.complaints(t)

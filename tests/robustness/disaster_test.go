@@ -30,13 +30,12 @@ type disaster struct {
 
 // disasters returns the variants of each disaster.
 func disasters() [][]scenario {
-	list := [][]scenario{
+	return [][]scenario{
 		variants("copy", survive(rollBack), "one most all", "in-place"),
 		variants("partial", survive(recreateSome), "restore restore-alone force", "one most", "running stopped"),
 		variants("late-volume", survive(mountLate), "one most all"),
 		variants("changed-bytes", survive(changeBytes), "leader follower nonvoter"),
 	}
-	return list
 }
 
 func survive(action func(t *testing.T, d *disaster, args []string)) func(*testing.T, *trial, []string) {
@@ -174,14 +173,6 @@ func (x *trial) awaitMembers(t *testing.T) {
 		return nil
 	})
 	x.identify(t, x.first)
-}
-
-// launch starts stopped members without waiting.
-func (x *trial) launch(t *testing.T, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		x.Launch(t, name)
-	}
 }
 
 // rollBack copies disks while the cluster is stopped, lets it run, and puts the copies back. If they are a quorum,

@@ -79,7 +79,17 @@ func startConfigured(t *testing.T, kind string, c config, seed uint64) *setup {
 		u.configure(t, name, u.buildOf(name))
 	}
 	u.listVoters()
-	s.StartAll(t, except(s.others("nats"), s.nonvoters...)...)
+	// As for a load balancer, a health check is enough. The monitor finds what does not work despite it.
+	starting, web := except(s.others("nats"), s.nonvoters...), s.webClient(t)
+	s.launch(t, starting...)
+	for _, name := range starting {
+		s.eventually(t, changeTimeout, func() error {
+			if healthy, reason := askHealth(t.Context(), web, s.healthURL(name)); !healthy {
+				return fmt.Errorf("VIOLATION %s does not start: %s", name, reason)
+			}
+			return nil
+		})
+	}
 	s.describe(t, s.first)
 	return u
 }
@@ -230,6 +240,14 @@ func (u *setup) place(name string) {
 		}
 	}
 	u.placed = append(u.placed, name)
+}
+
+// launch starts stopped processes without waiting.
+func (s *system) launch(t *testing.T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		s.Launch(t, name)
+	}
 }
 
 // process returns the definition of a process.
