@@ -101,7 +101,7 @@ func TestRestoredClusterWithTheSameCounters(t *testing.T) {
 					old := liveState(t, m.client)
 					backup.awaitRestorable(t, bucket, old)
 					if paused {
-						require.NoError(t, backup.cmd.Process.Signal(syscall.SIGSTOP))
+						require.NoError(t, backup.Signal(syscall.SIGSTOP))
 					} else {
 						backup.stop(t)
 					}
@@ -111,7 +111,7 @@ func TestRestoredClusterWithTheSameCounters(t *testing.T) {
 					put(t, m.client, "release", "v2")
 					fails(t, "verify", "--from", bucket, endpoints(m.Cluster))
 					if paused {
-						require.NoError(t, backup.cmd.Process.Signal(syscall.SIGCONT))
+						require.NoError(t, backup.Signal(syscall.SIGCONT))
 					} else {
 						backup = startBackup(t, m.Cluster, bucket, quickTakeover)
 					}
@@ -292,7 +292,7 @@ func TestStandbyOfAnExactCloneCountsNoProgress(t *testing.T) {
 	m.replace(t, restore(t, bucket))
 	clone := startBackup(t, m.Cluster, bucket, "--takeover-timeout=10s")
 	clone.await(t, "it judged the bucket", func() bool {
-		return strings.Contains(clone.output(), "not counting the progress") || clone.metric("last_success_timestamp_seconds") > 0
+		return strings.Contains(clone.Output(), "not counting the progress") || clone.metric("last_success_timestamp_seconds") > 0
 	})
-	require.Contains(t, clone.output(), "not counting the progress")
+	require.Contains(t, clone.Output(), "not counting the progress")
 }

@@ -58,7 +58,7 @@ func (o *operator) run() {
 	for _, action := range actions {
 		stopped := o.IntN(2) == 0
 		if stopped {
-			o.backup.kill()
+			o.backup.Kill()
 			o.backup = nil
 		}
 		o.write()

@@ -91,7 +91,7 @@ func (h *history) catchUp() {
 }
 
 func (h *history) killBackup() {
-	h.backup.kill()
+	h.backup.Kill()
 	h.changes()
 	h.startBackup()
 }

@@ -21,11 +21,11 @@ func TestRestartPrunesAFullBucket(t *testing.T) {
 	for _, rejected := range []string{"/snapshots/", "/"} { // the second includes the probe
 		backup := startBackup(t, c, store.url, "--snapshot-interval=50ms")
 		backup.snapshot(t)
-		backup.kill()
+		backup.Kill()
 		store.full.Store(&rejected)
 		backup = startBackup(t, c, store.url, "--snapshot-interval=1ms", "--retention=1ms")
 		backup.snapshot(t)
-		backup.kill()
+		backup.Kill()
 	}
 	succeeds(t, "verify", "--from", store.url)
 }
@@ -105,9 +105,9 @@ func TestCloneWaitsForTheBucket(t *testing.T) {
 	before := segments(t, bucket)
 	clone := startBackup(t, c, bucket, "--takeover-timeout=1h")
 	clone.awaitLog(t, "waiting until no instance writes")
-	require.Contains(t, clone.output(), "revision 4 has other contents")
+	require.Contains(t, clone.Output(), "revision 4 has other contents")
 	require.Zero(t, clone.metric("last_success_timestamp_seconds"))
-	clone.kill()
+	clone.Kill()
 	require.Equal(t, before, segments(t, bucket))
 
 	clone = startBackup(t, c, bucket, "--takeover-timeout=200ms")

@@ -203,7 +203,7 @@ func TestUndoDeleteWithTLSAuthAndEncryption(t *testing.T) {
 	require.Contains(t, fails(t, "verify", "--from", bucket), "is encrypted: pass --encryption-key-file")
 	require.Contains(t, fails(t, slices.Concat([]string{"run", endpoints(c), "--to", bucket, "--encryption-key-file", otherKey}, c.TLSFlags(t, "root"))...),
 		"is encrypted with a key that is not in --encryption-key-file")
-	require.NotContains(t, backup.output(), "secret")
+	require.NotContains(t, backup.Output(), "secret")
 }
 
 // The snapshot needs a multipart upload, and the changes several segments and transactions.

@@ -30,6 +30,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -151,10 +152,8 @@ func newS3(t *testing.T) *s3Server {
 
 // instance is a running `backup run`.
 type instance struct {
-	cmd    *exec.Cmd
-	log    string
-	exited chan struct{}
-	http   *http.Client
+	*launch.Process
+	http *http.Client
 }
 
 func endpoints(c *framework.Cluster) string { return "--endpoints=" + strings.Join(c.Endpoints(), ",") }
@@ -163,7 +162,8 @@ func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...str
 	t.Helper()
 	dir := ok(os.MkdirTemp("", "backup"))(t) // short enough for a socket
 	socket := filepath.Join(dir, "metrics")
-	b := &instance{log: filepath.Join(dir, "log"), exited: make(chan struct{})}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	b := &instance{}
 	b.http = &http.Client{Timeout: timeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -171,38 +171,16 @@ func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...str
 		},
 	}}
 	args := []string{"run", endpoints(c), "--to", bucket, "--flush-interval=50ms", "--listen-metrics-urls=unix://" + socket}
-	b.cmd = command(t.Context(), t, append(args, flags...)...)
-	output := ok(os.Create(b.log))(t)
-	defer output.Close()
-	b.cmd.Stderr = output
-	require.NoError(t, b.cmd.Start())
-	go func() { defer close(b.exited); _ = b.cmd.Wait() }()
-	t.Cleanup(func() {
-		if b.kill(); t.Failed() {
-			t.Logf("backup run:\n%s", b.output())
-		}
-		_ = os.RemoveAll(dir)
-	})
+	b.Process = launch.Start(t, command(t.Context(), t, append(args, flags...)...), timeout)
 	return b
-}
-
-func (b *instance) output() string {
-	text, _ := os.ReadFile(b.log)
-	return string(text)
-}
-
-func (b *instance) kill() {
-	_ = b.cmd.Process.Kill()
-	<-b.exited
 }
 
 // stop waits until the backup is complete and then stops it gracefully.
 func (b *instance) stop(t *testing.T) {
 	t.Helper()
 	b.catchUp(t)
-	require.NoError(t, b.cmd.Process.Signal(syscall.SIGTERM))
-	<-b.exited
-	require.Zero(t, b.cmd.ProcessState.ExitCode())
+	require.NoError(t, b.Signal(syscall.SIGTERM))
+	require.Zero(t, b.ExitCode(t))
 }
 
 func (b *instance) get(path string) (int, []byte) {
@@ -230,7 +208,7 @@ func (b *instance) await(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(timeout); !condition(); {
 		select {
-		case <-b.exited:
+		case <-b.Exited():
 			t.Fatalf("the backup exited before %s", what)
 		case <-time.After(poll):
 			require.True(t, time.Now().Before(deadline), "timed out before %s", what)
@@ -240,7 +218,7 @@ func (b *instance) await(t *testing.T, what string, condition func() bool) {
 
 func (b *instance) awaitLog(t *testing.T, text string) {
 	t.Helper()
-	b.await(t, "it logged "+text, func() bool { return strings.Contains(b.output(), text) })
+	b.await(t, "it logged "+text, func() bool { return strings.Contains(b.Output(), text) })
 }
 
 func unixNow() float64 { return time.Duration(time.Now().UnixNano()).Seconds() }

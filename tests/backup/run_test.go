@@ -89,17 +89,17 @@ func TestTwoInstancesOnOneBucket(t *testing.T) {
 				put(t, client, "k", time.Now().String())
 				pair[0], pair[1] = pair[1], pair[0]
 				active, standby = pair[0], pair[1]
-				return active.metric("active") == 1 && standby.metric("active") == 0 && strings.Contains(standby.output(), "standing by")
+				return active.metric("active") == 1 && standby.metric("active") == 0 && strings.Contains(standby.Output(), "standing by")
 			}
 			pair[0].await(t, "one stood by", settle)
 			standby.catchUp(t)
-			require.NoError(t, active.cmd.Process.Signal(syscall.SIGSTOP))
+			require.NoError(t, active.Signal(syscall.SIGSTOP))
 			put(t, client, "k", "while paused")
 			standby.await(t, "it took over", func() bool { return standby.metric("active") == 1 })
 			standby.catchUp(t)
-			require.NoError(t, active.cmd.Process.Signal(syscall.SIGCONT))
+			require.NoError(t, active.Signal(syscall.SIGCONT))
 			pair[0].await(t, "one stood by again", settle)
-			active.kill()
+			active.Kill()
 			put(t, client, "k", "after the kill")
 			standby.stop(t)
 			ranges := list(t, bucket)
@@ -121,7 +121,7 @@ func TestAnotherClusterWaitsForTheBucket(t *testing.T) {
 	put(t, first.Client(t), "first", "")
 	owner.stop(t)
 	require.Zero(t, other.metric("last_success_timestamp_seconds"))
-	other.kill()
+	other.Kill()
 	require.Len(t, list(t, bucket), 1)
 	require.Contains(t, fails(t, "verify", "--from", bucket, endpoints(second)), "at revision 2 the cluster has 1 keys with the hash")
 
@@ -167,7 +167,7 @@ func TestRetentionKeepsWhatRestoresNeed(t *testing.T) {
 	states := map[int64]state{}
 	backup.await(t, "it deleted the first snapshots", func() bool {
 		states[put(t, client, "k", fmt.Sprint(len(states)))] = liveState(t, client)
-		return strings.Count(backup.output(), "deleted expired objects") >= 3 && list(t, store.url)[0].First > 1
+		return strings.Count(backup.Output(), "deleted expired objects") >= 3 && list(t, store.url)[0].First > 1
 	})
 	backup.stop(t)
 	kept := list(t, store.url)

@@ -18,8 +18,8 @@ func TestProgressIsABarOnlyOnATerminal(t *testing.T) {
 	c, bucket := framework.Standalone(t, framework.Options{}), t.TempDir()
 	backup := startBackup(t, c, bucket)
 	backup.stop(t)
-	require.Contains(t, backup.output(), `"msg":"downloading a snapshot"`)
-	require.NotContains(t, backup.output(), "\r")
+	require.Contains(t, backup.Output(), `"msg":"downloading a snapshot"`)
+	require.NotContains(t, backup.Output(), "\r")
 
 	screen := ok(os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0))(t)
 	defer screen.Close()

@@ -17,7 +17,7 @@ func expired(t *testing.T, target *framework.Cluster) *migration {
 	m.source.grant(t, 1, 600)
 	m.source.put(t, "leased", "", 1)
 	m.source.put(t, "plain", "", 0)
-	m.follow(t).kill()
+	m.follow(t).Kill()
 	cutover := m.cutoverUntil(t, beforeFence) // so that the lease cannot expire on the source first
 	m.source.grant(t, 2, 3)
 	m.source.put(t, "short/a", "", 2)
@@ -35,7 +35,7 @@ func TestAbortAfterALeaseExpired(t *testing.T) {
 			t.Parallel()
 			m := expired(t, start(t, framework.Options{}))
 			run := m.start(t, "run")
-			run.awaitOutput(t, "the cutover has finished")
+			run.Await(t, "the cutover has finished")
 			m.target.compact(t, m.target.revision(t))
 			require.Contains(t, m.start(t, "abort").succeeds(t), "migrate into a new cluster")
 			m.recovered(t)

@@ -109,7 +109,7 @@ func prepared(t *testing.T) *migration {
 	m := simple(t)
 	m.source.grant(t, 1, 600)
 	m.source.put(t, "leased", "", 1)
-	m.follow(t).kill()
+	m.follow(t).Kill()
 	return m
 }
 
@@ -125,13 +125,13 @@ func TestCutoverIsKilledAtEachStep(t *testing.T) {
 	m := prepared(t)
 	for _, s := range steps {
 		t.Log(s.name)
-		m.cutoverUntil(t, s).kill()
+		m.cutoverUntil(t, s).Kill()
 		m.requireWritable(t, !s.fenced, s.open)
 		m.start(t, "abort").succeeds(t)
 		m.recovered(t)
 	}
 	// The fence survives a restart, and a second cutover lifts it while it compares.
-	m.cutoverUntil(t, beforeFinish).kill()
+	m.cutoverUntil(t, beforeFinish).Kill()
 	m.source.Kill(t, "s1", syscall.SIGKILL)
 	m.source.Start(t, "s1")
 	m.start(t, "status").fails(t, "neither side accepts writes", "holdfast migrate abort")
@@ -164,7 +164,7 @@ func TestCutoverFailsAtEachStep(t *testing.T) {
 func TestCutoverLosesASide(t *testing.T) {
 	t.Parallel()
 	m := prepared(t)
-	interrupt := func(c *interrupted) { require.NoError(t, c.cmd.Process.Signal(syscall.SIGINT)) }
+	interrupt := func(c *interrupted) { require.NoError(t, c.Signal(syscall.SIGINT)) }
 
 	c := m.cutoverUntil(t, afterFence, "--fence-timeout=5s")
 	c.targetDown.Store(true)
@@ -233,8 +233,8 @@ func TestCutoverIsOvertaken(t *testing.T) {
 
 	// A running migrator cancels a cutover that has died, and follows again.
 	run := m.follow(t)
-	m.cutoverUntil(t, afterFence).kill()
-	run.awaitOutput(t, "lifted a fence")
+	m.cutoverUntil(t, afterFence).Kill()
+	run.Await(t, "lifted a fence")
 	m.recovered(t)
 	m.awaitRevision(t)
 }
@@ -279,7 +279,7 @@ func TestCutoverFindsADifference(t *testing.T) {
 	t.Parallel()
 	// The comparison must split its transactions for this target.
 	m := between(startEtcd(t, framework.Options{}), newSide(t, framework.Standalone(t, framework.Options{Args: []string{"--max-txn-ops=3"}})))
-	m.follow(t).kill()
+	m.follow(t).Kill()
 	// The relay changes a value on its way to the target: first one that is written just before the fence.
 	corrupt := relay(t, m.source, func(_ context.Context, p passage) error {
 		if p.method != "Watch" || p.response == nil {
@@ -305,7 +305,7 @@ func TestCutoverFindsADifference(t *testing.T) {
 
 	c = &interrupted{process: m.start(t, "cutover")}
 	c.fails(t, "the target differs from the source", `"damaged"`)
-	require.NotContains(t, c.text(), "fencing the source")
+	require.NotContains(t, c.Output(), "fencing the source")
 	m.recovered(t)
 }
 
@@ -314,7 +314,7 @@ func TestRefusals(t *testing.T) {
 	m := simple(t)
 	source, target := m.source, m.target
 	source.put(t, "key", "value", 0)
-	launch(t, "holdfast", "migrate", "run", "--to=127.0.0.1:1").fails(t, "--from is empty")
+	startProgram(t, "holdfast", "migrate", "run", "--to=127.0.0.1:1").fails(t, "--from is empty")
 	m.start(t, "cutover").fails(t, `start "holdfast migrate run" first`)
 	between(target, source).start(t, "run").fails(t, "it is not Holdfast")
 	between(target, target).start(t, "run").fails(t, "the same cluster")
@@ -335,7 +335,7 @@ func TestRefusals(t *testing.T) {
 	target.token = ""
 	require.True(t, target.writable(t))
 
-	m.follow(t).kill()
+	m.follow(t).Kill()
 	m.start(t, "cutover", "--yes=false").fails(t, "confirm it with --yes")
 	other := between(startEtcd(t, framework.Options{}), target)
 	for _, command := range []string{"run", "cutover", "abort", "status"} {
@@ -355,7 +355,7 @@ func TestSourceOverItsQuota(t *testing.T) {
 	source := startEtcd(t, framework.Options{Args: []string{"--quota-backend-bytes=1000000"}})
 	m := between(source, newSide(t, framework.Standalone(t, framework.Options{})))
 	source.fill(t, "k/", 10, 10)
-	m.follow(t).kill()
+	m.follow(t).Kill()
 	await(t, "the source to fill up", func() bool {
 		_, err := source.Put(source.ctx(t), &pb.PutRequest{Key: []byte("large"), Value: make([]byte, 300_000)})
 		return errors.Is(err, rpctypes.ErrGRPCNoSpace)

@@ -143,7 +143,7 @@ func migrateUnderLoad(t *testing.T, m *migration) {
 	require.Contains(t, m.start(t, "cutover").succeeds(t), "already finished")
 	m.start(t, "abort").fails(t, "have changed since the cutover", "no fence was lifted")
 	m.requireWritable(t, false, true)
-	require.NoError(t, run.cmd.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, run.Signal(syscall.SIGTERM))
 	run.succeeds(t)
 }
 
@@ -233,9 +233,9 @@ func TestRunEndsWithTheSource(t *testing.T) {
 	t.Parallel()
 	m := prepared(t)
 	run := m.start(t, "run", "--command-timeout=5s")
-	run.awaitOutput(t, "following the source")
+	run.Await(t, "following the source")
 	require.Contains(t, m.start(t, "cutover").succeeds(t), `only while "holdfast migrate run" is running`)
-	run.awaitOutput(t, "the cutover has finished")
+	run.Await(t, "the cutover has finished")
 	m.start(t, "abort").succeeds(t)
 	m.recovered(t)
 	m.awaitRevision(t)
@@ -250,7 +250,7 @@ func TestRunEndsWithTheSource(t *testing.T) {
 	m.through(refusing, m.target.Endpoints()[0]).start(t, "run").fails(t, "permission denied", "no longer renewed")
 	m.source.Stop(t)
 	require.Contains(t, run.succeeds(t), "the source does not respond")
-	require.NotContains(t, run.text(), "the migration is complete")
+	require.NotContains(t, run.Output(), "the migration is complete")
 	require.Equal(t, map[int64]int64{1: 600}, m.target.leases(t))
 }
 
@@ -332,7 +332,7 @@ func TestTLSAndAuthOnBothSides(t *testing.T) {
 	m.start(t, "run", "--to-user=root:wrong").fails(t, "the target", "authentication failed")
 
 	run := m.start(t, "run")
-	run.awaitOutput(t, "following the source")
+	run.Await(t, "following the source")
 	require.ErrorIs(t, target.login(t, "root", "target-secret"), rpctypes.ErrGRPCAuthFailed)
 	require.NoError(t, target.login(t, "app", "first"))
 	_, err := target.Range(target.ctx(t), &pb.RangeRequest{Key: []byte("app/key")})
@@ -345,10 +345,10 @@ func TestTLSAndAuthOnBothSides(t *testing.T) {
 		_, err := target.Range(target.ctx(t), &pb.RangeRequest{Key: []byte("app/key")})
 		return err == nil
 	})
-	run.kill()
+	run.Kill()
 	call(t, source, source.UserDelete, &pb.AuthUserDeleteRequest{Name: "gone"})
 	call(t, source, source.UserChangePassword, &pb.AuthUserChangePasswordRequest{Name: "app", Password: "second"})
-	output := run.text() + m.start(t, "cutover").succeeds(t)
+	output := run.Output() + m.start(t, "cutover").succeeds(t)
 	require.NotContains(t, output, "-secret")
 
 	require.ErrorIs(t, target.login(t, "app", "first"), rpctypes.ErrGRPCAuthFailed)

@@ -20,7 +20,7 @@ import (
 func (s *side) save(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "saved.db")
-	launch(t, "etcdctl", "--endpoints", s.Endpoints()[0], "snapshot", "save", file).succeeds(t)
+	startProgram(t, "etcdctl", "--endpoints", s.Endpoints()[0], "snapshot", "save", file).succeeds(t)
 	return file
 }
 
@@ -32,7 +32,7 @@ func restoring(t *testing.T, program, file string) framework.Options {
 		for _, name := range []string{"--data-dir", "--name", "--initial-cluster", "--initial-cluster-token", "--initial-advertise-peer-urls"} {
 			args = append(args, name, flags[slices.Index(flags, name)+1])
 		}
-		launch(t, program, args...).succeeds(t)
+		startProgram(t, program, args...).succeeds(t)
 	}}
 }
 
@@ -56,12 +56,12 @@ func TestResumeDuringTheCopy(t *testing.T) {
 		return ctx.Err()
 	})).start(t, "run")
 	awaitClosed(t, held)
-	run.kill()
+	run.Kill()
 	r, _ := m.status(t)
 	require.Equal(t, "copying", r.Phase)
 	require.True(t, target.has(t, "k/00000") && !target.has(t, "k/01999"))
 	require.Equal(t, source.leases(t), target.leases(t), "the leases arrive before the keys")
-	launch(t, "holdfast", "snapshot", "restore", target.save(t), "--data-dir", filepath.Join(t.TempDir(), "data")).fails(t, "still copying keys")
+	startProgram(t, "holdfast", "snapshot", "restore", target.save(t), "--data-dir", filepath.Join(t.TempDir(), "data")).fails(t, "still copying keys")
 
 	target.Kill(t, "s1", syscall.SIGKILL)
 	source.deletePrefix(t, "k/0000")
@@ -102,7 +102,7 @@ func TestCompactionPassesAStoppedMigrator(t *testing.T) {
 	})
 	// With one missed revision, the source compacts at a deletion. With more, that deletion is gone.
 	for missed, prefix := range []string{"k/0000", "k/0001"} {
-		run.kill()
+		run.Kill()
 		compacted = source.deletePrefix(t, prefix)
 		if missed > 0 {
 			call(t, source, source.LeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})
@@ -112,7 +112,7 @@ func TestCompactionPassesAStoppedMigrator(t *testing.T) {
 		source.compact(t, compacted)
 		last := source.put(t, prefix+"5", "created again", 0)
 		run = m.follow(t)
-		run.awaitOutput(t, "continuing from a new snapshot")
+		run.Await(t, "continuing from a new snapshot")
 		await(t, "the leases", func() bool { return target.leases(t)[int64(missed+1)] > 0 })
 		m.requireEqual(t)
 		m.requireSameHash(t)
@@ -127,7 +127,7 @@ func TestCompactionPassesAStoppedMigrator(t *testing.T) {
 	restored.requireEqual(t)
 	require.True(t, restored.target.writable(t))
 	restored.start(t, "run").fails(t, "the target is not empty")
-	second.kill()
+	second.Kill()
 
 	m.start(t, "cutover").succeeds(t)
 	target.put(t, "after", "the cutover", 2)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 var etcdPath = flag.String("etcd", "", "path of the etcd to migrate from, instead of bin/etcd")
@@ -195,70 +195,29 @@ func (m *migration) through(from, to string) *migration {
 }
 
 // process is a running command.
-type process struct {
-	cmd    *exec.Cmd
-	output string // a file with stdout and stderr
-	exited chan struct{}
-}
+type process struct{ *launch.Process }
 
-func launch(t *testing.T, program string, args ...string) *process {
+func startProgram(t *testing.T, program string, args ...string) *process {
 	t.Helper()
-	dir := t.TempDir()
-	p := &process{cmd: exec.Command(framework.Program(t, program), args...), output: filepath.Join(dir, "output"), exited: make(chan struct{})}
-	file, err := os.Create(p.output)
-	require.NoError(t, err)
-	defer file.Close()
-	p.cmd.Stdout, p.cmd.Stderr, p.cmd.Env = file, file, append(os.Environ(), "TMPDIR="+dir)
-	require.NoError(t, p.cmd.Start())
-	go func() { _ = p.cmd.Wait(); close(p.exited) }()
-	t.Cleanup(func() {
-		if p.kill(); t.Failed() && !slices.Contains(args, "status") {
-			t.Logf("%s %s:\n%s", program, strings.Join(args, " "), p.text())
-		}
-	})
-	return p
-}
-
-func (p *process) kill() {
-	_ = p.cmd.Process.Signal(syscall.SIGKILL)
-	<-p.exited
-}
-
-func (p *process) text() string {
-	text, _ := os.ReadFile(p.output)
-	return string(text)
-}
-
-// wait returns the exit code.
-func (p *process) wait(t *testing.T) int {
-	t.Helper()
-	select {
-	case <-p.exited:
-	case <-time.After(timeout):
-		t.Fatalf("%v did not exit", p.cmd.Args)
-	}
-	return p.cmd.ProcessState.ExitCode()
+	cmd := exec.Command(framework.Program(t, program), args...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
+	return &process{launch.Start(t, cmd, timeout)}
 }
 
 // succeeds waits for the process and returns its output.
 func (p *process) succeeds(t *testing.T) string {
 	t.Helper()
-	require.Zero(t, p.wait(t), p.text())
-	return p.text()
+	require.Zero(t, p.ExitCode(t), p.Output())
+	return p.Output()
 }
 
 // fails waits for the process and checks that its output has each of the texts.
 func (p *process) fails(t *testing.T, texts ...string) {
 	t.Helper()
-	require.Equal(t, 1, p.wait(t), p.text())
+	require.Equal(t, 1, p.ExitCode(t), p.Output())
 	for _, text := range texts {
-		require.Contains(t, p.text(), text)
+		require.Contains(t, p.Output(), text)
 	}
-}
-
-func (p *process) awaitOutput(t *testing.T, text string) {
-	t.Helper()
-	await(t, "the output "+text, func() bool { return strings.Contains(p.text(), text) })
 }
 
 // await polls on the test's goroutine, so the condition may fail the test.
@@ -276,14 +235,14 @@ func (m *migration) start(t *testing.T, command string, flags ...string) *proces
 	if command == "cutover" {
 		args = append(args, "--yes", "--fence-timeout=60s")
 	}
-	return launch(t, "holdfast", append(args, flags...)...)
+	return startProgram(t, "holdfast", append(args, flags...)...)
 }
 
 // follow starts "migrate run" and waits until the target has the source's revision.
 func (m *migration) follow(t *testing.T) *process {
 	t.Helper()
 	run := m.start(t, "run")
-	run.awaitOutput(t, "following the source")
+	run.Await(t, "following the source")
 	m.awaitRevision(t)
 	return run
 }
@@ -309,8 +268,8 @@ type report struct {
 func (m *migration) status(t *testing.T) (r report, code int) {
 	t.Helper()
 	p := m.start(t, "status", "-w", "json")
-	code = p.wait(t)
-	for line := range strings.Lines(p.text()) {
+	code = p.ExitCode(t)
+	for line := range strings.Lines(p.Output()) {
 		if strings.HasPrefix(line, `{"phase"`) {
 			require.NoError(t, json.Unmarshal([]byte(line), &r))
 		}

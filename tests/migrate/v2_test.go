@@ -72,7 +72,7 @@ func TestV2KeysAreNotDroppedSilently(t *testing.T) {
 	require.True(t, m.target.writable(t))
 
 	listing.Store(v2Empty)
-	m.follow(t).kill()
+	m.follow(t).Kill()
 	m.start(t, "cutover").fails(t, "the fence does not stop v2 writes", "--discard-v2-keys")
 	listing.Store(v2Disabled) // until the comparison
 	m.start(t, "cutover").fails(t, `"/d/k"`, "the source accepts writes")
@@ -81,8 +81,8 @@ func TestV2KeysAreNotDroppedSilently(t *testing.T) {
 	m.start(t, "cutover", "--discard-v2-keys").succeeds(t)
 	m.start(t, "abort").succeeds(t)
 	run := m.start(t, "run", "--discard-v2-keys")
-	run.awaitOutput(t, "following the source")
-	run.kill()
+	run.Await(t, "following the source")
+	run.Kill()
 
 	listing.Store(v2Disabled)
 	direct.as34(t, &listing, func(context.Context, passage) error { return nil }).start(t, "cutover").succeeds(t)

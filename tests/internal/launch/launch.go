@@ -94,6 +94,12 @@ func (p *Process) ExitCode(tb testing.TB) int {
 	return p.ProcessState.ExitCode()
 }
 
+// Exited returns a channel that is closed when the process has exited.
+func (p *Process) Exited() <-chan struct{} { return p.exited }
+
+// Signal sends a signal to the process.
+func (p *Process) Signal(signal os.Signal) error { return p.Process.Signal(signal) }
+
 // Kill kills the process if it is still running, and waits for its exit.
 func (p *Process) Kill() {
 	_ = p.Process.Kill()
