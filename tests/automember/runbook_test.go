@@ -78,23 +78,6 @@ func TestOperatorPromotesALearner(t *testing.T) {
 	require.NotContains(t, a.output(), "member list changed automatically")
 }
 
-func TestOperatorReplacesAndMovesMembers(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	a, c := all[0], all[2]
-	ids := all.whole()
-	all[2:].wipe()
-	a.removeMember(ids["c"])
-	ids["c"] = a.addMember(c, false)
-	c.start(all, stateExisting)
-	require.Equal(t, ids, all.whole())
-
-	c.peer = newMembers(t, "c")[0].peer
-	a.changeMember("update", ids["c"], "--peer-urls", c.peer)
-	c.stop(syscall.SIGTERM).start(all, stateExisting)
-	require.Equal(t, ids, all.whole())
-}
-
 func TestOperatorRecoversFromADisaster(t *testing.T) {
 	t.Parallel()
 	all := newMembers(t, "a", "b").found()

@@ -36,6 +36,7 @@ func shortPass(kind string) []plan {
 	default:
 		return []plan{
 			{usual, "dropped:all:follower,partitioned:leader:follower,enable-auth:healthy,raise-replicas:1-to-3,partitioned:follower:all"},
+			{"plain,distance=regional,replica=on,auto-membership=on,balancer=on", "killed:voters,replace-member:follower,change-address:follower,changed-bytes:follower"},
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -31,7 +32,7 @@ type disaster struct {
 // disasters returns the variants of each disaster.
 func disasters() [][]scenario {
 	return [][]scenario{
-		variants("copy", survive(rollBack), "one most all", "in-place"),
+		variants("copy", survive(rollBack), "one most all", "in-place", "killed terminated"),
 		variants("partial", survive(recreateSome), "restore restore-alone force", "one most", "running stopped"),
 		variants("late-volume", survive(mountLate), "one most all"),
 		variants("changed-bytes", survive(changeBytes), "leader follower nonvoter"),
@@ -181,11 +182,13 @@ func rollBack(t *testing.T, d *disaster, args []string) {
 	chosen := d.some(args[0])
 	rest, before := except(d.members(), chosen...), d.wanted
 	t.Logf("  %v are rolled back", chosen)
-	d.stop(t, syscall.SIGTERM, d.members()...)
+	// A leader that is terminated hands over, so the sides end in different terms. Killed, they usually reach the same.
+	signal := map[string]syscall.Signal{"killed": syscall.SIGKILL, "terminated": syscall.SIGTERM}[args[2]]
+	d.stop(t, signal, d.members()...)
 	images := d.copyData(t, chosen)
 	d.StartAll(t, d.members()...)
 	d.write(t, "later", d.members())
-	d.stop(t, syscall.SIGTERM, d.members()...)
+	d.stop(t, signal, d.members()...)
 	for name, image := range images {
 		d.setData(t, name, image)
 	}
@@ -202,11 +205,8 @@ func rollBack(t *testing.T, d *disaster, args []string) {
 	d.launch(t, rest...)
 	d.checkOneHistory(t)
 	for _, name := range rest {
-		aside, _ := filepath.Glob(filepath.Join(d.dataDir(name), "set-aside-*"))
-		require.True(t, slices.ContainsFunc(append(aside, d.dataDir(name)), func(dir string) bool {
-			data, _ := os.ReadFile(database(dir))
-			return bytes.Contains(data, []byte(marked("later")))
-		}), "VIOLATION in %s: %s has not kept the writes that the cluster lost", d.current, name)
+		require.NoError(t, exec.CommandContext(t.Context(), "grep", "-rqF", marked("later"), d.dataDir(name)).Run(),
+			"VIOLATION in %s: %s has not kept the writes that the cluster lost", d.current, name)
 	}
 }
 

@@ -83,7 +83,9 @@ func rollBackAndUpgrade(t *testing.T, x *trial, _ []string) {
 
 // replaceMember removes a running voter and adds it again, as etcd's manual does.
 func replaceMember(t *testing.T, x *trial, args []string) {
-	x.remove(t, x.rng, x.node(t, x.withRole(t, args[0])[0]))
+	n := x.node(t, x.withRole(t, args[0])[0])
+	x.upgradeForAdd(t, n.name)
+	x.remove(t, x.rng, n)
 }
 
 // changeAddress moves a process to another peer port, and later back.

@@ -133,5 +133,6 @@ func replaceVolume(t *testing.T, x *trial, args []string) {
 	x.discard(t, n.name)
 	x.gone(t, n)
 	x.monitor.locked(func() { x.monitor.unfit = "" })
+	x.upgradeForAdd(t, n.name)
 	x.again(t, x.rng, n.name)
 }

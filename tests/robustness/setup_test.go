@@ -159,6 +159,15 @@ func (u *setup) buildOf(name string) func(testing.TB, string) string {
 	return u.build
 }
 
+// upgradeForAdd moves a member to the build under test if "member add" needs that, as it does with automatic membership.
+func (u *setup) upgradeForAdd(t *testing.T, name string) {
+	t.Helper()
+	if u.config.on("auto-membership") {
+		u.released = except(u.released, name)
+		u.configure(t, name, u.build)
+	}
+}
+
 // configure sets the build of a process from its next start on, with those of its settings that the build knows.
 func (u *setup) configure(t *testing.T, name string, build func(testing.TB, string) string) {
 	t.Helper()
@@ -283,6 +292,7 @@ func (x *trial) admit(t *testing.T, name string) {
 		x.Start(t, name)
 		return
 	}
+	x.upgradeForAdd(t, name)
 	list := x.change(t, x.rng, adding(url, true))
 	listed := slices.DeleteFunc(x.members(), func(other string) bool { return memberAt(list, x.PeerURL(other)) == nil })
 	x.setFlags(name, "--initial-cluster", x.initialCluster(listed), "--initial-cluster-state", "existing")
