@@ -86,6 +86,16 @@ func TestHostsThatRanAloneGetASharedList(t *testing.T) {
 	for _, m := range all.stopAll().start(all) {
 		m.reportsConflict(http.StatusServiceUnavailable)
 	}
+
+	// A missed answer does not show that the other history has ended. A long silence does.
+	for _, m := range all[1:] {
+		require.NoError(t, m.process.Signal(syscall.SIGSTOP))
+	}
+	require.Never(t, func() bool {
+		code, _ := framework.Get(t, all[0].metrics+"/health")
+		return code == http.StatusOK
+	}, 5*time.Second, poll)
+	all[0].answers("/health", http.StatusOK)
 }
 
 // Another cluster dials a healthy member, because an operator has added that member's address to it.

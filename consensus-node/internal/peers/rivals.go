@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
@@ -23,6 +24,9 @@ const (
 	aliasInterval = 30 * time.Second
 	// callersMax limits the callers that are remembered, because any process can name any URL.
 	callersMax = 16
+	// missesMax is how many queries in a row a rival may leave unanswered and still count. It may only be overloaded
+	// or behind a lossy link, but its host may also be gone for good.
+	missesMax = 4
 )
 
 // Conflict describes the listed peers that belong to another cluster or history. The zero value means none.
@@ -75,6 +79,8 @@ type probe struct {
 	// rival is the answer if it is that of another history, and friend is set if it is that of this one.
 	rival  *peerv1.InspectResponse
 	friend bool
+	// missed is set if a rival or its leader did not answer, so that the earlier result stands.
+	missed bool
 }
 
 // Run asks the peers that Raft is not connected to, until ctx ends. Each has its own pace, because some may be silent.
@@ -84,13 +90,18 @@ func (r *Rivals) Run(ctx context.Context) error {
 	ticker := time.NewTicker(rivalInterval)
 	defer ticker.Stop()
 	results, found := make(chan probe), map[string]*peerv1.InspectResponse{}
-	busy, notBefore := map[string]bool{}, map[string]time.Time{}
+	busy, notBefore, misses := map[string]bool{}, map[string]time.Time{}, map[string]int{}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case p := <-results:
 			delete(busy, p.url)
+			if p.missed {
+				misses[p.url]++
+				continue
+			}
+			delete(misses, p.url)
 			if delete(found, p.url); p.rival != nil {
 				found[p.url] = p.rival
 			} else if p.friend && slices.Contains(r.Listed, p.url) {
@@ -104,9 +115,10 @@ func (r *Rivals) Run(ctx context.Context) error {
 					continue
 				}
 				busy[url] = true
+				patient := found[url] != nil && misses[url] < missesMax
 				probing.Go(func() {
 					select {
-					case results <- r.probe(ctx, url, listed):
+					case results <- r.probe(ctx, url, listed, patient):
 					case <-ctx.Done():
 					}
 				})
@@ -140,22 +152,30 @@ func (r *Rivals) targets() map[string]bool {
 	return targets
 }
 
-func (r *Rivals) probe(ctx context.Context, url string, listed bool) probe {
+// probe asks one URL. If patient is set, silence is a miss instead of the end of a rival or its leader.
+func (r *Rivals) probe(ctx context.Context, url string, listed, patient bool) probe {
 	t, own := r.Keeper.Tracker, r.Keeper.Describe()
 	client, list := t.Client, t.Views.Members()
 	self, _ := list.Get(own.GetMemberId())
 	if voters, _ := list.Voters(); voters == 1 && own.GetOrigin() == peerv1.Origin_ORIGIN_FORCED {
 		client.PeerURLs = self.PeerURLs // Raft no longer dials the lost members, which must join when they start empty
 	}
-	theirs := client.Inspect(ctx, []string{url})[url].InspectResponse
+	silent := func(report automember.Report) bool { return patient && report.InspectResponse == nil && !report.Refused }
+	report := client.Inspect(ctx, []string{url})[url]
+	if silent(report) {
+		return probe{url: url, missed: true}
+	}
+	theirs := report.InspectResponse
 	p := probe{url: url, friend: theirs.GetClusterId() == own.GetClusterId() && theirs.GetGeneration() == own.GetGeneration()}
 	if otherHistory(own, theirs) && (listed || r.lists(ctx, url, self)) {
 		// A learner keeps naming its last leader, so only that leader's own answer counts.
 		leads := func(r *peerv1.InspectResponse) bool {
 			return r.GetMemberId() == theirs.GetLeader() && r.GetLeader() == theirs.GetLeader() && !otherHistory(theirs, r)
 		}
-		if p.rival = theirs; !leads(theirs) && !slices.ContainsFunc(answers(t.Client.Inspect(ctx, theirs.GetLeaderUrls())), leads) {
-			p.rival.Leader = 0
+		if p.rival = theirs; !leads(theirs) {
+			if reports := t.Client.Inspect(ctx, theirs.GetLeaderUrls()); !slices.ContainsFunc(answers(reports), leads) {
+				p.rival.Leader, p.missed = 0, slices.ContainsFunc(slices.Collect(maps.Values(reports)), silent)
+			}
 		}
 	} else if !listed {
 		r.mu.Lock()
