@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -94,7 +93,7 @@ func (x *trial) discard(t *testing.T, name string) {
 	if m := memberAt(x.listed(t), x.PeerURL(name)); m != nil {
 		x.change(t, x.rng, removing(m.GetID()))
 	}
-	require.NoError(t, os.RemoveAll(x.dataDir(name)))
+	x.setData(t, name, t.TempDir())
 }
 
 // force runs a stopped member once with --force-new-cluster, until it is healthy or has refused.
