@@ -160,7 +160,9 @@ func (r *Rivals) probe(ctx context.Context, url string, listed, patient bool) pr
 	if voters, _ := list.Voters(); voters == 1 && own.GetOrigin() == peerv1.Origin_ORIGIN_FORCED {
 		client.PeerURLs = self.PeerURLs // Raft no longer dials the lost members, which must join when they start empty
 	}
-	silent := func(report automember.Report) bool { return patient && report.InspectResponse == nil && !report.Refused }
+	silent := func(report automember.Report) bool {
+		return patient && report.InspectResponse == nil && !report.Refused
+	}
 	report := client.Inspect(ctx, []string{url})[url]
 	if silent(report) {
 		return probe{url: url, missed: true}
