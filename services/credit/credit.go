@@ -3,7 +3,8 @@
 // A gRPC send returns as soon as the message is buffered, so batching whatever queued during the
 // previous send would produce batches of one. Instead, at most Window batches with items may be
 // unacknowledged. An idle stream therefore sends immediately, and under load everything that queues
-// during one round trip forms the next batch.
+// during one round trip forms the next batch. On a link with a long round trip, small batches get more
+// credit, so that a call does not wait for the acknowledgement of unrelated ones.
 //
 // A Lane handles one direction of a stream and the acknowledgements for the other direction:
 //
@@ -25,8 +26,8 @@ import (
 	"time"
 )
 
-// Window is the maximum number of unacknowledged batches. One in flight and one behind it keep the
-// receiver busy; more would only make batches smaller.
+// Window is the maximum number of unacknowledged batches between near peers. One in flight and one
+// behind it keep the receiver busy; more would only make batches smaller.
 const Window = 2
 
 // ErrFull is returned when an item is rejected because the queue is full.
@@ -68,8 +69,7 @@ type Lane[T any] struct {
 	mu         sync.Mutex
 	queue      []T
 	queueBytes int
-	sent       uint64 // batches with items returned by Next
-	taken      uint64 // how many of those the peer has acknowledged
+	window     window
 	received   uint64 // batches with items received from the peer
 	marked     uint64 // last value of received that Next returned
 	nudged     bool   // Nudge was called since the last batch
@@ -98,7 +98,7 @@ func (l *Lane[T]) Put(item T) error {
 	}
 	l.queue = append(l.queue, item)
 	l.queueBytes += n
-	ready := len(l.queue) == 1 && l.sent-l.taken < Window
+	ready := len(l.queue) == 1 && l.window.open(l.limits.BatchBytes)
 	l.mu.Unlock()
 	if ready {
 		l.signal()
@@ -136,11 +136,7 @@ func (l *Lane[T]) PutLater(ctx context.Context, timeout time.Duration, item T) e
 // the number of batches sent.
 func (l *Lane[T]) Taken(ack uint64) {
 	l.mu.Lock()
-	ok := ack > l.taken && ack <= l.sent
-	if ok {
-		l.taken = ack
-	}
-	ready := ok && len(l.queue) > 0
+	ready := l.window.acknowledge(ack) && len(l.queue) > 0
 	l.mu.Unlock()
 	if ready {
 		l.signal()
@@ -189,17 +185,15 @@ func (l *Lane[T]) Next(ctx context.Context) (Batch[T], error) {
 func (l *Lane[T]) Emptied() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sent--
+	l.window.undo()
 }
 
 func (l *Lane[T]) poll() (Batch[T], bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	credit := l.sent-l.taken < Window
 	switch {
-	case len(l.queue) > 0 && credit:
+	case len(l.queue) > 0 && l.window.open(l.limits.BatchBytes):
 		batch := Batch[T]{Items: l.cut(), Taken: l.received}
-		l.sent++
 		l.marked, l.nudged = l.received, false
 		return batch, true, nil
 	case l.received-l.marked >= Window || l.nudged:
@@ -211,7 +205,7 @@ func (l *Lane[T]) poll() (Batch[T], bool, error) {
 	return Batch[T]{}, false, nil
 }
 
-// cut removes the next batch from the queue and returns it. The caller holds the lock, and the
+// cut moves the next batch from the queue to the window and returns it. The caller holds the lock, and the
 // queue is not empty.
 func (l *Lane[T]) cut() []T {
 	n, bytes := 0, 0
@@ -233,6 +227,7 @@ func (l *Lane[T]) cut() []T {
 		l.queue = l.queue[n:]
 	}
 	l.queueBytes -= bytes
+	l.window.add(bytes)
 	l.signalCapacity()
 	return items
 }

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -61,6 +62,37 @@ func TestLoadFillsABatchOverOneRoundTrip(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, []string{"c", "d"}, <-got)
 	})
+}
+
+func TestALongRoundTripGivesSmallBatchesMoreCredit(t *testing.T) {
+	for _, c := range []struct {
+		roundTrip time.Duration
+		item      string
+		want      int
+	}{
+		{time.Millisecond, "", credit.Window},
+		{50 * time.Millisecond, "", 14},
+		{time.Second, "", 32},
+		{time.Second, "a whole batch", credit.Window},
+	} {
+		simtime.Test(t, func(t *testing.T) {
+			l := newLane()
+			for i := range uint64(20) {
+				put(t, l, "a")
+				next(t, l)
+				time.Sleep(c.roundTrip + time.Duration(i%2)*time.Second) // every other one is held back
+				l.Taken(i + 1)
+			}
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			sent := -1
+			for err := error(nil); err == nil; sent++ {
+				put(t, l, c.item)
+				_, err = l.Next(ended)
+			}
+			require.Equal(t, c.want, sent, "%+v", c)
+		})
+	}
 }
 
 func TestBatchBounds(t *testing.T) {
