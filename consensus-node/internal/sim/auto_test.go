@@ -123,20 +123,21 @@ func simulateAuto(seed uint64, broken brokenRule, count map[string]int) (digest 
 
 // TestAutoMembership starts empty hosts that decide with package automember, and wipes, damages, duplicates, moves,
 // isolates and kills them between any two steps, while an operator resizes the cluster. All checks of TestSimulation
-// apply too.
+// apply too. The time limit starts to apply after autoSeeds, so a slow machine checks the same coverage.
 func TestAutoMembership(t *testing.T) {
 	seeds, duration := bounds()
 	if *seedsFlag == 0 && *durationFlag == 0 {
 		seeds = autoSeeds
 	}
 	first, count, n := firstSeed(t), map[string]int{}, 0
-	for start := time.Now(); n < seeds && time.Since(start) < duration; n++ {
+	for start := time.Now(); n < seeds && (n < autoSeeds || time.Since(start) < duration); n++ {
 		if _, failure := simulateAuto(first+uint64(n), allRulesHold, count); failure != "" {
 			t.Fatalf("%s\nrun it again with -run TestAutoMembership -seed %d -seeds 1", failure, first+uint64(n))
 		}
 	}
 	t.Logf("%d seeds from %d: %v", n, first, count)
 	if n < autoSeeds {
+		t.Logf("-seeds is below %d, so the coverage of rare events is not checked", autoSeeds)
 		return
 	}
 	require.Greater(t, count["recovered"], n*2/3)

@@ -117,8 +117,9 @@ func TestSimulation(t *testing.T) {
 	seed := firstSeed(t)
 	seeds, duration := bounds()
 	var shards sync.WaitGroup
-	for i := range min(*shardsFlag, seeds) {
-		first, count := seed+uint64(i)<<32, (seeds+i)/min(*shardsFlag, seeds)
+	processes := min(*shardsFlag, max(seeds/rareSeeds, 1)) // each checks its own coverage
+	for i := range processes {
+		first, count := seed+uint64(i)<<32, (seeds+i)/processes
 		shards.Go(func() {
 			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestSimulation$", "-test.v", "-shards", "1",
 				"-seed", fmt.Sprint(first), "-seeds", fmt.Sprint(count), "-ticks", fmt.Sprint(*ticksFlag),
@@ -149,7 +150,7 @@ func bounds() (seeds int, duration time.Duration) {
 	return seeds, duration
 }
 
-// rareSeeds are enough for everything to happen at least once.
+// rareSeeds are enough for everything to happen at least once. No time limit ends a run before them.
 const rareSeeds = 300
 
 func runSeeds(t *testing.T) {
@@ -160,7 +161,7 @@ func runSeeds(t *testing.T) {
 	var kinds kindCounts
 	var steps uint64
 	n := 0
-	for seeds, duration := bounds(); n < seeds && time.Since(start) < duration; n++ {
+	for seeds, duration := bounds(); n < seeds && (n < rareSeeds || time.Since(start) < duration); n++ {
 		r := simulate(seed+uint64(n), none, asDrawn, inMemory)
 		if r.failure != "" {
 			t.Fatalf("%s\n%s%s\nrun it again with -seed %d -seeds 1", r.failure, r.tail, r.failure, seed+uint64(n))
