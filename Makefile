@@ -200,11 +200,6 @@ manifests:
 
 # ---- Checking -----------------------------------------------------------------------------------
 
-## test: Run all tests of all modules: test-race, then test-suites
-.PHONY: test
-test:
-	@$(MAKE) --no-print-directory --keep-going --jobs=1 test-race test-suites
-
 .PHONY: test-programs
 test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
 
@@ -216,19 +211,50 @@ SUITES := $(addprefix tests/,e2e robustness reachability backup auth snapshot mi
 # These have their own targets.
 SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
 
+# The other packages have Holdfast's code in the process of their tests.
+RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfastdb/holdfast/%,%,$(shell go list $(PATTERNS))))
+GO_TEST_RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $${GORACE:-}" go test -race
+
+# The quick set is these packages and a few tests of other suites. It must not need root, etcd or a released build.
+QUICK_RACED = $(filter-out tests/% consensus-node/app,$(RACED)) tests/watchsim
+QUICK_SUITES := tests/docs lease-service/internal/decider
+SMOKE_TESTS := TestMutualTLSOnEveryHop|TestGRPCAndJSONShareAConnection
+SMOKE_PATTERN := ^($(SMOKE_TESTS))$$/^(standalone|split)
+SIMULATION_TESTS := TestRealStore|TestSameSeedSameRun
+QUICK_PATTERN := $(SMOKE_PATTERN)|^($(SIMULATION_TESTS))$$
+QUICK_PATTERN_SUITES = $(sort $(dir $(shell grep -lE '^func ($(SMOKE_TESTS)|$(SIMULATION_TESTS))\b' \
+	$(addsuffix /*_test.go,$(filter-out $(QUICK_SUITES),$(SUITES))))))
+
+# The race detector compiles everything a second time, so only test-all turns it on for the quick set.
+RACE ?= $(filter test-all,$(MAKECMDGOALS))
+
+# With TESTS_BIN, a suite does not build the tools that only its other tests need.
+## test: Run the quick tests: unit tests, short simulations and each shape with real clients; RACE=1 adds the race detector
+.PHONY: test
+test: build bin/cluster bin/etcdctl bin/nats-server
+	@failed=0; export TESTS_BIN="$${TESTS_BIN:-$(CURDIR)/bin}"; \
+	$(if $(RACE),$(GO_TEST_RACE),go test) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
+	go test $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_SUITES)) || failed=1; \
+	go test $(GO_TEST_FLAGS) -run '$(QUICK_PATTERN)' $(addprefix ./,$(QUICK_PATTERN_SUITES)) || failed=1; exit $$failed
+
+# `make test test-all` also runs each test once.
+## test-all: Run all tests of all modules: the quick ones with the race detector, and then the others
+.PHONY: test-all
+test-all:
+	@$(MAKE) --no-print-directory --keep-going --jobs=1 RACE=1 AFTER_QUICK=1 $(filter-out $(MAKECMDGOALS),test) test-race test-suites
+
 ## test-race: Run the tests that have Holdfast's code in their own process, with the race detector
 .PHONY: test-race
 test-race: test-programs
-	@packages=$$(go list $(PATTERNS)); \
-	CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $${GORACE:-}" go test -race $(GO_TEST_FLAGS) \
-	$$(echo "$$packages" | grep -v $(foreach s,$(SUITES) $(SEPARATE_SUITES),-e '/$(s)$$'))
+	@$(GO_TEST_RACE) $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_RACED)),$(RACED)))
 
 ## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
-	go test $(GO_TEST_FLAGS) $(addprefix ./,$(SUITES))
+	go test $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
+	$(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES)))
 
-# Packages that only `make test` runs: the suites in tests/, and those that start or simulate clusters.
+# Packages that test-short leaves out: the suites in tests/, and those that start or simulate clusters.
 LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
 
 ## test-short: Run the unit tests and tests/docs, which is the end-to-end smoke test, without the race detector
@@ -403,6 +429,24 @@ test-console: build bin/nats-server
 	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core node-typescript; }
 	tsc --allowJs --checkJs --strict --noEmit --target es2022 --moduleResolution node --lib es2022,dom,dom.iterable proxy/internal/web/console/static/main.js
 	cd tests && go test -count=1 -timeout 10m -tags browser ./console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
+
+# The smoke test itself is not emulated. It starts the arm64 programs through scripts.
+# One storage test checks the effect of madvise hints, which do not reach the kernel under qemu-user.
+## test-arm64: Run the storage tests and a smoke test of both shapes for linux/arm64 under qemu-user
+.PHONY: test-arm64
+test-arm64: bin/qemu-aarch64 bin/etcdctl bin/nats-server
+	GOARCH=arm64 $(MAKE) --no-print-directory build OUT=bin/arm64/programs
+	GOARCH=arm64 go test -exec '$(CURDIR)/tools/qemu-arm64.sh' $(GO_TEST_FLAGS) -skip '^TestPagesAreReadTogether' \
+	$(addprefix ./consensus-node/internal/,storage/... raft/wal state/mvcc state/packed)
+	@cd bin/arm64 && ln -sf ../etcdctl ../nats-server . && for p in $(OURS); do \
+	printf '#!/bin/sh\nexec "%s" "%s" "$$@"\n' '$(CURDIR)/bin/qemu-aarch64' "$$PWD/programs/$$p" >$$p; chmod +x $$p; done
+	TESTS_BIN='$(CURDIR)/bin/arm64' go test -count=1 -vet=off -parallel 1 ./tests/tls -run '$(SMOKE_PATTERN)'
+# Installing Debian's package would register the emulator for the whole machine, so it is only unpacked.
+bin/qemu-aarch64:
+	@mkdir -p bin; if found=$$(command -v qemu-aarch64 || command -v qemu-aarch64-static); then ln -s "$$found" $@; exit; fi; \
+	command -v apt-get >/dev/null || { echo 'qemu-aarch64 is not installed: install qemu-user' >&2; exit 1; }; \
+	work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; cd "$$work"; apt-get download -qq -o APT::Sandbox::User=root qemu-user-static; \
+	dpkg-deb -x ./*.deb .; cp usr/bin/qemu-aarch64-static '$(CURDIR)/$@'
 
 ## test-packages: Test the packages for this Linux host, make install, and go install of a release; needs dpkg-deb
 .PHONY: test-packages

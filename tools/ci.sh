@@ -27,8 +27,11 @@ wait $! || failed=1
 cat "$log"
 [ $failed = 0 ] || exit 1
 # The tests run last, so that their results end the output.
-steps 0 test | tee "$log" || {
+# One make for both targets runs each test once, and the quick ones with the race detector.
+began=$SECONDS
+make --no-print-directory --keep-going --jobs=1 test test-all | tee "$log" || {
 	echo 'ci: the failures again, without the logs of servers'
 	sed -n -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' "$log" | cut -c1-240 | sed -n 1,60p
 	exit 1
 }
+echo "ci: test and test-all took $((SECONDS - began)) s"

@@ -43,6 +43,25 @@ jobs:
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-chart
       - run: sudo chown -R "$USER" ~/.cache/holdfast # for the cache action
 
+  # Runs on Debian, whose Patroni and qemu-user these targets are tested with.
+  debian:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-patroni, test-arm64]
+    runs-on: ubuntu-24.04
+    container:
+      image: golang:1.26-bookworm
+      options: --init # reaps the PostgreSQL processes that the test kills
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD" # the checkout belongs to the runner's user
+      - run: apt-get update -qq
+      - run: make ${{ matrix.target }}
+
   vulnerabilities:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

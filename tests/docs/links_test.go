@@ -18,7 +18,7 @@ var (
 	// link matches the target of an inline link or image, of a link definition, and of an HTML tag.
 	link        = regexp.MustCompile(`(?m)\]\(([^)\s]+)|^\[[^\]^]+\]: +(\S+)|(?:src|href)="([^"]+)"`)
 	notInAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
-	makeCall    = regexp.MustCompile("(?m)(?:^|`|^\\$ )make ([a-z][a-z/-]*)")
+	makeCall    = regexp.MustCompile("(?m)(?:^|`|^\\$ )make ([a-z][a-z0-9/-]*)")
 )
 
 // anchors returns the anchors that GitHub derives from the headings.

@@ -101,7 +101,7 @@ func runAndKill(t *testing.T, mode, path string, commits int, longer time.Durati
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	self, err := os.Executable()
+	self, err := filepath.Abs(os.Args[0]) // under an emulator, this is a script that starts it again
 	require.NoError(t, err)
 	cmd := exec.CommandContext(ctx, self, "-test.run=^$")
 	cmd.Env = append(os.Environ(), crashChildEnv+"="+mode)
