@@ -106,7 +106,7 @@ func (c config) supported(t *testing.T, kind, program string) config {
 			c[d.name] = "off"
 		}
 	}
-	if *releaseFlag != "" {
+	if *releaseFlag != "" || c["distance"] == "far" { // the latest release loses leases at that distance
 		c["mixed"] = "off"
 	}
 	if kind == "etcd" { // its learners end watches, and it forgets its tokens at a restart
@@ -191,6 +191,8 @@ func (c config) allows(kind, scenario string) bool {
 		return c.voters() != 2
 	case "enable-auth": // it ends all tokens
 		return c.on("auth") && c.on("tls") && (c.voters() != 2 || words[1] == "healthy")
+	case "rolling-upgrade": // see supported
+		return c["distance"] != "far" || *releaseFlag != ""
 	case "rotate":
 		return c.on("tls")
 	case "fill-quota":
