@@ -127,6 +127,20 @@ func TestThinLinkCarriesEachChangeOnce(t *testing.T) {
 	}
 }
 
+// Socket buffers hold more of the snapshot than this link carries within the timeouts of pings and stalls.
+func TestSnapshotArrivesOverOneMegabit(t *testing.T) {
+	t.Parallel()
+	options, network := relayed(t)
+	options.Args = shortLogs()
+	s := &system{Cluster: framework.StandaloneCluster(t, options), nodes: []string{"s1", "s2", "s3"}}
+	away, writer := s.follower(t), s.ClientAt(t, s.endpoint(s.leader(t)))
+	s.Kill(t, away, syscall.SIGKILL)
+	putRandom(t, writer, missedValues, 0)
+	network.Inject(relay.Fault{To: away, Mutual: true, BytesPerSecond: 125_000})
+	s.Launch(t, away)
+	require.Eventually(t, func() bool { return s.installs(t, away) > 0 }, 2*time.Minute, time.Second)
+}
+
 // A hub that was cut off fetches only what its watches need, and a lease-service without NATS gets no key changes.
 func TestServicesFetchOnlyWhatTheyNeed(t *testing.T) {
 	t.Parallel()

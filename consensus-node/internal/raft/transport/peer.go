@@ -111,7 +111,7 @@ func (p *peer) run(ctx context.Context) {
 }
 
 // session connects to one address, verifies the member's identity, and sends from both queues until
-// a stream fails or ctx is done.
+// a stream fails or ctx is done. Entries have their own connection, so that heartbeats and votes never wait behind them.
 func (p *peer) session(ctx context.Context) error {
 	to := p.nextTarget()
 	var refused atomic.Bool
@@ -126,11 +126,20 @@ func (p *peer) session(ctx context.Context) error {
 		return err
 	}
 	p.noteRefused(false)
+	bulk, err := p.cfg.dialBulk(to)
+	if err != nil {
+		return err
+	}
+	defer bulk.Close() //nolint:errcheck // as above
+	bulkClient := peerv1.NewPeerClient(bulk)
+	if err := p.identify(ctx, bulkClient, to); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(p.cfg.Timing.Of(handshakeTimeout), func() { cancel(errors.New("the member did not respond to the handshake")) })
 	var senders []*sender
-	for _, sendQueue := range []*sendQueue{p.urgent, p.appends} {
+	for sendQueue, client := range map[*sendQueue]peerv1.PeerClient{p.urgent: client, p.appends: bulkClient} {
 		stream, err := open(ctx, client, p.cfg.hello(p.id))
 		if err != nil {
 			return reason(ctx, err)

@@ -117,8 +117,8 @@ func receiveChunks(stream snapshotStream) <-chan chunkOrError {
 
 // nextChunk waits for the next chunk. It fails if the stream stalls or ctx is done.
 func (s *Server) nextChunk(ctx context.Context, chunks <-chan chunkOrError) (*peerv1.SnapshotChunk, error) {
-	// Wait longer than the sender's own timeout, so that the sender's error is the one reported.
-	late := time.NewTimer(2 * s.cfg.StallTimeout)
+	// The thinnest supported link carries a chunk in that time.
+	late := time.NewTimer(chunkBytes / progressBytesMin * s.cfg.StallTimeout)
 	defer late.Stop()
 	select {
 	case c, ok := <-chunks:

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // SendSnapshot implements raftnode.Transport. It uses a dedicated connection, so that messages do
@@ -40,7 +41,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	//nolint:contextcheck // both the caller's and the transport's context cancel the transfer
 	defer context.AfterFunc(t.ctx, func() { cancel(errors.New("the transport is closed")) })()
 	to := p.nextTarget()
-	conn, err := t.cfg.dial(to)
+	conn, err := t.cfg.dialBulk(to)
 	if err != nil {
 		return err
 	}
@@ -49,6 +50,9 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	if err := p.identify(ctx, client, to); err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
 	}
+	var watching sync.WaitGroup
+	watching.Go(func() { cancel(t.watchMember(ctx, to)) })
+	defer func() { cancel(nil); watching.Wait() }()
 	defer t.pacer.begin(time.Now())()
 	ctx, codec := t.cfg.chooseEncoding(ctx, client)
 	stream, err := client.Snapshot(ctx)
@@ -60,7 +64,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	err = t.stream(ctx, stream, codec, m, img, urgent, stalled, p.counts.sentBytes)
 	if err == nil {
 		stalled.Reset(t.cfg.InstallTimeout)
-		err = t.awaitInstall(ctx, client, stream, cancel)
+		err = awaitInstall(stream)
 	}
 	if err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, reason(ctx, err))
@@ -68,38 +72,33 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	return nil
 }
 
-// errVanished aborts the wait for a member that has stopped responding.
-var errVanished = errors.New("the member stopped responding while installing the snapshot")
+// chunkTimeouts is how many stall timeouts one chunk may wait to be sent. The receiver makes room for two at a time.
+const chunkTimeouts = 1 + 2*chunkBytes/progressBytesMin
 
-// awaitInstall waits for the reply to a sent snapshot. The connection is idle meanwhile, so TCP
-// would not detect that the member's machine is down, and the member would get no new snapshot
-// until InstallTimeout even if it returned sooner. awaitInstall therefore polls the member with
-// Identify, which responds immediately even during an install.
-func (t *Transport) awaitInstall(ctx context.Context, client peerv1.PeerClient,
-	stream grpc.ClientStreamingClient[peerv1.SnapshotChunk, peerv1.SnapshotReply], cancel context.CancelCauseFunc,
-) error {
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	waiting, over := context.WithCancel(ctx)
-	defer over()
-	asking.Go(func() {
-		next := time.NewTicker(t.cfg.StallTimeout)
-		defer next.Stop()
-		for {
-			select {
-			case <-next.C:
-			case <-waiting.Done():
-				return
-			}
-			timeout, answered := context.WithTimeout(waiting, t.cfg.StallTimeout)
-			_, err := client.Identify(timeout, &peerv1.IdentifyRequest{})
-			answered()
-			if status.Code(err) == codes.DeadlineExceeded {
-				cancel(errVanished)
-				return
-			}
+// errVanished aborts a snapshot for a member that has stopped responding.
+var errVanished = errors.New("the member stopped responding")
+
+// watchMember returns errVanished once the member stops responding, or nil when ctx ends. The snapshot's own
+// connection cannot show that soon: it is congested during the transfer, and idle during the install.
+func (t *Transport) watchMember(ctx context.Context, to target) error {
+	conn, err := t.cfg.dial(to)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() //nolint:errcheck // a close error is not actionable
+	for clock.Pause(ctx, t.cfg.StallTimeout) == nil {
+		timeout, answered := context.WithTimeout(ctx, t.cfg.StallTimeout)
+		_, err := peerv1.NewPeerClient(conn).Identify(timeout, &peerv1.IdentifyRequest{}, grpc.WaitForReady(true))
+		answered()
+		if status.Code(err) == codes.DeadlineExceeded {
+			return errVanished
 		}
-	})
+	}
+	return nil
+}
+
+// awaitInstall waits for the reply to a sent snapshot.
+func awaitInstall(stream grpc.ClientStreamingClient[peerv1.SnapshotChunk, peerv1.SnapshotReply]) error {
 	reply, err := stream.CloseAndRecv()
 	if err != nil {
 		return err
@@ -131,7 +130,7 @@ func (t *Transport) stream(ctx context.Context, stream grpc.ClientStreamingClien
 		next: &peerv1.SnapshotChunk{Hello: t.cfg.hello(m.GetTo()), Message: raw, Size: uint64(img.Size())},
 		buf:  make([]byte, 0, chunkBytes),
 		send: func(c *peerv1.SnapshotChunk) error {
-			stalled.Reset(t.cfg.StallTimeout)
+			stalled.Reset(chunkTimeouts * t.cfg.StallTimeout)
 			sent.Add(float64(len(c.GetData())))
 			return stream.Send(c)
 		},

@@ -11,7 +11,7 @@ import (
 
 func TestALargeEntryHasLongerToArrive(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		for bytes, want := range map[int]time.Duration{windowBytesMax: 10 * time.Second, 100 << 20: 70 * time.Second} {
+		for bytes, want := range map[int]time.Duration{ackBytesMax: 50 * time.Second, 10 << 20: 410 * time.Second} {
 			s, began := newSender(nil, nil, 10*time.Second, nil), time.Now()
 			s.window.sent(bytes)
 			s.watch(nil, func(err error) { require.ErrorIs(t, err, errStalled) })

@@ -117,12 +117,15 @@ func (s *sender) watch(over <-chan struct{}, cancel context.CancelCauseFunc) {
 	}
 }
 
-// extraTimeouts returns how many more stall timeouts a very large entry gets. It shows no progress until all
-// of it has arrived, and would otherwise be aborted and sent again for ever on a slow link.
+// progressBytesMin is what the thinnest supported link carries in one stall timeout.
+const progressBytesMin = 256 << 10
+
+// extraTimeouts returns how many more stall timeouts the data before the next acknowledgement gets. It shows no
+// progress until all of it has arrived, and would otherwise be aborted and sent again for ever on a thin link.
 func (s *sender) extraTimeouts() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.window.bytes / (2 * windowBytesMax)
+	return s.window.bytesToAck() / progressBytesMin
 }
 
 func (s *sender) due() bool {

@@ -68,13 +68,19 @@ func (c *Config) dialer(to target, refused *atomic.Bool) grpc.DialOption {
 	})
 }
 
+// dialBulk is dial for entries and snapshots. On a thin link a ping waits behind megabytes of them, so the
+// caller must find out over another connection whether the member is alive.
+func (c *Config) dialBulk(to target) (*grpc.ClientConn, error) {
+	return c.dial(to, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: c.InstallTimeout}))
+}
+
 // dial returns a client connection that connects on first use.
 func (c *Config) dial(to target, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	retry := backoff.Config{BaseDelay: backoffLeast, Multiplier: 2, Jitter: 0.2, MaxDelay: backoffMost}
-	return c.Network.Dial(grpcclient.Config{RecvBytesMax: replyBytesMax, Timing: c.Timing, Options: append(more,
+	return c.Network.Dial(grpcclient.Config{RecvBytesMax: replyBytesMax, Timing: c.Timing, Options: append([]grpc.DialOption{
 		grpc.WithStaticStreamWindowSize(receiveWindow),
 		grpc.WithStaticConnWindowSize(receiveWindow),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: c.Timing.Of(handshakeTimeout)}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: c.Timing.Of(keepaliveTimeout)}),
-	)}, to.endpoint)
+	}, more...)}, to.endpoint)
 }

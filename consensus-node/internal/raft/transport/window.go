@@ -43,6 +43,17 @@ func (w *window) hasCapacity() bool { return len(w.sizes) < windowBatches && w.b
 // due reports whether a receiver that had processed every batch would have sent an acknowledgement.
 func (w *window) due() bool { return len(w.sizes) >= ackBatches || w.bytes >= ackBytesMax }
 
+// bytesToAck returns how many bytes must arrive before the receiver sends its next acknowledgement.
+func (w *window) bytesToAck() int {
+	var arrived window
+	for _, size := range w.sizes {
+		if arrived.sent(size); arrived.due() {
+			break
+		}
+	}
+	return arrived.bytes
+}
+
 // batchBytes returns the size of a batch as both sides count it.
 func batchBytes(messages [][]byte) int {
 	n := 0
