@@ -3,6 +3,7 @@
 package connect
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/holdfastdb/holdfast/services/certs"
@@ -91,17 +91,18 @@ func (c *Flags) Dialer(logger *slog.Logger) (*Dialer, error) {
 // pings while it has no call in progress.
 var pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}
 
-// attempts gives up on a silent endpoint sooner than services do, which leaves a command time to try the next one.
-var attempts = grpc.ConnectParams{
-	Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-	MinConnectTimeout: 2 * time.Second,
-}
-
 // Dial returns a connection to one endpoint. It connects in the background and does not log in.
 func (d *Dialer) Dial(endpoint string) (*grpc.ClientConn, error) {
 	explained := diagnosis{d, d.address(endpoint)}
 	return grpcclient.Dial(grpcclient.Config{TLS: d.secure, Options: []grpc.DialOption{
-		grpc.WithKeepaliveParams(pings), grpc.WithConnectParams(attempts),
+		grpc.WithKeepaliveParams(pings),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			socket, err := config.ParseSocket(explained.target)
+			if err != nil { // grpcclient leaves an address without a port to the dialer
+				socket = config.Socket{Network: "tcp", Address: address}
+			}
+			return dialResponsive(ctx, socket)
+		}),
 		grpc.WithUnaryInterceptor(explained.unary), grpc.WithStreamInterceptor(explained.stream),
 	}}, explained.target)
 }

@@ -4,10 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -28,4 +31,41 @@ func TestPausedEndpointFailsWithTimeLeftForAnother(t *testing.T) {
 	defer cancel()
 	_, err = pb.NewClusterClient(client).MemberList(ctx, &pb.MemberListRequest{})
 	require.Equal(t, codes.Unavailable, status.Code(err), err)
+}
+
+// slowListener accepts connections whose first two writes each take a long round trip.
+type slowListener struct{ net.Listener }
+
+func (l slowListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return &slowConn{Conn: conn}, err
+}
+
+type slowConn struct {
+	net.Conn
+	writes int
+}
+
+func (c *slowConn) Write(data []byte) (int, error) {
+	if c.writes++; c.writes <= 2 {
+		time.Sleep(1100 * time.Millisecond)
+	}
+	return c.Conn.Write(data)
+}
+
+// The TLS and HTTP/2 handshakes together take longer than a silent endpoint is given.
+func TestFarEndpoint(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(grpc.NewServer())
+	server.Listener, server.EnableHTTP2 = slowListener{server.Listener}, true
+	server.StartTLS()
+	defer server.Close()
+	flags := connect.Flags{Endpoints: []string{server.URL}}
+	flags.TLS.SkipServerVerification = true
+	client, err := flags.Connect(slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer client.Close()
+
+	_, err = pb.NewClusterClient(client).MemberList(t.Context(), &pb.MemberListRequest{})
+	require.Equal(t, codes.Unimplemented, status.Code(err), err)
 }

@@ -1,0 +1,32 @@
+package connect
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+// silenceMax is how long an endpoint has to accept a connection, and then to send its first byte. It is short, which
+// leaves a command time to try the next endpoint. It does not cover the handshakes, which take several round trips.
+const silenceMax = 2 * time.Second
+
+// dialResponsive returns a connection that closes itself if the endpoint stays silent, as a paused process does.
+func dialResponsive(ctx context.Context, socket config.Socket) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: silenceMax}).DialContext(ctx, socket.Network, socket.Address)
+	if err != nil {
+		return nil, err
+	}
+	return responsiveConn{conn, time.AfterFunc(silenceMax, func() { _ = conn.Close() })}, nil
+}
+
+type responsiveConn struct {
+	net.Conn
+	silence *time.Timer
+}
+
+func (c responsiveConn) Read(buffer []byte) (int, error) {
+	defer c.silence.Stop()
+	return c.Conn.Read(buffer)
+}
