@@ -27,6 +27,8 @@ type segmentLog struct {
 	// then includes any suspension of the machine.
 	appended   time.Time
 	sinceState int
+	// compactionRead is how long the last readCompaction took.
+	compactionRead time.Duration
 	// stateDue asks for a segment with a state, even if nothing has changed.
 	stateDue atomic.Bool
 
@@ -120,10 +122,13 @@ func (l *segmentLog) append(ctx context.Context, c changes) error {
 // readCompaction updates the source's compact revision. It is read after the changes, so the history from there
 // to them is no larger than what the source has held. An unavailable source delays the segment only briefly.
 func (l *segmentLog) readCompaction(ctx context.Context, last int64) {
-	const timeout = 500 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	// The timeout follows the previous attempt, or a far source would never answer in time.
+	const timeoutMin, timeoutMax = 500 * time.Millisecond, 3 * time.Second // stopTimeout allows for two attempts
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, min(max(timeoutMin, 2*l.compactionRead), timeoutMax))
 	defer cancel()
 	l.at.state.CompactRevision, _ = l.Source.CompactRevision(ctx, l.at.state.CompactRevision, last) // the next segment tries again
+	l.compactionRead = time.Since(began)
 }
 
 func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes int) error {
