@@ -52,8 +52,9 @@ func (r *rig) frontends() (serving, owners []string) {
 	return members, members
 }
 
-func (r *rig) status(through string) string {
-	out, _ := exec.CommandContext(r.t.Context(), framework.Program(r.t, "holdfast"), "status", "--endpoints", r.ClientURL(through)).CombinedOutput()
+func (r *rig) status(through string, flags ...string) string {
+	args := append([]string{"status", "--endpoints", r.ClientURL(through)}, flags...)
+	out, _ := exec.CommandContext(r.t.Context(), framework.Program(r.t, "holdfast"), args...).CombinedOutput()
 	return strings.Join(strings.Fields(string(out)), " ")
 }
 
@@ -110,7 +111,11 @@ func TestFarMembers(t *testing.T) {
 			r := startFar(t, start, *farTrip, *farTrip)
 			serving, owners := r.frontends()
 			kept := r.keepSteady(int64(20**farTrip/time.Second), serving[:2]...)
-			require.NotContains(t, r.status(serving[0]), "too short")
+			status := r.status(serving[0])
+			require.Contains(t, status, "ok: 3 of 3 voters")
+			require.NotContains(t, status, "too short")
+			hurried := r.status(serving[0], fmt.Sprint("--command-timeout=", *farTrip))
+			require.Contains(t, hurried, "no response within --command-timeout", "members that had no time to answer are not down")
 
 			lost := owners[len(owners)-1]
 			require.Positive(t, r.owned(lost))

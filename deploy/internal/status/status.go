@@ -31,7 +31,8 @@ clusters or histories.
 
 `
 
-const defaultTimeout = 5 * time.Second
+// defaultTimeout allows for a login and a survey among far members. The endpoint limits its own wait for each member.
+const defaultTimeout = 30 * time.Second
 
 // Command returns the status subcommand.
 func Command() process.Command {

@@ -33,6 +33,9 @@ import (
 // askTimeout is how long a member has to answer before it is listed as down.
 const askTimeout = 2 * timing.T
 
+// roundTripsPerAsk is what a healthy member may need to answer: one, and up to four for its read barrier.
+const roundTripsPerAsk = 5
+
 // Server implements statusv1.ClusterServer.
 type Server struct {
 	statusv1.UnimplementedClusterServer
@@ -56,8 +59,8 @@ type member struct {
 	current *bool
 }
 
-// Overview asks all members concurrently. It fails only if the proxy has never seen a member list, or
-// Permit fails.
+// Overview asks all members concurrently. It fails only if the proxy has never seen a member list,
+// Permit fails, or the caller's deadline is too near to tell a far member from one that is down.
 func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
 	state, _ := s.Cluster.State()
 	if len(state.Members) == 0 {
@@ -93,6 +96,9 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 		})
 	}
 	asking.Wait()
+	if trip := state.Timing.RoundTrip; ctx.Err() != nil && timeout < roundTripsPerAsk*trip {
+		return nil, status.Errorf(codes.DeadlineExceeded, "holdfast: the deadline is too near for members that are %v apart", trip)
+	}
 	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
 	identify(overview, state, members)
 	overview.Events = mergeEvents(members)
@@ -125,11 +131,17 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 		_, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Credentials: access.Internal()})
 		barrier <- err
 	}()
+	askStatus := sync.OnceValues(func() (*consensusv1.Answer, error) {
+		return s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: access.Internal()})
+	})
+	if m.Err == nil { // one round trip for both calls, because askTimeout does not allow for a far replica
+		go func() { _, _ = askStatus() }()
+	}
 	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{Events: events}, grpc.WaitForReady(m.Err != nil))
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return err
 	}
-	answer, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: access.Internal()})
+	answer, err := askStatus()
 	if err != nil {
 		return err
 	}
