@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -19,7 +20,7 @@ import (
 )
 
 const (
-	// announceInterval is the pause between two reports to the cluster, and the timeout of one.
+	// announceInterval is the pause between two reports to the cluster, and the shortest timeout of one.
 	announceInterval = 2 * time.Second
 	// unsupportedInterval is the pause while the cluster is etcd, or a release that takes no reports.
 	unsupportedInterval = time.Minute
@@ -36,15 +37,16 @@ func (r *runFlags) announcer(process context.Context, lag func() time.Duration) 
 		}
 		host, _ := os.Hostname() // the name is only a label
 		run := rand.Uint64()
+		var timeout connect.AdaptiveTimeout
 		send := func(ctx context.Context, stopping bool) error {
 			report := &statusv1.ReportRequest{Name: host, Run: run, Destination: publicURL(r.to.url), Version: version.Holdfast, Stopping: stopping}
 			if problem := r.healthy(lag()); problem != nil {
 				report.Problem = problem.Error()
 			}
-			ctx, cancel := context.WithTimeout(ctx, announceInterval)
-			defer cancel()
-			_, err := statusv1.NewBackupsClient(client).Report(ctx, report)
-			return err
+			return timeout.Run(ctx, announceInterval, connect.CallTimeout, func(ctx context.Context) error {
+				_, err := statusv1.NewBackupsClient(client).Report(ctx, report)
+				return err
+			})
 		}
 		for accepted := false; ctx.Err() == nil; {
 			pause := announceInterval

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -27,8 +28,8 @@ type segmentLog struct {
 	// then includes any suspension of the machine.
 	appended   time.Time
 	sinceState int
-	// compactionRead is how long the last readCompaction took.
-	compactionRead time.Duration
+	// compactionTimeout limits readCompaction.
+	compactionTimeout connect.AdaptiveTimeout
 	// stateDue asks for a segment with a state, even if nothing has changed.
 	stateDue atomic.Bool
 
@@ -122,13 +123,12 @@ func (l *segmentLog) append(ctx context.Context, c changes) error {
 // readCompaction updates the source's compact revision. It is read after the changes, so the history from there
 // to them is no larger than what the source has held. An unavailable source delays the segment only briefly.
 func (l *segmentLog) readCompaction(ctx context.Context, last int64) {
-	// The timeout follows the previous attempt, or a far source would never answer in time.
-	const timeoutMin, timeoutMax = 500 * time.Millisecond, 3 * time.Second // stopTimeout allows for two attempts
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, min(max(timeoutMin, 2*l.compactionRead), timeoutMax))
-	defer cancel()
-	l.at.state.CompactRevision, _ = l.Source.CompactRevision(ctx, l.at.state.CompactRevision, last) // the next segment tries again
-	l.compactionRead = time.Since(began)
+	const least, most = 500 * time.Millisecond, 3 * time.Second // stopTimeout allows for two attempts
+	// After an error, the next segment tries again.
+	_ = l.compactionTimeout.Run(ctx, least, most, func(ctx context.Context) (err error) {
+		l.at.state.CompactRevision, err = l.Source.CompactRevision(ctx, l.at.state.CompactRevision, last)
+		return err
+	})
 }
 
 func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes int) error {
