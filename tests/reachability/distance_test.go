@@ -146,3 +146,21 @@ func TestFarMembersWithDefaultTimeouts(t *testing.T) {
 	require.Regexp(t, `too short for a round trip of 3\d\d ms.* Set --heartbeat-interval 3[05]0 --election-timeout 3[05]00 on every voter`, r.status(r.leader))
 	r.watchWithAuth(r.follower)
 }
+
+// The leader dials a joining member, which takes longer here than the leader's own timeouts allow.
+func TestFarReplicaJoinsVotersWithDefaultTimeouts(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, func(tb testing.TB, options framework.Options) *framework.Cluster {
+		tb.Helper()
+		options.Args = []string{"--auto-membership"}
+		return framework.Standalone(tb, options)
+	})
+	r.network.Inject(relay.Fault{To: "s2", Distance: 550 * time.Millisecond})
+	r.Reserve(t, "s2")
+	r.LaunchNew(t, "s2", "--replica=true", "--heartbeat-interval=1100", "--election-timeout=11000")
+	client := r.Client(t)
+	require.Eventually(t, func() bool {
+		list, err := client.MemberList(bounded(t))
+		return err == nil && len(list.Members) == 2
+	}, leaseTimeout, poll)
+}

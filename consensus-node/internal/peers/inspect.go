@@ -18,10 +18,20 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // reconcileTimeout limits a request to the leader, which may inspect the members once for each of several changes.
 const reconcileTimeout = 5 * QueryTimeout
+
+// ForCaller returns a client for serving the Reconcile call of ctx, whose timeouts are no shorter than the caller's.
+// A far replica has longer ones than the leader, and its deadline shows them.
+func (c Client) ForCaller(ctx context.Context) Client {
+	if deadline, ok := ctx.Deadline(); ok {
+		c.Timing.Election = max(c.Timing.Election, time.Until(deadline)/time.Duration(reconcileTimeout/timing.T))
+	}
+	return c
+}
 
 // Inspect queries all URLs concurrently. It takes at most QueryTimeout.
 func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Reports {

@@ -50,7 +50,7 @@ func (a *Auto) inspect(ctx context.Context, o *observation, callerURLs []string)
 			urls = append(urls, m.PeerURLs...)
 		}
 	}
-	o.Reports = a.Client.Inspect(ctx, urls)
+	o.Reports = a.Client.ForCaller(ctx).Inspect(ctx, urls)
 	self, _ := o.List.Get(o.Leader)
 	for _, url := range self.PeerURLs {
 		o.Reports[url] = automember.Report{InspectResponse: a.Describe()}
