@@ -54,8 +54,8 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	watching.Go(func() { cancel(t.watchMember(ctx, to)) })
 	defer func() { cancel(nil); watching.Wait() }()
 	defer t.pacer.begin(time.Now())()
-	ctx, codec := t.cfg.chooseEncoding(ctx, client)
-	stream, err := client.Snapshot(ctx)
+	encoded, codec := t.cfg.chooseEncoding(ctx, client)
+	stream, err := client.Snapshot(encoded)
 	if err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
 	}
