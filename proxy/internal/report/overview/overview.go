@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -70,20 +71,18 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 	if err := s.Permit(ctx); err != nil {
 		return nil, err
 	}
-	timeout := state.Timing.Of(askTimeout)
-	if deadline, ok := ctx.Deadline(); ok { // leave time to answer
-		timeout = min(timeout, (time.Until(deadline) / 2).Round(time.Millisecond))
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	members := make([]member, len(state.Members))
 	var asking sync.WaitGroup
+	var hurried atomic.Bool
 	for i, m := range state.Members {
 		members[i].Member, members[i].replica = m, m.Learner && listedAsReplica(state, m.ID)
 		if report := state.Reports[m.Address]; report != nil {
 			members[i].current = report.ReplicaCurrent
 		}
 		asking.Go(func() {
+			timeout := timeoutFor(ctx, state, m)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
 			switch err := s.ask(ctx, &members[i], request.GetEvents()); {
 			case err == nil:
 				members[i].Err = nil
@@ -93,16 +92,29 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 			default:
 				members[i].Err = cluster.Cause(err)
 			}
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) <= 0 && timeout < roundTripsPerAsk*state.Timing.RoundTrip {
+				hurried.Store(true)
+			}
 		})
 	}
 	asking.Wait()
-	if trip := state.Timing.RoundTrip; ctx.Err() != nil && timeout < roundTripsPerAsk*trip {
-		return nil, status.Errorf(codes.DeadlineExceeded, "holdfast: the deadline is too near for members that are %v apart", trip)
+	if hurried.Load() {
+		return nil, status.Errorf(codes.DeadlineExceeded, "holdfast: the deadline is too near for members that are %v apart", state.Timing.RoundTrip)
 	}
 	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
 	identify(overview, state, members)
 	overview.Events = mergeEvents(members)
 	return overview, nil
+}
+
+// timeoutFor returns the time that a member has to answer. A far replica's own timeouts are longer than the cluster's.
+func timeoutFor(ctx context.Context, state *cluster.State, m cluster.Member) time.Duration {
+	report := state.Reports[m.Address]
+	timeout := state.Timing.Max(timing.OfMilliseconds(report.GetHeartbeatMs(), report.GetElectionMs())).Of(askTimeout)
+	if deadline, ok := ctx.Deadline(); ok { // leave time to answer
+		return min(timeout, (time.Until(deadline) / 2).Round(time.Millisecond))
+	}
+	return timeout
 }
 
 func listedAsReplica(state *cluster.State, id uint64) bool {
@@ -134,7 +146,7 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 	askStatus := sync.OnceValues(func() (*consensusv1.Answer, error) {
 		return s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: access.Internal()})
 	})
-	if m.Err == nil { // one round trip for both calls, because askTimeout does not allow for a far replica
+	if m.Err == nil { // one round trip for both calls
 		go func() { _, _ = askStatus() }()
 	}
 	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{Events: events}, grpc.WaitForReady(m.Err != nil))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -38,6 +39,13 @@ func TestMemberRows(t *testing.T) {
 		answered(2, 2, 5, 100), answered(1, 1, 4, 70), answered(4, 0, 6, 5, "etcdserver: no leader"),
 		{Member: cluster.Member{ID: 3, Name: "n3", Err: errors.New("refused")}},
 	})))
+}
+
+func TestOnlyAFarReplicaGetsItsLongerTimeout(t *testing.T) {
+	state := &cluster.State{Reports: map[string]*consensusv1.Topology{"voter:1": {ElectionMs: 1000}, "replica:1": {ElectionMs: 6000}}}
+	for address, want := range map[string]time.Duration{"voter:1": 2 * time.Second, "silent:1": 2 * time.Second, "replica:1": 12 * time.Second} {
+		require.Equal(t, want, timeoutFor(t.Context(), state, cluster.Member{Endpoint: cluster.Endpoint{Address: address}}), address)
+	}
 }
 
 // seen returns a registration of one run of the service "a". An unknown option is its problem.
