@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"slices"
@@ -91,7 +92,7 @@ const (
 // flight is a round in flight.
 type flight struct {
 	*readRound
-	id    [readIDBytes]byte // of its latest attempt; zero if no response to that may count
+	first uint64 // its first attempt; the response to that or any later one completes it
 	began time.Duration
 }
 
@@ -105,8 +106,9 @@ type readRounds struct {
 	// term and leader are those of all attempts that count, and ticks is the time without a response or retry.
 	term, leader uint64
 	ticks        int
-	attempts     uint64
-	nonce        uint64
+	// attempts counts the requests, and only responses from attempt valid on count.
+	attempts, valid uint64
+	nonce           uint64
 }
 
 // startRound starts the next round if canAsk and the rounds in flight allow it.
@@ -119,10 +121,10 @@ func (r *readRounds) startRound() {
 	if round == nil {
 		return
 	}
-	if r.flights = append(r.flights, flight{readRound: round, began: r.n.cfg.Now()}); n > 0 && r.current() {
+	if r.flights = append(r.flights, flight{readRound: round, first: r.attempts + 1, began: r.n.cfg.Now()}); n > 0 && r.current() {
 		r.ask()
 	} else {
-		r.askAnew()
+		r.restart()
 	}
 }
 
@@ -147,23 +149,35 @@ func (r *readRounds) canAsk() bool {
 // termBegan reports whether this node is the leader and has committed an entry in its term.
 func (l *loop) termBegan() bool { return l.barrier != 0 && l.commit >= l.barrier }
 
-// ask sends a request with a new ID for the newest round.
+// ask sends a request with a new ID for all rounds in flight.
 func (r *readRounds) ask() {
 	r.attempts++
-	var id [readIDBytes]byte // Raft retains the slice
-	binary.LittleEndian.PutUint64(id[0:], r.n.cfg.ID)
-	binary.LittleEndian.PutUint64(id[8:], r.nonce)
-	binary.LittleEndian.PutUint64(id[16:], r.attempts)
-	r.flights[len(r.flights)-1].id = id
-	r.l.raw.ReadIndex(id[:])
+	r.l.raw.ReadIndex(r.id(r.attempts))
 }
 
-// askAnew replaces all attempts with one, so that late responses to them do not match.
-func (r *readRounds) askAnew() {
-	for i := range r.flights {
-		r.flights[i].id = [readIDBytes]byte{}
+// id returns the ID of an attempt, in a new slice, because Raft retains it.
+func (r *readRounds) id(attempt uint64) []byte {
+	id := make([]byte, readIDBytes)
+	binary.LittleEndian.PutUint64(id[0:], r.n.cfg.ID)
+	binary.LittleEndian.PutUint64(id[8:], r.nonce)
+	binary.LittleEndian.PutUint64(id[16:], attempt)
+	return id
+}
+
+// answered returns the attempt that a response is for, or 0 if it does not count.
+func (r *readRounds) answered(id []byte) uint64 {
+	if len(id) != readIDBytes {
+		return 0
 	}
-	r.term, r.leader, r.ticks = r.l.term, r.l.leader, 0
+	if attempt := binary.LittleEndian.Uint64(id[16:]); attempt >= r.valid && bytes.Equal(id, r.id(attempt)) {
+		return attempt
+	}
+	return 0
+}
+
+// restart replaces all attempts with one, so that late responses to them do not match.
+func (r *readRounds) restart() {
+	r.term, r.leader, r.ticks, r.valid = r.l.term, r.l.leader, 0, r.attempts+1
 	r.ask()
 }
 
@@ -171,14 +185,15 @@ func (r *readRounds) askAnew() {
 func (r *readRounds) answer(states []raft.ReadState) {
 	if !r.current() {
 		if len(r.flights) > 0 && r.canAsk() {
-			r.askAnew()
+			r.restart()
 		}
 		return
 	}
 	for _, s := range states {
-		n := 1 + slices.IndexFunc(r.flights, func(f flight) bool {
-			return f.id != [readIDBytes]byte{} && string(s.RequestCtx) == string(f.id[:])
-		})
+		n := 0
+		for attempt := r.answered(s.RequestCtx); n < len(r.flights) && r.flights[n].first <= attempt; {
+			n++
+		}
 		for _, f := range r.flights[:n] {
 			f.index, r.ticks = s.Index, 0
 			close(f.done)
@@ -187,7 +202,8 @@ func (r *readRounds) answer(states []raft.ReadState) {
 	}
 }
 
-// tick retries after half an election timeout without a response, and drops the rounds that have no readers left.
+// tick retries after half an election timeout without a response, and drops the rounds that have no readers left. The
+// earlier attempts still count, because a far leader may need longer than that for each.
 func (r *readRounds) tick() {
 	if len(r.flights) == 0 {
 		return
@@ -201,6 +217,10 @@ func (r *readRounds) tick() {
 		r.startRound()
 	case r.canAsk():
 		r.n.counters.slowReads.Add(1)
-		r.askAnew()
+		if r.ticks = 0; r.current() {
+			r.ask()
+		} else {
+			r.restart()
+		}
 	}
 }

@@ -229,16 +229,15 @@ func TestAnswerUnderAnotherLeadershipIsAskedAgain(t *testing.T) {
 		synctest.Wait() // asked; the followers answer when the clock moves
 		require.NoError(t, n.do(t.Context(), func() {
 			l := &n.loop.reads
-			id, old := l.flights[0].id, l.flights[0].id
-			old[16]-- // the attempt before
-			l.answer([]raft.ReadState{{Index: 1, RequestCtx: old[:]}})
+			id, old := l.id(l.flights[0].first), l.id(l.flights[0].first-1)
+			l.answer([]raft.ReadState{{Index: 1, RequestCtx: old}})
 			if len(l.flights) == 0 {
 				t.Error("the answer to another attempt was taken")
 				return
 			}
 			l.term--
 			stale = l.attempts
-			l.answer([]raft.ReadState{{Index: 1, RequestCtx: id[:]}})
+			l.answer([]raft.ReadState{{Index: 1, RequestCtx: id}})
 			if len(l.flights) == 0 || l.attempts != stale+1 {
 				t.Error("an answer of another term was taken, or not asked for again")
 			}
@@ -246,6 +245,39 @@ func TestAnswerUnderAnotherLeadershipIsAskedAgain(t *testing.T) {
 		a := <-answer
 		require.NoError(t, a.err)
 		require.Greater(t, a.index, uint64(1))
+	})
+}
+
+// The leader may be so far that every response arrives after the next attempt.
+func TestALateResponseCompletesItsRound(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, nil)
+		c.mustPut("a")
+		var follower *member
+		for _, m := range c.members {
+			if m != c.leader() {
+				follower = m
+			}
+		}
+		var responses kept
+		c.net.set(func() {
+			c.net.filter = func(m *raftpb.Message) bool {
+				if m.GetType() == raftpb.MsgReadIndexResp {
+					responses.add(m)
+					return false
+				}
+				return true
+			}
+		})
+		answer := startRead(t.Context(), follower.node)
+		time.Sleep(3 * time.Second)
+		require.Greater(t, len(responses.all()), 1)
+		later := startRead(t.Context(), follower.node)
+		require.NoError(t, follower.node.Step(t.Context(), responses.all()[0]))
+		require.NoError(t, (<-answer).err)
+		pending(t, later, "a response to an attempt from before the read completed it")
+		c.net.set(func() { c.net.filter = nil })
+		require.NoError(t, (<-later).err)
 	})
 }
 
