@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -223,11 +222,11 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 		}
 	}
 	if s.core.Epoch() != epoch {
-		level := slog.LevelInfo
+		log := s.cfg.Logger.Info
 		if view := s.core.View(); len(view.GetInstances())+len(view.GetDeparted()) <= 1 { // no lease has moved
-			level = slog.LevelDebug
+			log = s.cfg.Logger.Debug
 		}
-		s.cfg.Logger.Log(context.Background(), level, "lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
+		log("lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
 		signal(s.beatNow)
 	}
 	s.announceLocked(events)

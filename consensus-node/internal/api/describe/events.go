@@ -59,7 +59,7 @@ func (e *Events) list(now time.Time) (events []*statusv1.Event) {
 
 // observation is the part of the cluster's state whose changes are events.
 type observation struct {
-	leader, term uint64
+	self, leader, term uint64
 	// members has only those that have started, because the others have no name yet.
 	members   map[uint64]member.Member
 	degraded  map[uint64]string
@@ -84,7 +84,7 @@ func (e *Events) compare(now time.Time, before, after observation) {
 			e.add(now, "member", "%s (%x) was removed", name(id), id)
 		case !listed:
 			e.add(now, "member", "%s (%x) joined", name(id), id)
-		case was.Learner && !is.Learner:
+		case was.Learner && !is.Learner && id != after.self: // its own report could precede the others' of its join
 			e.add(now, "member", "%s (%x) was promoted to a voter", name(id), id)
 		}
 		switch was, is := before.degraded[id], after.degraded[id]; {

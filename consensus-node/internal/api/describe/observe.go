@@ -50,7 +50,7 @@ func (s *Service) observe() (observation, error) {
 	defer view.Release()
 	raft := s.Backend.Raft.Status()
 	o := observation{
-		leader: raft.Leader, term: raft.Term, members: map[uint64]member.Member{}, degraded: s.Backend.Raft.Degraded(),
+		self: s.Backend.MemberID, leader: raft.Leader, term: raft.Term, members: map[uint64]member.Member{}, degraded: s.Backend.Raft.Degraded(),
 		alarms: view.Alarms, compacted: view.KV.CompactRevision(),
 	}
 	for _, m := range view.Members.Members() {
