@@ -215,7 +215,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}
 	n.client = peers.Client{
-		Network: n.deps.Network, Timing: cfg.Timing,
+		Network: n.deps.Network, Timing: cfg.Timing, RoundTrip: func() time.Duration { return n.transport.RoundTrip(n.raft.Status().Leader) },
 		Hello: &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
 	}
 }

@@ -185,7 +185,7 @@ func (n *Node) replicaParts() []lifecycle.Part {
 		return nil
 	}
 	return []lifecycle.Part{{Name: "replica", Run: func(ctx context.Context) error {
-		n.registry.TrackReplica(ctx, n.cfg.timing(), n.machine.Readable, n.log)
+		n.registry.TrackReplica(ctx, n.describe.Backend.Timing, n.machine.Readable, n.log)
 		return nil
 	}}}
 }

@@ -164,3 +164,19 @@ func TestFarReplicaJoinsVotersWithDefaultTimeouts(t *testing.T) {
 		return err == nil && len(list.Members) == 2
 	}, leaseTimeout, poll)
 }
+
+func TestFarReplicaWithDefaultTimeoutsServes(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, func(tb testing.TB, options framework.Options) *framework.Cluster {
+		tb.Helper()
+		options.Args = []string{"--auto-membership"}
+		return framework.Standalone(tb, options)
+	})
+	r.Reserve(t, "s2")
+	r.StartNew(t, "s2", "--replica=true")
+	r.Kill(t, "s2", syscall.SIGKILL)
+	r.network.Inject(relay.Fault{To: "s2", Mutual: true, Distance: 550 * time.Millisecond})
+	r.Start(t, "s2")
+	_, err := r.ClientAt(t, r.ClientURL("s2")).Get(bounded(t), "k")
+	require.NoError(t, err)
+}

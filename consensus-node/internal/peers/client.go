@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -32,6 +33,8 @@ type Client struct {
 	// Network may be nil.
 	Network *network.Network
 	Timing  timing.Model
+	// RoundTrip, if set, returns the one to the leader, which lengthens waits that Timing makes too short.
+	RoundTrip func() time.Duration
 	// Hello identifies this member. Only Call needs it.
 	Hello *consensusv1.Hello
 	// PeerURLs are those of this process if it has a cluster's data. Inspect sends them.
@@ -40,6 +43,9 @@ type Client struct {
 
 // Within returns a context that ends after the wait.
 func (c Client) Within(ctx context.Context, wait timing.Wait) (context.Context, context.CancelFunc) {
+	if c.RoundTrip != nil {
+		c.Timing.RoundTrip = c.RoundTrip()
+	}
 	return context.WithTimeout(ctx, c.Timing.Of(wait))
 }
 

@@ -129,9 +129,17 @@ func (b *Backend) LedTerm() uint64 {
 	return 0
 }
 
+// Timing returns Limits.Timing with the round trip to the leader.
+func (b *Backend) Timing() timing.Model {
+	if b.RoundTrip == nil {
+		return b.Limits.Timing
+	}
+	return b.Limits.Timing.Max(timing.Model{RoundTrip: b.RoundTrip(b.Raft.Status().Leader)})
+}
+
 // Within returns a context that ends after the wait.
 func (b *Backend) Within(ctx context.Context, wait timing.Wait) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, b.Limits.Timing.Of(wait))
+	return context.WithTimeout(ctx, b.Timing().Of(wait))
 }
 
 // Timeout returns how long a call may wait: Limits.RequestTimeout, or the caller's if shorter.

@@ -18,9 +18,9 @@ const (
 
 // TrackReplica keeps the topology's report of whether this replica is current, until ctx ends. A read
 // barrier tests both directions of the link to the leader, the disk and apply.
-func (r *Registry) TrackReplica(ctx context.Context, model timing.Model, barrier func(context.Context) error, log *slog.Logger) {
+func (r *Registry) TrackReplica(ctx context.Context, model func() timing.Model, barrier func(context.Context) error, log *slog.Logger) {
 	for passed := 0; clock.Pause(ctx, barrierInterval) == nil; {
-		bounded, cancel := context.WithTimeout(ctx, model.Of(barrierTimeout))
+		bounded, cancel := context.WithTimeout(ctx, model().Of(barrierTimeout))
 		if passed++; barrier(bounded) != nil {
 			passed = 0
 		}

@@ -57,7 +57,7 @@ func (d *Dispatcher) readLinear(reads ...read) {
 func (d *Dispatcher) readRound(reads []read) {
 	timeout, mayLag := d.backend.Limits.RequestTimeout, d.lag.mayLag()
 	if mayLag {
-		timeout = min(timeout, d.backend.Limits.Timing.Of(catchUpTimeout))
+		timeout = min(timeout, d.backend.Timing().Of(catchUpTimeout))
 	} else if reads = d.readWithoutBarrier(reads); len(reads) == 0 {
 		return
 	}
