@@ -55,8 +55,6 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	}
 	ctx, stop := a.whileConnected(ctx)
 	defer stop()
-	read := make(chan error, 1) // beside the member's status, because each takes round trips to the leader
-	go func() { read <- a.read(ctx, serializable) }()
 	if reason := a.memberFailure(ctx, exclude); reason != "" {
 		return reason
 	}
@@ -70,7 +68,7 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	if !serializable && state.Leader == 0 {
 		return "RAFT NO LEADER"
 	}
-	err := <-read
+	err := a.read(ctx, serializable)
 	if err == nil && !serializable {
 		if err := a.checkWatches(ctx); err != nil {
 			return err.Error()
