@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
-// replaceAdvice matches the messages that tell the operator to add a member again without its data.
+// replaceAdvice matches the messages that advise the operator to add a member again without its data.
 var replaceAdvice = regexp.MustCompile(`add (it|the member) again|replace this member|have them join|must be added with`)
 
 // lastLine returns the last line that the named process has printed.

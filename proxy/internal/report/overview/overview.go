@@ -61,7 +61,7 @@ type member struct {
 }
 
 // Overview asks all members concurrently. It fails only if the proxy has never seen a member list,
-// Permit fails, or the caller's deadline is too near to tell a far member from one that is down.
+// Permit fails, or the caller's deadline is too near to distinguish a far member from one that is down.
 func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
 	state, _ := s.Cluster.State()
 	if len(state.Members) == 0 {

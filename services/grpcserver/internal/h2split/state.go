@@ -16,7 +16,7 @@ type streams struct {
 	anyGRPC  bool
 
 	warned   bool // gRPC has sent the first GOAWAY of a graceful shutdown
-	refusing bool // new streams reach no server; the final GOAWAY tells the client so
+	refusing bool // new streams reach no server; the final GOAWAY informs the client
 	draining bool // the final GOAWAY has been sent, and reported no error
 }
 
