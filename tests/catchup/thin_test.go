@@ -25,7 +25,7 @@ const (
 // relayed returns options under which all traffic between the processes passes the returned network.
 func relayed(t *testing.T) (framework.Options, *relay.Network) {
 	t.Helper()
-	need.That(t, relay.Identifies(), "the relay tells processes apart only on Linux")
+	need.That(t, relay.Identifies(), "the relay identifies processes only on Linux")
 	network := relay.New()
 	t.Cleanup(network.Close)
 	return framework.Options{Via: func(tb testing.TB, name string, port int) int {

@@ -42,7 +42,7 @@ func dimensions() []dimension {
 		{"small-quota", "off on", "quota-backend-bytes=2097152"},
 		{"small-memory", "off on", "watch-buffer-bytes=1048576 feed-buffer-bytes=65536"},
 		{"short-log", "off on", "snapshot-count=20 snapshot-catchup-entries=10 snapshot-send-bytes-per-second=1048576"},
-		{"upkeep", "off on", "auto-defrag=true auto-defrag-delay=2s auto-defrag-free-bytes=65536 auto-defrag-free-percent=10 " +
+		{"maintenance", "off on", "auto-defrag=true auto-defrag-delay=2s auto-defrag-free-bytes=65536 auto-defrag-free-percent=10 " +
 			"bootstrap-defrag-threshold-megabytes=1 corrupt-check-time=5s compact-hash-check-time=5s " +
 			"feature-gates=InitialCorruptCheck=true,CompactHashCheck=true"},
 		{"keep-degraded", "off on", "avoid-degraded-members=false"},
