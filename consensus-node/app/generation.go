@@ -9,11 +9,11 @@ import (
 )
 
 // ServerOptions returns the options with which the server of the peer URLs accepts the largest requests, and
-// refuses callers that belong to another history of the cluster.
+// refuses callers that belong to another generation of the cluster.
 func (n *Node) ServerOptions() []grpc.ServerOption {
 	options := lineage.ServerOptions(func() (lineage.ID, bool) {
 		state := n.ownState()
-		if state == nil || state.GenerationPending() { // a pending history matches no caller's
+		if state == nil || state.GenerationPending() { // a pending generation matches no caller's
 			return lineage.ID{}, state != nil
 		}
 		return lineage.ID{Cluster: n.clusterID, Generation: state.Generation()}, true

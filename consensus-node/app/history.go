@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
-// buildHistory builds the parts that keep this member to its cluster's one history. They get the state machine and
+// buildHistory builds the parts that keep this member identical to its peers. They get the state machine and
 // the Keeper once those exist.
 func (n *Node) buildHistory() {
 	n.agreement = peers.NewAgreement(&peers.Agreement{
@@ -22,7 +22,7 @@ func (n *Node) buildHistory() {
 func (n *Node) historyParts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "history", Run: func(ctx context.Context) error { return n.markUnusable(n.agreement.Run(ctx)) }},
-		{Name: "other histories", Run: n.rivals.Run},
+		{Name: "other generations", Run: n.rivals.Run},
 		{Name: "copy check", Run: n.locator.Run},
 	}
 }

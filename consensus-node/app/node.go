@@ -153,7 +153,7 @@ func (n *Node) Take(call *consensusv1.Call, answer func(*consensusv1.Call, *cons
 func (n *Node) Cancel(id uint64) { n.server.Cancel(id) }
 
 // Healthy returns nil if the node has joined, its database is not known to be damaged, its disk has space, no other
-// history outnumbers its own and it can answer a linearizable read within the context. Otherwise the error names the cause.
+// generation outnumbers its own and it can answer a linearizable read within the context. Otherwise the error names the cause.
 func (n *Node) Healthy(ctx context.Context) error {
 	if fault := n.raft.Fault(); fault != nil {
 		return fault

@@ -81,12 +81,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has other data than another member"
           description: Neither side has a majority. Run holdfast status, and keep the data of both sides.
-      - alert: HoldfastTwoHistories
+      - alert: HoldfastTwoGenerations
         expr: holdfast_history_conflict > 0
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "A listed peer of {{ $labels.instance }} belongs to another cluster or history"
+          summary: "A listed peer of {{ $labels.instance }} belongs to another cluster or generation"
           description: Clients may write to two clusters. Run holdfast status, and keep the data of both sides.
       - alert: HoldfastPeerBehind
         expr: holdfast_raft_peer_lag_entries > 50000

@@ -230,7 +230,7 @@ tests:
       - {series: 'holdfast_history_conflict{instance="b"}', values: "0 0 1 1 0"}
     alert_rule_test:
       - {eval_time: 1m, alertname: HoldfastMembersDiverged, exp_alerts: []}
-      - {eval_time: 4m, alertname: HoldfastTwoHistories, exp_alerts: []}
+      - {eval_time: 4m, alertname: HoldfastTwoGenerations, exp_alerts: []}
       - eval_time: 3m
         alertname: HoldfastMembersDiverged
         exp_alerts:
@@ -239,11 +239,11 @@ tests:
               summary: a has other data than another member
               description: Neither side has a majority. Run holdfast status, and keep the data of both sides.
       - eval_time: 3m
-        alertname: HoldfastTwoHistories
+        alertname: HoldfastTwoGenerations
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
             exp_annotations:
-              summary: A listed peer of b belongs to another cluster or history
+              summary: A listed peer of b belongs to another cluster or generation
               description: Clients may write to two clusters. Run holdfast status, and keep the data of both sides.
   # Calls wait for 2 s at a, which later refuses some, and for 10 ms at b.
   - interval: 1m

@@ -51,7 +51,7 @@ type Dependencies struct {
 	// Address returns the config.DialAddress at which proxies currently reach the instance; nil uses
 	// the configured one. Standalone sets it because its node's address can change.
 	Address func() string
-	// Own is the address of the node in this process, whose history the instance follows, or empty.
+	// Own is the address of the node in this process, whose generation the instance follows, or empty.
 	Own string
 	// Clock is the clock of all deadlines; nil is the time since boot.
 	Clock clock.Clock

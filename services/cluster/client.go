@@ -46,7 +46,7 @@ type Config struct {
 type Client struct {
 	config    Config
 	pool      *Pool
-	replaced  chan struct{} // capacity 1; signals that the service's history has ended
+	replaced  chan struct{} // capacity 1; signals that the service's generation has ended
 	announcer *announcer
 
 	mu    sync.Mutex // serializes updates of state
@@ -93,7 +93,7 @@ func (c *Client) Drain() {
 }
 
 // Parts returns the parts that run the Client. They fail with lineage.ErrClusterRecreated if
-// another history replaces the service's, and announce a clean shutdown when they stop.
+// another generation replaces the service's, and announce a clean shutdown when they stop.
 func (c *Client) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "lineage", Run: func(ctx context.Context) error {
@@ -119,7 +119,7 @@ func (c *Client) Run(ctx context.Context) {
 		state, changed := c.State()
 		c.mu.Unlock()
 		for _, e := range state.Endpoints {
-			// The node in this process determines the history, so no other may report before it.
+			// The node in this process determines the generation, so no other may report before it.
 			if sessions[e.Address] == nil && (state.own == "" || state.ownDecided || e.Address == state.own) {
 				s := c.newSession(e, index(state.configured, e.Address) >= 0)
 				following, cancel := context.WithCancel(ctx)

@@ -5,7 +5,7 @@
 // on the streams, and merges what the nodes report into an immutable State: the newest member list,
 // the reported leader, and why each unreachable node is unreachable. It follows membership changes
 // without a restart, even after every configured endpoint has been replaced. It rejects nodes of
-// another cluster or history, and stops its service when its history is replaced (see package lineage).
+// another cluster or generation, and stops its service when its generation is replaced (see package lineage).
 //
 // The package does not choose the node for a request. Each service does that from the State.
 package cluster

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/lineage"
 )
 
-// errPending is reported for a node whose history has no generation yet. A service must remember
+// errPending is reported for a node whose generation has no number yet. A service must remember
 // nothing of it, because it could not notice another restore.
 var errPending = errors.New("waiting for the first leader of a new or restored cluster")
 
-// historyOf returns the history of the node that sent a report. It is unknown for a node that reports
+// historyOf returns the generation of the node that sent a report. It is unknown for a node that reports
 // no members, which has just joined and may be replaying the log of earlier generations.
 func historyOf(report *consensusv1.Topology) lineage.ID {
 	if len(report.GetMembers()) == 0 || report.GetLineagePending() {
@@ -25,7 +25,7 @@ func historyOf(report *consensusv1.Topology) lineage.ID {
 	return lineage.ID{Cluster: report.GetClusterId(), Generation: report.GetView().GetLineage()}
 }
 
-// otherHistoryError rejects a node of another cluster, or of another history of the same cluster.
+// otherHistoryError rejects a node of another cluster, or of another generation of the same cluster.
 type otherHistoryError struct {
 	theirs, ours lineage.ID
 	hasLeader    bool
@@ -34,7 +34,7 @@ type otherHistoryError struct {
 
 func (e *otherHistoryError) Error() string {
 	if e.theirs.Cluster == e.ours.Cluster {
-		return fmt.Sprintf("node belongs to another history of the cluster (generation %d, expected %d, has a leader: %t): "+
+		return fmt.Sprintf("node belongs to another generation of the cluster (generation %d, expected %d, has a leader: %t): "+
 			"keep the data of both until holdfast status has shown which is wanted", e.theirs.Generation, e.ours.Generation, e.hasLeader)
 	}
 	remedy := "check --consensus-endpoints"
@@ -63,8 +63,8 @@ func (s *State) admit(address string, report *consensusv1.Topology) error {
 	return s.identify(address, report)
 }
 
-// replaced reports whether the rejection of a node shows that the service's history has ended. A later
-// generation of the cluster always does. Any other history could be a leftover or a misconfigured member,
+// replaced reports whether the rejection of a node shows that the service's generation has ended. A later
+// generation of the cluster always does. Any other node could be a leftover or a misconfigured member,
 // so it must have a leader, answer at an address that was ours, and be all that the service can reach.
 func (s *State) replaced(rejection error, wasOurs bool) bool {
 	other, ok := errors.AsType[*otherHistoryError](rejection)
@@ -76,11 +76,11 @@ func (s *State) replaced(rejection error, wasOurs bool) bool {
 }
 
 // Conflict returns an error while the configured endpoints belong to different clusters, because the
-// service may have chosen the wrong one. A member without a leader that is left of an earlier history of
+// service may have chosen the wrong one. A member without a leader that is left of an earlier generation of
 // the same cluster does not count. A service with a node in its own process has no choice to
 // make; its conflict is an initial member that has never joined, because it runs in another cluster.
 //
-// In either case, it is also a conflict if a node reports that another history outnumbers its own.
+// In either case, it is also a conflict if a node reports that another generation outnumbers its own.
 func (s *State) Conflict() error {
 	for _, m := range s.Members {
 		if report := s.Reports[m.Address]; report.GetOutnumbered() && (s.own == "" || m.Address == s.own) {
@@ -105,7 +105,7 @@ func (s *State) Conflict() error {
 	return nil
 }
 
-// ServerOptions returns the options with which the service's own server refuses callers of another history.
+// ServerOptions returns the options with which the service's own server refuses callers of another generation.
 func (c *Client) ServerOptions() []grpc.ServerOption {
 	return lineage.ServerOptions(func() (lineage.ID, bool) { return c.history(), true })
 }
@@ -121,7 +121,7 @@ type networkConn interface {
 	GetState() connectivity.State
 }
 
-// historyConn names the service's history in each call.
+// historyConn names the service's generation in each call.
 type historyConn struct {
 	networkConn
 	client *Client

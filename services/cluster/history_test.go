@@ -18,7 +18,7 @@ func inHistory(cluster, generation uint64, report *consensusv1.Topology) *consen
 	return report
 }
 
-// The service follows generation 5 of cluster 9 at a, and then b reports another history.
+// The service follows generation 5 of cluster 9 at a, and then b reports another generation.
 func TestOtherHistory(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster, generation, leader uint64

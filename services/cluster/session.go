@@ -38,7 +38,7 @@ type session struct {
 	// unverified is true for a configured endpoint until a report from it is accepted. The session is
 	// kept that long even if the member list does not name it, because another cluster may appear there.
 	unverified atomic.Bool
-	// accepted is true once a node of the service's history has answered at the endpoint.
+	// accepted is true once a node of the service's generation has answered at the endpoint.
 	accepted bool
 }
 

@@ -76,7 +76,7 @@ func newState(endpoints []string, own string, parse func(url string) Endpoint) *
 }
 
 // Joined returns the State after a report from the node at address. It fails if that node belongs to
-// another cluster or history than the first one that reported, or to none yet, or if the address is
+// another cluster or generation than the first one that reported, or to none yet, or if the address is
 // another member's.
 func (s *State) Joined(address string, report *consensusv1.Topology) (*State, error) {
 	if err := s.admit(address, report); err != nil {
@@ -160,7 +160,7 @@ func (s *State) findLeader() {
 	for _, report := range s.Reports {
 		highest = max(highest, report.GetTerm())
 	}
-	// A higher term than that of a working leader was a candidate's, or that of a member with another history.
+	// A higher term than that of a working leader was a candidate's, or that of a member with another generation.
 	if highest < s.Term && s.ledByMajority(highest) {
 		s.Term = highest
 	}

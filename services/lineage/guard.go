@@ -26,7 +26,7 @@ var (
 // Guard restricts a service to the first cluster generation that it sees; each use of --force-new-cluster
 // starts a new generation. It is safe for concurrent use.
 //
-// Deprecated: A cluster.Client keeps its service to one history.
+// Deprecated: A cluster.Client keeps its service to one generation.
 type Guard struct {
 	log       *slog.Logger
 	recreated chan struct{} // capacity 1

@@ -1,17 +1,17 @@
-// Package lineage identifies one history of a cluster, and keeps processes of different histories
+// Package lineage identifies one generation of a cluster, and keeps processes of different generations
 // from serving each other.
 //
-// A restore, --force-new-cluster and a bootstrap from empty data directories each start a new history.
+// A restore, --force-new-cluster and a bootstrap from empty data directories each start a new generation.
 // It can have the cluster ID of the previous one, and it reuses revisions, lease sequences and auth
 // revisions for other changes. Whatever a service remembers is then wrong: a watch-hub would deliver
 // lost changes, a lease-service would track leases that do not exist, and a proxy could believe that
 // auth is off. No service stores anything on disk, so a restart corrects all of it.
 //
-// Each history has a generation, which its first leader replicates before the cluster serves other
-// services. It is the wall-clock time in nanoseconds, so a later history normally has a higher one.
-// A history that an earlier release started has generation 0, and keeps it through upgrades.
+// Each generation has a number, which its first leader replicates before the cluster serves other
+// services. It is the wall-clock time in nanoseconds, so a later generation normally has a higher one.
+// A generation that an earlier release started has the number 0, and keeps it through upgrades.
 //
-// A service keeps to the first history that a node reports (see package cluster), and names it in
+// A service keeps to the first generation that a node reports (see package cluster), and names it in
 // each call. The receiver compares it, so a call cannot overtake the news of a restore.
 package lineage
 
@@ -31,22 +31,22 @@ import (
 )
 
 var (
-	// ErrClusterRecreated is the error with which a service exits after another history has replaced its own.
+	// ErrClusterRecreated is the error with which a service exits after another generation has replaced its own.
 	ErrClusterRecreated = errors.New("the cluster was restored, started empty or recreated with --force-new-cluster, " +
 		"and this process holds state of the previous one: restart it")
-	// ErrOtherGeneration is returned by calls and streams to a process of another history.
+	// ErrOtherGeneration is returned by calls and streams to a process of another generation.
 	ErrOtherGeneration = status.Error(codes.Unavailable, "lineage: the receiver belongs to a different cluster generation")
 )
 
-// ID identifies one history of a cluster. The zero value is an unknown history.
+// ID identifies one generation of a cluster. The zero value is an unknown generation.
 type ID struct{ Cluster, Generation uint64 }
 
-// header is the metadata key under which a call names its sender's history.
+// header is the metadata key under which a call names its sender's generation.
 const header = "holdfast-history"
 
 func (id ID) String() string { return fmt.Sprintf("%016x-%016x", id.Cluster, id.Generation) }
 
-// Attach returns a context whose outgoing calls name the history, if it is known.
+// Attach returns a context whose outgoing calls name the generation, if it is known.
 func (id ID) Attach(ctx context.Context) context.Context {
 	if id == (ID{}) {
 		return ctx
@@ -61,14 +61,14 @@ func (id ID) Excludes(m *feedv1.Message) bool {
 }
 
 // ServerOptions returns the options with which a server refuses, with ErrOtherGeneration, each call that
-// names another history than own returns. Calls that name none pass, and so do all while own returns
+// names another generation than own returns. Calls that name none pass, and so do all while own returns
 // false. A refused Join is not registered but gets one topology, from which the caller learns the cause.
 func ServerOptions(own func() (id ID, compare bool)) []grpc.ServerOption {
 	r := receiver(own)
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(r.call), grpc.ChainStreamInterceptor(r.stream)}
 }
 
-// receiver returns the history of a server's process.
+// receiver returns the generation of a server's process.
 type receiver func() (id ID, compare bool)
 
 func (r receiver) admits(ctx context.Context) bool {

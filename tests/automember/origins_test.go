@@ -76,7 +76,7 @@ func TestClusterConvertedFromEtcd(t *testing.T) {
 	all[1:].wipe().start(all)[0].waits("--force-new-cluster") // one of two is no quorum
 }
 
-// The restore gives a the ID that the old history has removed, and c of that history keeps running.
+// The restore gives a the ID that the old generation has removed, and c of that generation keeps running.
 func TestRestoreBesideTheOldHistory(t *testing.T) {
 	t.Parallel()
 	all := newMembers(t, "a", "b", "c").found()
@@ -88,7 +88,7 @@ func TestRestoreBesideTheOldHistory(t *testing.T) {
 		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
 	}
 	all[:2].start(all).ready()
-	all[2].await("another history")
+	all[2].await("another generation")
 	for _, m := range all {
 		require.Empty(t, m.setAside())
 	}

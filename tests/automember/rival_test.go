@@ -13,18 +13,18 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-const otherHistory = "belongs to another history"
+const otherHistory = "belongs to another generation"
 
-// reportsConflict waits until the member reports another history everywhere, with the status code of /health.
+// reportsConflict waits until the member reports another generation everywhere, with the status code of /health.
 func (m *member) reportsConflict(code int, texts ...string) {
 	m.t.Helper()
-	m.await("two histories run on the listed peers")
+	m.await("two generations run on the listed peers")
 	m.answers("/health", code, append(texts, otherHistory)...)
 	m.answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 1")
 	m.answers("/livez", http.StatusOK)
 	output, exit := m.run("status", "--endpoints", m.client)
 	require.Equal(m.t, 1, exit, output)
-	require.Contains(m.t, output, "Two histories")
+	require.Contains(m.t, output, "Two generations")
 }
 
 func TestOneMemberRestoredBesideTheOthers(t *testing.T) {

@@ -208,7 +208,7 @@ func TestMemberOfAnEarlierHistoryIsRefused(t *testing.T) {
 	replaceData(t, c, "holdfast", snapshot, "", "s1", "s2")
 	c.Launch(t, "s1")
 	require.Eventually(t, func() bool {
-		return strings.Contains(c.Output(t), "belongs to another history of the cluster than member")
+		return strings.Contains(c.Output(t), "belongs to another generation of the cluster than member")
 	}, 3*timeout, 50*time.Millisecond)
 	c.Start(t, "s2")
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{c.ClientURL("s2")}, Username: "root", Password: "pw", DialTimeout: timeout})

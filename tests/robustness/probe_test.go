@@ -190,7 +190,7 @@ func (p *probe) get(ctx context.Context) error {
 		return err
 	}
 	if got.Header.Revision < least {
-		p.report(fmt.Sprintf("%s answers from another history: revision %d after a write at %d", p.name, got.Header.Revision, least))
+		p.report(fmt.Sprintf("%s answers from another generation: revision %d after a write at %d", p.name, got.Header.Revision, least))
 	}
 	p.locked(func() { p.read = p.now })
 	return nil

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-// disagree is part of the finding for endpoints of several clusters or histories.
-const disagree = "different clusters or histories"
+// disagree is part of the finding for endpoints of several clusters or generations.
+const disagree = "different clusters or generations"
 
 // side returns the pattern of the line that describes the cluster behind one endpoint.
 func side(t *testing.T, endpoint, details string) string {
@@ -42,7 +42,7 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 	require.NoError(t, err)
 	endpoints := slices.Concat(a.Endpoints(), b.Endpoints())
 	awaitSides(t, endpoints,
-		side(t, endpoints[0], `history began 20\d\d-.* UTC, voters s1 \(leader\), revision 2\b`), side(t, endpoints[1], `voters s1 \(leader\)$`))
+		side(t, endpoints[0], `generation began 20\d\d-.* UTC, voters s1 \(leader\), revision 2\b`), side(t, endpoints[1], `voters s1 \(leader\)$`))
 
 	cmd := exec.CommandContext(t.Context(), framework.Program(t, "holdfast"), "status", "-w", "json", "--endpoints", strings.Join(endpoints, ","))
 	stdout, _ := cmd.Output() // the exit code is checked below

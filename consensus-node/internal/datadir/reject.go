@@ -47,7 +47,7 @@ func (d Dir) checkRejected() error {
 	return d.rejection(cmp.Or(strings.TrimSpace(string(cause)), "the cluster has rejected this member's data"))
 }
 
-// clearRejected deletes the record, once the data is that of a new history.
+// clearRejected deletes the record, once the data is that of a new generation.
 func (d Dir) clearRejected() error {
 	if err := os.Remove(d.rejectedPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)

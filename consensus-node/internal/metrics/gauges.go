@@ -90,7 +90,7 @@ func (n *Sources) failureMetrics(counter func(name, help string, value func() ui
 func (n *Sources) historyMetrics(gauge func(name, help string, value func() float64)) {
 	gauge("holdfast_members_diverged", "Running members that have applied other log entries than this one.",
 		func() float64 { return float64(n.Agreement.Differing()) })
-	gauge("holdfast_history_conflict", "Whether a listed peer belongs to another cluster or history. 1 if one does, 0 otherwise.",
+	gauge("holdfast_history_conflict", "Whether a listed peer belongs to another cluster or generation. 1 if one does, 0 otherwise.",
 		func() float64 { return truth(n.Rivals.Conflict().Text != "") })
 }
 

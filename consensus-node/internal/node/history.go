@@ -31,7 +31,7 @@ func (h *History) add(data []byte, revision int64, result *apply.Result) {
 	h.record.Add(data, revision, result)
 }
 
-// Origin returns how the history began.
+// Origin returns how the generation began.
 func (h *History) Origin() peerv1.Origin {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -88,7 +88,7 @@ func (v *Views) Importing() bool {
 	return state != nil && migration.Active(state.Import)
 }
 
-// Generation returns the generation of the history, or 0 once the node has stopped.
+// Generation returns the cluster's generation, or 0 once the node has stopped.
 func (v *Views) Generation() uint64 {
 	if state := v.State(); state != nil {
 		return state.Generation()

@@ -59,7 +59,7 @@ func NewAgreement(a *Agreement) *Agreement {
 // revision that they have seen. It stays open if the member is outvoted.
 func (a *Agreement) Compared() <-chan struct{} { return a.compared }
 
-// state returns the applied state if its history has a generation.
+// state returns the applied state if its generation has a number.
 func (a *Agreement) state() *apply.View {
 	if state := a.Node.State(); state != nil && !state.GenerationPending() {
 		return state

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// DescribeConflict returns what an operator needs to choose between this member's history and that of the member at url.
+// DescribeConflict returns what an operator needs to choose between this member's generation and that of the member at url.
 func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
 	text, newer := describeSides(url, theirs, own)+". ", own
 	if theirs.Predecessor != nil || own.Predecessor == nil && theirs.GetGeneration() > own.GetGeneration() {
@@ -24,7 +24,7 @@ func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
 }
 
 func describeSides(url string, theirs, own *peerv1.InspectResponse) string {
-	return fmt.Sprintf("the member at %s belongs to another history: there, %s; here, %s", url, describeHistory(theirs), describeHistory(own))
+	return fmt.Sprintf("the member at %s belongs to another generation: there, %s; here, %s", url, describeHistory(theirs), describeHistory(own))
 }
 
 func describeHistory(r *peerv1.InspectResponse) string {
@@ -34,7 +34,7 @@ func describeHistory(r *peerv1.InspectResponse) string {
 		peerv1.Origin_ORIGIN_FORCED:   "was recreated with --force-new-cluster",
 	}[r.GetOrigin()], "began")
 	if r.GetClusterId() == 0 {
-		text = "the history began"
+		text = "the generation began"
 	}
 	if r.Predecessor != nil {
 		text += ", has had no leader since"
@@ -50,7 +50,7 @@ func describeHistory(r *peerv1.InspectResponse) string {
 }
 
 // ExplainRemoval returns the error for a member that --force-new-cluster has removed, whose data may be ahead of the new
-// history. For any other member it returns nil.
+// generation. For any other member it returns nil.
 func (k *Keeper) ExplainRemoval(ctx context.Context) error {
 	t, own := k.Tracker, k.Describe()
 	var urls []string

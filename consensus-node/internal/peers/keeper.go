@@ -58,7 +58,7 @@ func (k *Keeper) Describe() *peerv1.InspectResponse {
 	if state := t.Views.State(); state != nil && state.GenerationPending() {
 		response.Predecessor = t.Disk.Predecessor
 	} else if state != nil {
-		if _, listed := state.Members.Get(status.ID); listed { // otherwise it may be replaying an earlier history
+		if _, listed := state.Members.Get(status.ID); listed { // otherwise it may be replaying an earlier generation
 			leader, _ := state.Members.Get(status.Leader)
 			response.Generation, response.LeaderUrls = state.Generation(), leader.PeerURLs
 		}
@@ -67,7 +67,7 @@ func (k *Keeper) Describe() *peerv1.InspectResponse {
 }
 
 // Generation returns the value of ReconcileRequest.Generation. A restored member that has not had a leader is
-// newer than every running history.
+// newer than every running generation.
 func (k *Keeper) Generation() uint64 {
 	if state := k.Tracker.Views.State(); state != nil && state.GenerationPending() && k.Tracker.Disk.Predecessor != nil {
 		return math.MaxUint64

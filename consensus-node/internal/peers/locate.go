@@ -74,7 +74,7 @@ func (p Identity) sighting(own automember.Reports, replies []*peerv1.LocateRespo
 	return s
 }
 
-// Is reports whether an answer is that of the member id in this history.
+// Is reports whether an answer is that of the member id in this generation.
 func (p Identity) Is(answer *peerv1.InspectResponse, id uint64) bool {
 	return answer.GetMemberId() == id && answer.GetGeneration() == p.Generation
 }

@@ -20,7 +20,7 @@ import (
 const (
 	// rivalInterval is shorter than the time for which an empty process waits for a call before it bootstraps.
 	rivalInterval = time.Second
-	// aliasInterval is the interval for a URL at which a member of this history has answered.
+	// aliasInterval is the interval for a URL at which a member of this generation has answered.
 	aliasInterval = 30 * time.Second
 	// callersMax limits the callers that are remembered, because any process can name any URL.
 	callersMax = 16
@@ -29,15 +29,15 @@ const (
 	missesMax = 4
 )
 
-// Conflict describes the listed peers that belong to another cluster or history. The zero value means none.
+// Conflict describes the listed peers that belong to another cluster or generation. The zero value means none.
 type Conflict struct {
 	Text string
-	// Outnumbered means that a history with a leader runs on at least as many of the listed peers as this
+	// Outnumbered means that a generation with a leader runs on at least as many of the listed peers as this
 	// member's. Of two clusters that take writes, at least one is outnumbered.
 	Outnumbered bool
 }
 
-// Rivals looks for other histories at the addresses of the member list and of --initial-cluster. A refused caller
+// Rivals looks for other generations at the addresses of the member list and of --initial-cluster. A refused caller
 // is only a hint: it counts if its own member list has this member, as one that has run.
 type Rivals struct {
 	Keeper *Keeper
@@ -61,7 +61,7 @@ func (r *Rivals) Conflict() Conflict {
 	return Conflict{}
 }
 
-// Called records the URLs of a caller of another history.
+// Called records the URLs of a caller of another generation.
 func (r *Rivals) Called(urls []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +76,7 @@ func (r *Rivals) Called(urls []string) {
 // probe is the result of asking one URL.
 type probe struct {
 	url string
-	// rival is the answer if it is that of another history, and friend is set if it is that of this one.
+	// rival is the answer if it is that of another generation, and friend is set if it is that of this one.
 	rival  *peerv1.InspectResponse
 	friend bool
 	// missed is set if a rival or its leader did not answer, so that the earlier result stands.
@@ -187,7 +187,7 @@ func (r *Rivals) probe(ctx context.Context, url string, listed, patient bool) pr
 	return p
 }
 
-// otherHistory reports whether two members are known to have different histories. A generation of 0 may be unknown.
+// otherHistory reports whether two members are known to have different generations. A generation of 0 may be unknown.
 func otherHistory(a, b *peerv1.InspectResponse) bool {
 	known := func(r *peerv1.InspectResponse) bool { return r.GetGeneration() != 0 || len(r.GetLeaderUrls()) > 0 }
 	replaces := func(restored, old *peerv1.InspectResponse) bool {
@@ -232,8 +232,8 @@ func (r *Rivals) publish(found map[string]*peerv1.InspectResponse) {
 		r.logged = rate.Sometimes{Interval: time.Minute} // the text changes with each write
 	}
 	if now.Text == "" {
-		t.Log.Info("no listed peer belongs to another history any more")
+		t.Log.Info("no listed peer belongs to another generation any more")
 	} else {
-		r.logged.Do(func() { t.Log.Error("two histories run on the listed peers", "conflict", now.Text) })
+		r.logged.Do(func() { t.Log.Error("two generations run on the listed peers", "conflict", now.Text) })
 	}
 }

@@ -102,7 +102,7 @@ func (t *Tracker) Sync() error {
 	return nil
 }
 
-// Listed reports whether the applied member list has this member's name and client URLs, in a history
+// Listed reports whether the applied member list has this member's name and client URLs, in a generation
 // that has its generation.
 func (t *Tracker) Listed() bool {
 	state := t.Views.State()

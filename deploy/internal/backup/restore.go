@@ -29,7 +29,7 @@ func declareRestore(f *pflag.FlagSet) action {
 	r := &restoreFlags{set: f, from: declareLocation(f, "from"), cluster: connect.Declare(f, ""), tempDir: declareTempDir(f)}
 	f.Int64Var(&r.target.Revision, "revision", 0, "Revision to restore. Without it or --time, the end of the backup is restored.")
 	f.StringVar(&r.time, "time", "", "Time to restore, such as 2026-01-31T09:30:00Z.")
-	f.Uint32Var(&r.target.Timeline, "timeline", 0, "Timeline to restore from, as numbered by backup list; a restored cluster starts a new one. Needed if timelines of different histories have the revision, or the end.")
+	f.Uint32Var(&r.target.Timeline, "timeline", 0, "Timeline to restore from, as numbered by backup list; a restored cluster starts a new one. Needed if timelines of different generations have the revision, or the end.")
 	f.StringVar(&r.output, "output", "", "New snapshot `file` to write.")
 	f.BoolVar(&r.target.Compact, "compact", false, "With --output, drop the history before the restored revision, which gives the smallest file.")
 	f.StringVar(&r.prefix, "prefix", "", "Instead of writing a file, put the keys with this prefix back into the cluster at --endpoints.")

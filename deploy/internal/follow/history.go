@@ -26,7 +26,7 @@ func (s *Source) identify(ctx context.Context) (*changelogv1.ChangesResponse, er
 	return response, err
 }
 
-// Generation returns the generation of the source's history, or nil for etcd and for releases of Holdfast that
+// Generation returns the source's generation, or nil for etcd and for releases of Holdfast that
 // do not report one.
 func (s *Source) Generation(ctx context.Context) (*uint64, error) {
 	response, err := s.identify(ctx)

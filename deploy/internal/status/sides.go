@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// side is the answers of one cluster or history, the most informative first.
+// side is the answers of one cluster or generation, the most informative first.
 type side []*answer
 
 // leadership is a comparable statusv1.Leadership. Each field is 0 if it is unknown.
@@ -40,7 +40,7 @@ func rivals(a, b *statusv1.OverviewResponse) bool {
 	return knownToDiffer(x.member, y.member) || knownToDiffer(x.run, y.run)
 }
 
-// unrelated reports whether the overviews cannot be of one history, whenever each was taken.
+// unrelated reports whether the overviews cannot be of one generation, whenever each was taken.
 func unrelated(a, b *statusv1.OverviewResponse) bool {
 	if knownToDiffer(a.GetClusterId(), b.GetClusterId()) {
 		return true
@@ -93,9 +93,9 @@ func disagreement(sides []side, unplaced side) []*statusv1.Finding {
 	const failed = statusv1.Severity_SEVERITY_FAILED
 	findings := []*statusv1.Finding{{
 		Severity: failed,
-		Text:     fmt.Sprintf("The endpoints belong to %d different clusters or histories, which do not share writes", len(sides)),
+		Text:     fmt.Sprintf("The endpoints belong to %d different clusters or generations, which do not share writes", len(sides)),
 		NextStep: "Check --endpoints. If they should be one cluster, stop the clients, save a snapshot of each side and compare the data " +
-			"before you replace any member: a later history or a higher revision does not show which side is right.",
+			"before you replace any member: a later generation or a higher revision does not show which side is right.",
 	}}
 	for _, s := range sides {
 		findings = append(findings, &statusv1.Finding{Severity: failed, Text: "At " + s.endpoints() + ": " + s.describe()})
@@ -128,7 +128,7 @@ func (s side) describe() string {
 	overview := s[0].overview
 	parts := []string{fmt.Sprintf("cluster %x", overview.GetClusterId())}
 	if generation != 0 {
-		parts = append(parts, "history began "+time.Unix(0, int64(generation)).UTC().Format(time.DateTime)+" UTC")
+		parts = append(parts, "generation began "+time.Unix(0, int64(generation)).UTC().Format(time.DateTime)+" UTC")
 	}
 	var voters []string
 	for _, i := range overview.GetInstances() {

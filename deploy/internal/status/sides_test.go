@@ -87,7 +87,7 @@ func TestSides(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			out, err := run(t, "--endpoints", serveScript(t, 0, c.a...)+","+serveScript(t, 0, c.b...))
 			if c.differ {
-				require.ErrorContains(t, err, "The endpoints belong to 2 different clusters or histories")
+				require.ErrorContains(t, err, "The endpoints belong to 2 different clusters or generations")
 				require.NotContains(t, out, "works")
 			} else {
 				require.NoError(t, err)
@@ -103,8 +103,8 @@ func TestSidesNameTheirEndpoints(t *testing.T) {
 	led := serveScript(t, 0, current(began+60e9, 2, 2, 10))
 	out, err := run(t, "--endpoints", strings.Join([]string{vague, stale, led}, ","))
 	require.Error(t, err)
-	require.Contains(t, out, "failed: At "+led+": cluster 1, history began 2023-11-14 22:14:20 UTC, voters n1, n2 (leader), n3, revision 7; the table shows this side\n"+
-		"failed: At "+stale+": cluster 1, history began 2023-11-14 22:13:20 UTC, voters n1, n2, n3, no leader, revision 7\n"+
+	require.Contains(t, out, "failed: At "+led+": cluster 1, generation began 2023-11-14 22:14:20 UTC, voters n1, n2 (leader), n3, revision 7; the table shows this side\n"+
+		"failed: At "+stale+": cluster 1, generation began 2023-11-14 22:13:20 UTC, voters n1, n2, n3, no leader, revision 7\n"+
 		"warning: The side of these endpoints is unknown: "+vague+"\n")
 }
 

@@ -27,7 +27,7 @@ Says what clients experience, how many more voters may fail and what will cause
 trouble later, and lists every process with its role, version, lag and health.
 Exits with 1 if a process is down, writes are refused, no watch-hub or
 lease-service runs, no endpoint answers, or the endpoints belong to different
-clusters or histories.
+clusters or generations.
 
 `
 

@@ -105,7 +105,7 @@ func askAll(ctx context.Context, via *connect.Dialer, endpoints []string) []*ans
 	return answers
 }
 
-// recheckRivals asks the endpoints again while they show different leaders of what seems to be one history, and
+// recheckRivals asks the endpoints again while they show different leaders of what seems to be one generation, and
 // marks the answers that last as steady. An election does not last, but a cluster and its copy do.
 func recheckRivals(ctx context.Context, via *connect.Dialer, answers []*answer) {
 	for range rechecks {

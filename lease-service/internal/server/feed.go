@@ -184,7 +184,7 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 	return nil
 }
 
-// follow applies a feed message and reports whether its cluster, history and version match.
+// follow applies a feed message and reports whether its cluster, generation and version match.
 func (s *Service) follow(message *feedv1.Message) bool {
 	state, _ := s.cfg.Nodes.State()
 	if message.GetVersion() != feedVersion || message.GetClusterId() != state.ClusterID || state.History.Excludes(message) {

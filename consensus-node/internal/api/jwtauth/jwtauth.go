@@ -20,7 +20,7 @@ import (
 // errVerifyOnly has etcd's code and text.
 var errVerifyOnly = status.Error(codes.Unknown, "auth: token signing attempted with verify-only key")
 
-// generationClaim ties a token to one history of the cluster, because a restored cluster reuses auth
+// generationClaim ties a token to one generation of the cluster, because a restored cluster reuses auth
 // revisions. It is a string, which JSON keeps exact. etcd and earlier releases ignore it.
 const generationClaim = "holdfast_generation"
 
@@ -29,12 +29,12 @@ type Claims struct {
 	User string
 	// Revision is the auth revision at which the token was issued.
 	Revision uint64
-	// generation is that of the history that issued the token, or empty if the issuer was not this release.
+	// generation is the one that issued the token, or empty if the issuer was not this release.
 	generation string
 	expires    time.Time // zero if the token has no expiry
 }
 
-// ValidIn reports whether the token may be used in the history of that generation. A token that names
+// ValidIn reports whether the token may be used in that generation. A token that names
 // none may, because other issuers can share the key.
 func (c Claims) ValidIn(generation uint64) bool {
 	return c.generation == "" || c.generation == strconv.FormatUint(generation, 10)

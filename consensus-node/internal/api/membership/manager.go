@@ -103,7 +103,7 @@ func (m *Manager) proposeChange(ctx context.Context, change *Change) propose.Out
 	}
 }
 
-// SetMember records a member's name and client URLs. The first call in a new history also sets its generation.
+// SetMember records a member's name and client URLs. The first call in a new generation also sets its number.
 func (m *Manager) SetMember(ctx context.Context, self *consensusv1.Member) (*consensusv1.SetMemberResponse, error) {
 	if err := m.beginGeneration(ctx); err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 )
 
 // predecessorKey is the row of feature.Bucket that holds the generation of the snapshot from which the database
-// was restored. Until the new history has its own, that is all that identifies a member of the old one.
+// was restored. Until the new generation has its number, that is all that identifies a member of the old one.
 const predecessorKey = "predecessor"
 
 // predecessorRows returns that row, or none for a snapshot of etcd.
@@ -26,7 +26,7 @@ func predecessorRows(source *store.Foreign) ([]store.Row, error) {
 	return []store.Row{{Bucket: feature.Bucket, Key: []byte(predecessorKey), Value: binary.BigEndian.AppendUint64(nil, view.GetLineage())}}, nil
 }
 
-// Predecessor returns the generation of the history from which a database was restored, or nil.
+// Predecessor returns the generation from which a database was restored, or nil.
 func Predecessor(database *store.Store) (generation *uint64, _ error) {
 	err := database.ForEach(feature.Bucket, func(key, value []byte) error {
 		if string(key) == predecessorKey && len(value) == 8 {
@@ -37,7 +37,7 @@ func Predecessor(database *store.Store) (generation *uint64, _ error) {
 	return generation, err
 }
 
-// Replaces reports whether the database at path, which is not open, was restored from the history of a generation.
+// Replaces reports whether the database at path, which is not open, was restored from a generation.
 func Replaces(path string, generation uint64) (replaces bool) {
 	_ = store.ReadRows(path, feature.Bucket, func(key, value []byte) error { // opening the database reports an error
 		replaces = replaces || string(key) == predecessorKey && len(value) == 8 && binary.BigEndian.Uint64(value) == generation

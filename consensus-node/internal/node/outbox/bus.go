@@ -24,7 +24,7 @@ type BusPublisher struct {
 	Ring     *Ring
 	Interest *Interest
 	Origin   Origin
-	// Generation returns the generation of the node's history.
+	// Generation returns the node's generation.
 	Generation func() uint64
 	Raft       *raftnode.Node
 	// Always makes this node publish even as a follower. By default only the leader publishes.

@@ -21,7 +21,7 @@ const (
 	claimElections = 3
 )
 
-// checkForce refuses --force-new-cluster if the others have or elect a leader. In this history they would be removed
+// checkForce refuses --force-new-cluster if the others have or elect a leader. In this generation they would be removed
 // permanently, with all their writes: the flag may have been left set after the cluster grew again. In another, there
 // would be two clusters. The polls also keep the others from bootstrapping if they are empty.
 func (d discovery) checkForce(ctx context.Context, s stored, self member.Member, others []string) error {
@@ -52,7 +52,7 @@ func (d discovery) checkForce(ctx context.Context, s stored, self member.Member,
 // checkLeader returns an error unless the leader at url is that of an unrelated cluster that has the address now.
 func (d discovery) checkLeader(ctx context.Context, s stored, self uint64, url string, leader *peerv1.InspectResponse) error {
 	t, _ := d.client.Topology(ctx, url) // nil on failure
-	// A member that was removed is not listed, and generation 0 does not identify a history.
+	// A member that was removed is not listed, and the number 0 does not identify a generation.
 	if leader.GetGeneration() == s.generation && (s.generation != 0 || lists(t, self)) {
 		return refuse("--force-new-cluster would remove the other members for good, and they have a leader, %x: remove the flag; %s",
 			leader.GetMemberId(), d.independentHint())

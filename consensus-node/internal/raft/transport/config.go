@@ -103,17 +103,17 @@ type Config struct {
 	// Removed, if set, reports whether a member was permanently removed. Such a member is rejected
 	// with PermissionDenied.
 	Removed func(id uint64) bool
-	// Generation, if set, returns the generation of this member's history. While that is not known, a restored
+	// Generation, if set, returns this member's generation. While that is not known, a restored
 	// member returns the generation of its snapshot as predecessor. Either may be nil. Members reject each other
 	// if their generations differ, or if one's is the other's predecessor.
 	Generation func() (own, predecessor *uint64)
-	// StartedEmpty, if set, reports whether this member's history began without data. It then removed no member of
-	// another history, whatever the IDs.
+	// StartedEmpty, if set, reports whether this member's generation began without data. It then removed no member of
+	// another generation, whatever the IDs.
 	StartedEmpty func() bool
 	// Witness may be nil.
 	Witness Witness
 	// OnOtherHistory, if set, is called with the advertised URLs of each caller that belongs to another cluster or
-	// history. It must not block.
+	// generation. It must not block.
 	OnOtherHistory func(peerURLs []string)
 	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
 	// stream is accepted. It must not block.
@@ -155,7 +155,7 @@ func (c *Config) hello(to uint64) *peerv1.Hello {
 	return h
 }
 
-// otherHistory reports whether the sender of a is known to have another history than the sender of b.
+// otherHistory reports whether the sender of a is known to have another generation than the sender of b.
 func otherHistory(a, b *peerv1.Hello) bool {
 	return a.Lineage != nil && (b.Lineage != nil && a.GetLineage() != b.GetLineage() || b.Predecessor != nil && a.GetLineage() == b.GetPredecessor())
 }
@@ -178,14 +178,14 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 		return refuse("invalid sender member ID %x", h.GetFrom())
 	}
 	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
-	// history does not: a restore can give it an ID that this history has removed.
+	// generation does not: a restore can give it an ID that this generation has removed.
 	own := c.hello(h.GetFrom())
 	unrelated := otherHistory(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage() || c.StartedEmpty != nil && c.StartedEmpty())
 	if err := c.checkMember(h.GetFrom()); err != nil && !unrelated {
 		return err
 	}
 	if otherHistory(own, h) || otherHistory(h, own) {
-		return refuse("member %x belongs to another history of the cluster than member %x: "+
+		return refuse("member %x belongs to another generation of the cluster than member %x: "+
 			"keep the data of both until holdfast status has shown which is wanted", h.GetFrom(), c.ID)
 	}
 	return nil

@@ -7,13 +7,13 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-// Generation returns the number that distinguishes this history from others with the same cluster ID; see
-// package lineage. It is 0 while GenerationPending, and in a history that an earlier release started.
+// Generation returns the number that distinguishes this generation from others with the same cluster ID; see
+// package lineage. It is 0 while GenerationPending, and in a generation that an earlier release started.
 func (v *View) Generation() uint64 { return v.Leases.Cluster().GetLineage() }
 
-// GenerationPending reports whether the state is that of a bootstrap or restore whose history has not
+// GenerationPending reports whether the state is that of a bootstrap or restore whose generation has not
 // begun. A leader sets the generation before it records the first member's client URLs, so URLs without
-// a generation were recorded by an earlier release. Such a history keeps generation 0: a new one would
+// a generation were recorded by an earlier release. Such a cluster keeps generation 0: a new one would
 // make every service exit in the middle of an upgrade.
 func (v *View) GenerationPending() bool {
 	return v.Generation() == 0 && !slices.ContainsFunc(v.Members.Members(), member.Member.HasRun)

@@ -52,7 +52,7 @@ func TestNoJoinBetweenTwoHistories(t *testing.T) {
 	restored.Generation = 5
 	leader, wait := Reports{"a": running(1), "b": restored}.Leader()
 	require.Nil(t, leader)
-	require.Contains(t, wait, "different clusters or histories")
+	require.Contains(t, wait, "different clusters or generations")
 }
 
 func TestReplacement(t *testing.T) {
@@ -84,7 +84,7 @@ func TestReplacement(t *testing.T) {
 		"still connected":     {func(c *Cluster, _ *request) { c.Links[3] = Link{Connected: true} }, "may still be running"},
 		"other token":         {func(_ *Cluster, r *request) { r.Token = "x" }, "--initial-cluster-token"},
 		"other name":          {func(_ *Cluster, r *request) { r.Name = "x" }, "has this member's peer URL"},
-		"restored data":       {func(_ *Cluster, r *request) { r.Goal, r.Generation = Release, 1 }, "later history"},
+		"restored data":       {func(_ *Cluster, r *request) { r.Goal, r.Generation = Release, 1 }, "later generation"},
 		"firewall":            {func(c *Cluster, _ *request) { c.Reports["c"] = Report{Problem: "timeout"} }, "does not reach"},
 		"b is damaged":        {func(c *Cluster, _ *request) { c.Reports["b"].Faulty = true }, "no quorum"},
 		"b lags":              {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},

@@ -21,7 +21,7 @@ const (
 // Cluster is the leader's observation of its cluster.
 type Cluster struct {
 	Leader, Generation uint64
-	// StartedEmpty is set if the history began without data, and so continues no other.
+	// StartedEmpty is set if the generation began without data, and so continues no other.
 	StartedEmpty bool
 	// List is linearizable, and Reports has the URLs of its members and of the caller, inspected afterwards.
 	List    *member.List
@@ -75,9 +75,9 @@ func (c *Cluster) Refusal(r *peerv1.ReconcileRequest) string {
 	case r.GetToken() != c.Token:
 		return "the cluster's leader has another --initial-cluster-token"
 	case r.GetGeneration() > c.Generation:
-		return "this member's data is of a later history than the running cluster: stop that cluster, or move the data directory away to join it"
+		return "this member's data is of a later generation than the running cluster: stop that cluster, or move the data directory away to join it"
 	case c.StartedEmpty && r.GetGeneration() != 0 && r.GetGeneration() != c.Generation:
-		return "the running cluster started empty, and this member has the data of an earlier history: keep it until holdfast status has shown which is wanted"
+		return "the running cluster started empty, and this member has the data of an earlier generation: keep it until holdfast status has shown which is wanted"
 	}
 	return ""
 }

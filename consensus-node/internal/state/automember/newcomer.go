@@ -32,7 +32,7 @@ type Step struct {
 	Leader *Report
 	// Wait is the reason to start another round.
 	Wait string
-	// OneCluster means that members answer, and not with leaders of two histories. An operator may have added this
+	// OneCluster means that members answer, and not with leaders of two generations. An operator may have added this
 	// process to them, which takes precedence; see [Newcomer.MayTake].
 	OneCluster bool
 }
@@ -125,7 +125,7 @@ func (r Reports) Leader() (leader *Report, wait string) {
 			wait = fmt.Sprintf("the member at %s has data, but its cluster has no leader: start the other members that have data or, "+
 				"if a majority is permanently lost, restart one with --force-new-cluster", url)
 		case leader != nil && (leader.GetClusterId() != report.GetClusterId() || leader.GetGeneration() != report.GetGeneration()):
-			return nil, fmt.Sprintf("the members at %s and %s belong to different clusters or histories, each with a leader: stop one of them", from, url)
+			return nil, fmt.Sprintf("the members at %s and %s belong to different clusters or generations, each with a leader: stop one of them", from, url)
 		case leader == nil || report.GetTerm() > leader.GetTerm():
 			leader, from = &report, url
 		}

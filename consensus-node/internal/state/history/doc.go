@@ -9,7 +9,7 @@
 // changes, and travels in snapshots.
 //
 // A record that is missing or out of date, as after a restore or a run of an earlier release, begins again at 0.
-// Two members of one history can therefore have different sums, but the difference is the same at every index.
+// Two members of one generation can therefore have different sums, but the difference is the same at every index.
 // [Record.Differs] checks that.
 //
 // # Marks

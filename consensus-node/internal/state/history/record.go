@@ -109,7 +109,7 @@ func digest(data []byte, revision int64, batch *dbformat.Batch) (sum uint64) {
 	return sum
 }
 
-// Origin returns how the history began.
+// Origin returns how the generation began.
 func (r *Record) Origin() peerv1.Origin { return r.stored.GetOrigin() }
 
 // Report describes the record as of a recent index, with the sums that it remembers of the asked indexes.

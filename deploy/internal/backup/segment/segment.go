@@ -97,7 +97,7 @@ type Segment struct {
 	State *follow.State
 	// Records has no progress records.
 	Records []follow.Record
-	// Generation is that of the source's history, or nil if it is unknown.
+	// Generation is that of the source, or nil if it is unknown.
 	Generation *uint64
 	// CompactRevision is the source's when the segment was written, up to LastRevision, or 0.
 	CompactRevision int64

@@ -1638,9 +1638,9 @@ type Topology struct {
 	ReplicaCurrent *bool `protobuf:"varint,17,opt,name=replica_current,json=replicaCurrent,proto3,oneof" json:"replica_current,omitempty"`
 	// The node's --zone.
 	Zone string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Describes a listed peer that belongs to another cluster or history, or is empty.
+	// Describes a listed peer that belongs to another cluster or generation, or is empty.
 	Conflict string `protobuf:"bytes,19,opt,name=conflict,proto3" json:"conflict,omitempty"`
-	// That history has a leader, and runs on at least as many of the listed peers as the node's own.
+	// That generation has a leader, and runs on at least as many of the listed peers as the node's own.
 	Outnumbered bool `protobuf:"varint,20,opt,name=outnumbered,proto3" json:"outnumbered,omitempty"`
 	// The index that the node has applied. Set only while it knows no leader, when members may be far apart.
 	Applied uint64 `protobuf:"varint,21,opt,name=applied,proto3" json:"applied,omitempty"`

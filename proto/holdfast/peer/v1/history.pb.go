@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Origin is how a history of the cluster began.
+// Origin is how a generation of the cluster began.
 type Origin int32
 
 const (

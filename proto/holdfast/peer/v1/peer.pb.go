@@ -36,7 +36,7 @@ type Hello struct {
 	PeerUrls []string `protobuf:"bytes,5,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	// The sender's cluster generation (holdfast.feed.v1.View.lineage), once it is known. Older members omit it.
 	Lineage *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
-	// Set instead by a restored member whose history has no generation yet: that of the snapshot.
+	// Set instead by a restored member whose generation has no number yet: that of the snapshot.
 	Predecessor   *uint64 `protobuf:"varint,7,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -333,7 +333,7 @@ type OverviewResponse struct {
 	Leases *uint64 `protobuf:"varint,4,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
 	// The watches of all running proxies. Unset if one of them does not report the number.
 	Watches *uint64 `protobuf:"varint,5,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
-	// The generation of the proxy's history (holdfast.feed.v1.View.lineage). Unset until the history has begun.
+	// The proxy's generation (holdfast.feed.v1.View.lineage). Unset until it has begun.
 	// Older proxies omit it and the following fields.
 	Generation *uint64 `protobuf:"varint,6,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	// The highest revision of the members that answered; 0 if none did.

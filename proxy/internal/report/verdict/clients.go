@@ -33,7 +33,7 @@ func (c cluster) experience() []*statusv1.Finding {
 func (c cluster) otherHistory() *statusv1.Finding {
 	for _, m := range c {
 		if conflict := m.Description.GetConflict(); conflict != "" {
-			return finding(failed, "", "Two histories run on the peers of %s: %s", label(m.Instance), conflict)
+			return finding(failed, "", "Two generations run on the peers of %s: %s", label(m.Instance), conflict)
 		}
 	}
 	return nil
