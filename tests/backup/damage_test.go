@@ -24,7 +24,7 @@ func snapshots(t *testing.T, bucket string) []string {
 	return ok(filepath.Glob(filepath.Join(bucket, "snapshots", "*.snap")))(t)
 }
 
-// segmentOf returns the segment that holds a revision, by the header layout in docs/formats.md.
+// segmentOf returns the segment that holds a revision, by the header layout in segment/FORMAT.md.
 func segmentOf(t *testing.T, bucket string, revision uint64) string {
 	t.Helper()
 	const lastRevisionOffset = 56

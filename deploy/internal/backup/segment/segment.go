@@ -1,5 +1,5 @@
 // Package segment encodes and decodes the objects of a backup: segments, which hold a run of records,
-// and snapshots. docs/formats.md specifies the bytes. Stored objects must stay readable by every later
+// and snapshots. FORMAT.md specifies the bytes. Stored objects must stay readable by every later
 // release.
 package segment
 
