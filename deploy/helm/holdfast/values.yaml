@@ -106,7 +106,7 @@ members:
   tolerations: []
   priorityClassName: ""
   serviceAccountName: "" # an existing account, for example for S3 by web identity
-  extraVolumes: []
+  extraVolumes: [] # more files, such as the CA of a private bucket, which AWS_CA_BUNDLE then names
   extraVolumeMounts: []
 
 # Members that serve reads and do not vote. They inherit the section members, and can override storage,
