@@ -87,7 +87,7 @@ func TestHostsThatRanAloneGetASharedList(t *testing.T) {
 		m.reportsConflict(http.StatusServiceUnavailable)
 	}
 
-	// A missed answer does not show that the other history has ended. A long silence does.
+	// A missed answer does not show that the other generation has ended. A long silence does.
 	for _, m := range all[1:] {
 		require.NoError(t, m.process.Signal(syscall.SIGSTOP))
 	}
