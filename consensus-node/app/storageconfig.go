@@ -23,7 +23,8 @@ func (c *storageConfig) declare(set *config.Set) {
 	set.Group("Storage", func(f *pflag.FlagSet) {
 		f.StringVar(&c.walDir, "wal-dir", "", "Directory of the Raft log, for example on its own disk (default \"${data-dir}/member/log\").")
 		f.DurationVar(&c.commitInterval, "backend-batch-interval", 0,
-			"Longest time between database commits (0: "+store.DefaultCommitInterval.String()+"). Requests do not wait for commits.")
+			"Longest time between database commits (0: "+store.DefaultCommitInterval.String()+", or "+store.QuietInterval.String()+
+				" while little is written). Requests do not wait for commits.")
 		f.IntVar(&c.commitOps, "backend-batch-limit", 0, "Number of changed rows that triggers an early database commit (0: 20000).")
 		f.UintVar(&c.defragMegabytes, "bootstrap-defrag-threshold-megabytes", 0,
 			"Defragment the database at start if that frees at least this many MiB (0: never).")

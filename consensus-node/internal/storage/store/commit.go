@@ -73,6 +73,8 @@ func (s *Store) due() (wait time.Duration, end bool) {
 		return idle, s.closing
 	case s.closing, s.urgent > s.done, s.full(g):
 		return 0, false
+	case s.quiet(g):
+		return time.Until(s.slot(g.since.Add(QuietInterval - s.opts.CommitInterval))), false
 	}
 	return time.Until(s.slot(g.since)), false
 }
@@ -98,6 +100,12 @@ func (s *Store) SetCommitSlot(number, of int) {
 
 // CommitSlot returns the offset of this store's timed commits from the multiples of CommitInterval.
 func (s *Store) CommitSlot() time.Duration { return time.Duration(s.commitSlot.Load()) }
+
+// quiet reports whether the pending changes g are too few for a commit of their own. A compaction or a change of the
+// members never is, because operators check the size or copy the file next.
+func (s *Store) quiet(g *generation) bool {
+	return g.count < s.opts.QuietOps && g.grows < quietBytes && g.drops.empty() && g.conf == nil
+}
 
 // full reports whether the pending changes g should be committed early because of their size.
 func (s *Store) full(g *generation) bool {

@@ -12,9 +12,14 @@ import (
 // ms: requests do not wait for commits, because the log holds the same changes, and each commit costs two
 // syncs that delay log syncs, plus a CPU burst proportional to its size. Under normal load only the interval
 // triggers commits, which keeps the nodes committing at different times (see SetCommitSlot).
+//
+// A commit writes about ten pages however little has changed, so a few small changes wait for QuietInterval.
 const (
 	DefaultMapBytes        = 10 << 30
 	DefaultCommitInterval  = 250 * time.Millisecond
+	QuietInterval          = 5 * time.Second
+	DefaultQuietOps        = 256
+	quietBytes             = 256 << 10
 	DefaultCommitOps       = 20_000
 	DefaultCommitBytes     = 8 << 20
 	DefaultMaxPendingBytes = 64 << 20
@@ -28,8 +33,10 @@ type Options struct {
 	// open. Open raises it to at least 64 KiB and twice the file's size.
 	MapBytes int
 	// CommitInterval is the longest a change waits for a commit to start. Timed commits start at
-	// wall-clock multiples of it, plus the offset set by SetCommitSlot.
+	// wall-clock multiples of it, plus the offset set by SetCommitSlot. If it is zero, changes wait for up to
+	// QuietInterval while they are small and fewer than QuietOps.
 	CommitInterval time.Duration
+	QuietOps       int
 	// CommitOps and CommitBytes are the pending amounts that trigger an early commit.
 	CommitOps   int
 	CommitBytes int
@@ -79,6 +86,9 @@ func (o Options) withDefaults() Options {
 	o.MapBytes = max(o.MapBytes, 64<<10)
 	if o.CommitInterval <= 0 {
 		o.CommitInterval = DefaultCommitInterval
+		positive(&o.QuietOps, DefaultQuietOps)
+	} else {
+		o.QuietOps = 0
 	}
 	if o.LockTimeout <= 0 {
 		o.LockTimeout = DefaultLockTimeout

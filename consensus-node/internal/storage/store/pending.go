@@ -58,7 +58,7 @@ type generation struct {
 	grows int       // estimated size in the database
 	spare int       // bytes accepted beyond MaxPendingBytes
 	count int       // number of bbolt operations
-	since time.Time // arrival time of its first batch
+	since time.Time // arrival time of its first batch, or of the one with which it stopped being quiet
 }
 
 // Sizes in bytes: the memory overhead of a record, a row and a drop, and the stored size of a

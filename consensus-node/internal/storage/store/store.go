@@ -191,10 +191,7 @@ func (s *Store) Apply(b Batch) error {
 	if s.Pressure() >= 1 {
 		g.spare += memory
 	}
-	first := g.seq == 0
-	if first {
-		g.since = time.Now()
-	}
+	first, quiet := g.seq == 0, s.quiet(g)
 	s.seq++
 	g.seq, s.applied = s.seq, b.Index
 	g.add(&b, encoded)
@@ -205,7 +202,11 @@ func (s *Store) Apply(b Batch) error {
 		s.lastRev = b.Writes[n-1].Rev
 	}
 	s.publish()
-	if first || s.full(g) {
+	rescheduled := first || quiet && !s.quiet(g)
+	if rescheduled {
+		g.since = time.Now()
+	}
+	if rescheduled || s.full(g) {
 		s.wake()
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -149,6 +150,38 @@ func TestCommitsInSlots(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestFewChangesWaitLonger(t *testing.T) {
+	write := func(size int) Batch {
+		return Batch{Index: 2, Term: 1, Writes: []mvcc.Write{putAt(rev(3, 0), "k", strings.Repeat("v", size))}}
+	}
+	const pause = time.Second
+	for name, c := range map[string]struct {
+		options Options
+		second  Batch
+		within  time.Duration
+	}{
+		"few":     {Options{}, write(1), QuietInterval},
+		"many":    {Options{QuietOps: 2}, write(1), pause + DefaultCommitInterval},
+		"large":   {Options{}, write(quietBytes), pause + DefaultCommitInterval},
+		"members": {Options{}, Batch{Index: 2, Term: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1}}}, pause + DefaultCommitInterval},
+		"flag":    {Options{CommitInterval: DefaultCommitInterval}, write(1), DefaultCommitInterval},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				committed := make(chan time.Time, 2)
+				c.options.MapBytes, c.options.OnDurable = testOptions().MapBytes, func(uint64) { committed <- time.Now() }
+				s := open(t, filepath.Join(t.TempDir(), "db"), c.options)
+				defer func() { require.NoError(t, s.Close(t.Context())) }()
+				began := time.Now()
+				require.NoError(t, s.Apply(Batch{Index: 1, Term: 1, Writes: []mvcc.Write{putAt(rev(2, 0), "k", "v")}}))
+				time.Sleep(pause)
+				require.NoError(t, s.Apply(c.second))
+				require.WithinRange(t, <-committed, began.Add(c.within-DefaultCommitInterval), began.Add(c.within))
+			})
+		})
+	}
 }
 
 func TestCommitSlots(t *testing.T) {
