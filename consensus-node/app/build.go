@@ -115,7 +115,7 @@ func (n *Node) openDisk() error {
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
 		Member: member, Force: n.cfg.ForceNewCluster,
-		Log: wal.Options{ObserveSync: n.metrics.LogSynced, ObserveWrite: n.metrics.LogWritten},
+		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
@@ -226,6 +226,11 @@ func (n *Node) defragmented(took time.Duration) {
 	n.timeline.Defragmented(n.cfg.Name, took)
 }
 
+func (n *Node) logSynced(took time.Duration) {
+	n.metrics.LogSynced(took)
+	n.syncs.Add(took)
+}
+
 // claimSnapshot runs before a received snapshot is written to the data directory.
 func (n *Node) claimSnapshot(bytes int64) (release func(), _ error) {
 	if err := n.dir.CheckPins(); err != nil {
@@ -285,7 +290,7 @@ func (n *Node) buildAPI() {
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
 		Warnings: n.dir.RejectedWarnings,
-		RunID:    rand.Uint64(), Events: &n.timeline,
+		RunID:    rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,

@@ -113,6 +113,7 @@ type Node struct {
 	server   *api.Server
 	describe *describe.Service
 	timeline describe.Events
+	syncs    describe.Syncs
 	space    *writeguard.Guard
 	registry *discovery.Registry
 	tokens   authorize.Tokens

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -33,6 +34,9 @@ type Service struct {
 	// Warnings, if set, returns those about the data directory.
 	Warnings func() []string
 	Events   *Events
+	Disk     *space.Monitor
+	Syncs    *Syncs
+	Started  time.Time
 	// RunID is the value of DescribeResponse.Run.
 	RunID uint64
 
@@ -68,6 +72,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		Services: s.Registry.Registrations(), Backups: s.backups.list(time.Now()), Run: s.RunID,
 		Leases: new(uint64(view.Leases.Len())), Importing: migration.Active(view.Import), Growth: s.growth.until(s.sample(view.KV)),
 	}
+	response.UptimeMs, response.Disk = new(uint64(time.Since(s.Started).Milliseconds())), s.disk()
 	response.Growth.AutoCompaction = s.AutoCompaction
 	s.describeTiming(response, view.Members.Members())
 	if at := s.Backend.Store.Verified(); !at.IsZero() {

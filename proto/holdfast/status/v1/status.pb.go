@@ -216,7 +216,9 @@ func (Health) EnumDescriptor() ([]byte, []int) {
 type OverviewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also return events.
-	Events        bool `protobuf:"varint,1,opt,name=events,proto3" json:"events,omitempty"`
+	Events bool `protobuf:"varint,1,opt,name=events,proto3" json:"events,omitempty"`
+	// Also return Instance.details.
+	Details       bool `protobuf:"varint,2,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -254,6 +256,13 @@ func (*OverviewRequest) Descriptor() ([]byte, []int) {
 func (x *OverviewRequest) GetEvents() bool {
 	if x != nil {
 		return x.Events
+	}
+	return false
+}
+
+func (x *OverviewRequest) GetDetails() bool {
+	if x != nil {
+		return x.Details
 	}
 	return false
 }
@@ -637,6 +646,8 @@ type Instance struct {
 	Warnings []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// See DescribeResponse.verified_age_ms. Set for members only.
 	VerifiedAgeMs *uint64 `protobuf:"varint,10,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
+	// Set for members that answered, if it was requested.
+	Details       *MemberDetails `protobuf:"bytes,11,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +752,122 @@ func (x *Instance) GetVerifiedAgeMs() uint64 {
 	return 0
 }
 
+func (x *Instance) GetDetails() *MemberDetails {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+// MemberDetails are from a member's etcdserverpb.StatusResponse and its DescribeResponse, which explain them.
+type MemberDetails struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	RaftTerm         uint64                 `protobuf:"varint,1,opt,name=raft_term,json=raftTerm,proto3" json:"raft_term,omitempty"`
+	RaftAppliedIndex uint64                 `protobuf:"varint,2,opt,name=raft_applied_index,json=raftAppliedIndex,proto3" json:"raft_applied_index,omitempty"`
+	DbSize           int64                  `protobuf:"varint,3,opt,name=db_size,json=dbSize,proto3" json:"db_size,omitempty"`
+	DbSizeInUse      int64                  `protobuf:"varint,4,opt,name=db_size_in_use,json=dbSizeInUse,proto3" json:"db_size_in_use,omitempty"`
+	DbSizeQuota      int64                  `protobuf:"varint,5,opt,name=db_size_quota,json=dbSizeQuota,proto3" json:"db_size_quota,omitempty"`
+	Commit           string                 `protobuf:"bytes,6,opt,name=commit,proto3" json:"commit,omitempty"`
+	RoundTripUs      map[uint64]uint64      `protobuf:"bytes,7,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	UptimeMs         *uint64                `protobuf:"varint,8,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
+	Disk             *Disk                  `protobuf:"bytes,9,opt,name=disk,proto3" json:"disk,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *MemberDetails) Reset() {
+	*x = MemberDetails{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberDetails) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberDetails) ProtoMessage() {}
+
+func (x *MemberDetails) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberDetails.ProtoReflect.Descriptor instead.
+func (*MemberDetails) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MemberDetails) GetRaftTerm() uint64 {
+	if x != nil {
+		return x.RaftTerm
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetRaftAppliedIndex() uint64 {
+	if x != nil {
+		return x.RaftAppliedIndex
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetDbSize() int64 {
+	if x != nil {
+		return x.DbSize
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetDbSizeInUse() int64 {
+	if x != nil {
+		return x.DbSizeInUse
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetDbSizeQuota() int64 {
+	if x != nil {
+		return x.DbSizeQuota
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetCommit() string {
+	if x != nil {
+		return x.Commit
+	}
+	return ""
+}
+
+func (x *MemberDetails) GetRoundTripUs() map[uint64]uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetUptimeMs() uint64 {
+	if x != nil && x.UptimeMs != nil {
+		return *x.UptimeMs
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetDisk() *Disk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
 type DescribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also return raft_status, which waits for the Raft loop.
@@ -753,7 +880,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +892,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +905,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DescribeRequest) GetRaftStatus() bool {
@@ -829,14 +956,17 @@ type DescribeResponse struct {
 	// The fastest recent round trip to each connected member, in microseconds, by member ID.
 	RoundTripUs map[uint64]uint64 `protobuf:"bytes,19,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// What the node has seen since its start, oldest first, if it was requested.
-	Events        []*Event `protobuf:"bytes,20,rep,name=events,proto3" json:"events,omitempty"`
+	Events []*Event `protobuf:"bytes,20,rep,name=events,proto3" json:"events,omitempty"`
+	// Time since the node's start. Older releases omit it and the disk.
+	UptimeMs      *uint64 `protobuf:"varint,25,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
+	Disk          *Disk   `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +978,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +991,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DescribeResponse) GetVersion() string {
@@ -990,6 +1120,84 @@ func (x *DescribeResponse) GetEvents() []*Event {
 	return nil
 }
 
+func (x *DescribeResponse) GetUptimeMs() uint64 {
+	if x != nil && x.UptimeMs != nil {
+		return *x.UptimeMs
+	}
+	return 0
+}
+
+func (x *DescribeResponse) GetDisk() *Disk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// Disk is the state of a member's storage.
+type Disk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The free space of its volume; unset if the platform does not report it.
+	FreeBytes *int64 `protobuf:"varint,1,opt,name=free_bytes,json=freeBytes,proto3,oneof" json:"free_bytes,omitempty"`
+	// The member counts as low on space below this much.
+	ReserveBytes int64 `protobuf:"varint,2,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`
+	// The durations of the last syncs of the Raft log, in microseconds, in no order.
+	SyncUs        []uint64 `protobuf:"varint,3,rep,packed,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Disk) Reset() {
+	*x = Disk{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Disk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Disk) ProtoMessage() {}
+
+func (x *Disk) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Disk.ProtoReflect.Descriptor instead.
+func (*Disk) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Disk) GetFreeBytes() int64 {
+	if x != nil && x.FreeBytes != nil {
+		return *x.FreeBytes
+	}
+	return 0
+}
+
+func (x *Disk) GetReserveBytes() int64 {
+	if x != nil {
+		return x.ReserveBytes
+	}
+	return 0
+}
+
+func (x *Disk) GetSyncUs() []uint64 {
+	if x != nil {
+		return x.SyncUs
+	}
+	return nil
+}
+
 // Growth is the change of a member's database in a recent period without a compaction.
 type Growth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1009,7 +1217,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1229,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1242,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Growth) GetPeriodMs() uint64 {
@@ -1091,7 +1299,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1311,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1324,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportRequest) GetName() string {
@@ -1169,7 +1377,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1389,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1402,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
 }
 
 type BackupRecord struct {
@@ -1208,7 +1416,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1428,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1441,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BackupRecord) GetReport() *ReportRequest {
@@ -1265,7 +1473,7 @@ type Registration struct {
 
 func (x *Registration) Reset() {
 	*x = Registration{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1485,7 @@ func (x *Registration) String() string {
 func (*Registration) ProtoMessage() {}
 
 func (x *Registration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1498,7 @@ func (x *Registration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registration.ProtoReflect.Descriptor instead.
 func (*Registration) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Registration) GetAnnouncement() *v1.Announcement {
@@ -1318,9 +1526,10 @@ var File_holdfast_status_v1_status_proto protoreflect.FileDescriptor
 
 const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\n" +
-	"\x1fholdfast/status/v1/status.proto\x12\x12holdfast.status.v1\x1a%holdfast/consensus/v1/consensus.proto\")\n" +
+	"\x1fholdfast/status/v1/status.proto\x12\x12holdfast.status.v1\x1a%holdfast/consensus/v1/consensus.proto\"C\n" +
 	"\x0fOverviewRequest\x12\x16\n" +
-	"\x06events\x18\x01 \x01(\bR\x06events\"F\n" +
+	"\x06events\x18\x01 \x01(\bR\x06events\x12\x18\n" +
+	"\adetails\x18\x02 \x01(\bR\adetails\"F\n" +
 	"\x05Event\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x04R\x05ageMs\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1355,7 +1564,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\aFinding\x128\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x1c.holdfast.status.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1b\n" +
-	"\tnext_step\x18\x03 \x01(\tR\bnextStep\"\xe5\x02\n" +
+	"\tnext_step\x18\x03 \x01(\tR\bnextStep\"\xa2\x03\n" +
 	"\bInstance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x18.holdfast.status.v1.RoleR\x04role\x12\x1b\n" +
@@ -1367,13 +1576,29 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x1a\n" +
 	"\bwarnings\x18\t \x03(\tR\bwarnings\x12+\n" +
 	"\x0fverified_age_ms\x18\n" +
-	" \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01B\x06\n" +
+	" \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01\x12;\n" +
+	"\adetails\x18\v \x01(\v2!.holdfast.status.v1.MemberDetailsR\adetailsB\x06\n" +
 	"\x04_lagB\x12\n" +
-	"\x10_verified_age_ms\"J\n" +
+	"\x10_verified_age_ms\"\xca\x03\n" +
+	"\rMemberDetails\x12\x1b\n" +
+	"\traft_term\x18\x01 \x01(\x04R\braftTerm\x12,\n" +
+	"\x12raft_applied_index\x18\x02 \x01(\x04R\x10raftAppliedIndex\x12\x17\n" +
+	"\adb_size\x18\x03 \x01(\x03R\x06dbSize\x12#\n" +
+	"\x0edb_size_in_use\x18\x04 \x01(\x03R\vdbSizeInUse\x12\"\n" +
+	"\rdb_size_quota\x18\x05 \x01(\x03R\vdbSizeQuota\x12\x16\n" +
+	"\x06commit\x18\x06 \x01(\tR\x06commit\x12V\n" +
+	"\rround_trip_us\x18\a \x03(\v22.holdfast.status.v1.MemberDetails.RoundTripUsEntryR\vroundTripUs\x12 \n" +
+	"\tuptime_ms\x18\b \x01(\x04H\x00R\buptimeMs\x88\x01\x01\x12,\n" +
+	"\x04disk\x18\t \x01(\v2\x18.holdfast.status.v1.DiskR\x04disk\x1a>\n" +
+	"\x10RoundTripUsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\f\n" +
+	"\n" +
+	"_uptime_ms\"J\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
 	"raftStatus\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\bR\x06events\"\xc0\x06\n" +
+	"\x06events\x18\x02 \x01(\bR\x06events\"\x9e\a\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1395,12 +1620,22 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\velection_ms\x18\x12 \x01(\rR\n" +
 	"electionMs\x12Y\n" +
 	"\rround_trip_us\x18\x13 \x03(\v25.holdfast.status.v1.DescribeResponse.RoundTripUsEntryR\vroundTripUs\x121\n" +
-	"\x06events\x18\x14 \x03(\v2\x19.holdfast.status.v1.EventR\x06events\x1a>\n" +
+	"\x06events\x18\x14 \x03(\v2\x19.holdfast.status.v1.EventR\x06events\x12 \n" +
+	"\tuptime_ms\x18\x19 \x01(\x04H\x02R\buptimeMs\x88\x01\x01\x12,\n" +
+	"\x04disk\x18\x1a \x01(\v2\x18.holdfast.status.v1.DiskR\x04disk\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
 	"\a_leasesB\x12\n" +
-	"\x10_verified_age_ms\"\xa2\x01\n" +
+	"\x10_verified_age_msB\f\n" +
+	"\n" +
+	"_uptime_ms\"w\n" +
+	"\x04Disk\x12\"\n" +
+	"\n" +
+	"free_bytes\x18\x01 \x01(\x03H\x00R\tfreeBytes\x88\x01\x01\x12#\n" +
+	"\rreserve_bytes\x18\x02 \x01(\x03R\freserveBytes\x12\x17\n" +
+	"\async_us\x18\x03 \x03(\x04R\x06syncUsB\r\n" +
+	"\v_free_bytes\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
 	"\tperiod_ms\x18\x01 \x01(\x04R\bperiodMs\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1e\n" +
@@ -1470,7 +1705,7 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
@@ -1482,16 +1717,19 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(*Verdict)(nil),          // 7: holdfast.status.v1.Verdict
 	(*Finding)(nil),          // 8: holdfast.status.v1.Finding
 	(*Instance)(nil),         // 9: holdfast.status.v1.Instance
-	(*DescribeRequest)(nil),  // 10: holdfast.status.v1.DescribeRequest
-	(*DescribeResponse)(nil), // 11: holdfast.status.v1.DescribeResponse
-	(*Growth)(nil),           // 12: holdfast.status.v1.Growth
-	(*ReportRequest)(nil),    // 13: holdfast.status.v1.ReportRequest
-	(*ReportResponse)(nil),   // 14: holdfast.status.v1.ReportResponse
-	(*BackupRecord)(nil),     // 15: holdfast.status.v1.BackupRecord
-	(*Registration)(nil),     // 16: holdfast.status.v1.Registration
-	nil,                      // 17: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	(*v1.BusLink)(nil),       // 18: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 19: holdfast.consensus.v1.Announcement
+	(*MemberDetails)(nil),    // 10: holdfast.status.v1.MemberDetails
+	(*DescribeRequest)(nil),  // 11: holdfast.status.v1.DescribeRequest
+	(*DescribeResponse)(nil), // 12: holdfast.status.v1.DescribeResponse
+	(*Disk)(nil),             // 13: holdfast.status.v1.Disk
+	(*Growth)(nil),           // 14: holdfast.status.v1.Growth
+	(*ReportRequest)(nil),    // 15: holdfast.status.v1.ReportRequest
+	(*ReportResponse)(nil),   // 16: holdfast.status.v1.ReportResponse
+	(*BackupRecord)(nil),     // 17: holdfast.status.v1.BackupRecord
+	(*Registration)(nil),     // 18: holdfast.status.v1.Registration
+	nil,                      // 19: holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	nil,                      // 20: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	(*v1.BusLink)(nil),       // 21: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 22: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -1503,25 +1741,29 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	0,  // 6: holdfast.status.v1.Finding.severity:type_name -> holdfast.status.v1.Severity
 	1,  // 7: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
 	2,  // 8: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
-	16, // 9: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	18, // 10: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	12, // 11: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	15, // 12: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	17, // 13: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	4,  // 14: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
-	13, // 15: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	19, // 16: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 17: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	10, // 18: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	13, // 19: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	5,  // 20: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	11, // 21: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	14, // 22: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	20, // [20:23] is the sub-list for method output_type
-	17, // [17:20] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	10, // 9: holdfast.status.v1.Instance.details:type_name -> holdfast.status.v1.MemberDetails
+	19, // 10: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	13, // 11: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
+	18, // 12: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	21, // 13: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	14, // 14: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	17, // 15: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	20, // 16: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	4,  // 17: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
+	13, // 18: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
+	15, // 19: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	22, // 20: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 21: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	11, // 22: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	15, // 23: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 24: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	12, // 25: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	16, // 26: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	24, // [24:27] is the sub-list for method output_type
+	21, // [21:24] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -1531,14 +1773,16 @@ func file_holdfast_status_v1_status_proto_init() {
 	}
 	file_holdfast_status_v1_status_proto_msgTypes[2].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[6].OneofWrappers = []any{}
-	file_holdfast_status_v1_status_proto_msgTypes[8].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[7].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[9].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -101,7 +101,11 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 	if hurried.Load() {
 		return nil, status.Errorf(codes.DeadlineExceeded, "holdfast: the deadline is too near for members that are %v apart", state.Timing.RoundTrip)
 	}
-	overview := verdict.Overview(append(memberRows(members), serviceRows(state, members)...))
+	rows := memberRows(members)
+	overview := verdict.Overview(append(rows, serviceRows(state, members)...))
+	if request.GetDetails() {
+		addDetails(rows)
+	}
 	identify(overview, state, members)
 	overview.Events = mergeEvents(members)
 	return overview, nil
