@@ -233,7 +233,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),
 		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
-	p.usage = &usage.Server{Recorder: recorder, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
+	p.usage = &usage.Server{Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
 }
 
 // status returns the lag and the problem that the proxy announces.

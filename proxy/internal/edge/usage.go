@@ -57,15 +57,38 @@ func (e *Edge) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte)
 
 // record adds the client of ctx to a sample and records it, unless the console made the call.
 func (e *Edge) record(ctx context.Context, sample *usage.Sample) {
-	if conn := connectionOf(ctx); conn != nil && conn.unrecorded {
+	var recorded bool
+	if sample.Client, recorded = e.usageClient(ctx); !recorded {
 		return
-	}
-	sample.Client.Certificate, sample.Client.Address = e.originOf(ctx)
-	if host, _, err := net.SplitHostPort(sample.Client.Address); err == nil {
-		sample.Client.Address = host
 	}
 	e.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) {
 		sample.Client.User = user
 		e.config.Usage.Add(time.Now(), *sample)
 	})
+}
+
+// usageClient returns the client of ctx without its user. recorded is false for the console.
+func (e *Edge) usageClient(ctx context.Context) (client usage.Client, recorded bool) {
+	if conn := connectionOf(ctx); conn != nil && conn.unrecorded {
+		return client, false
+	}
+	client.Certificate, client.Address = e.originOf(ctx)
+	if host, _, err := net.SplitHostPort(client.Address); err == nil {
+		client.Address = host
+	}
+	return client, true
+}
+
+// HasWatchStreams implements usage.Watches.
+func (e *Edge) HasWatchStreams() bool { return e.config.Watches.HasStreams() }
+
+// EachWatch implements usage.Watches.
+func (e *Edge) EachWatch(visit func(client usage.Client, key string, lag uint64)) {
+	for _, stream := range e.config.Watches.Streams() {
+		ctx := stream.Context()
+		if client, recorded := e.usageClient(ctx); recorded {
+			client.User = e.config.Rights.KnownUser(ctx, credentialsOf(ctx, connectionOf(ctx)))
+			stream.EachWatch(func(key string, lag uint64) { visit(client, key, lag) })
+		}
+	}
 }

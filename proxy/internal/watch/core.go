@@ -210,6 +210,16 @@ func (c *Core) Backlog() int { return len(c.pending) + c.asked + c.answers }
 // Watches returns the number of watches that have not ended.
 func (c *Core) Watches() int { return c.live }
 
+// EachWatch calls visit for each watch that has not ended, with the revision up to which the client has been
+// sent all its events.
+func (c *Core) EachWatch(visit func(spec *Spec, sent int64)) {
+	for _, w := range c.watches.all {
+		if !w.ended && !w.canceled {
+			visit(&w.Spec, w.sent())
+		}
+	}
+}
+
 // Suspended returns the number of watches that were unregistered because the client is not reading.
 func (c *Core) Suspended() int { return c.suspended.size() }
 

@@ -35,6 +35,8 @@ type Service struct {
 
 	mu      sync.Mutex
 	reports map[proxy]report
+	// detailsAsked is when a caller last asked for details.
+	detailsAsked time.Time
 }
 
 type proxy struct {
@@ -62,8 +64,9 @@ func (s *Service) Exchange(_ context.Context, request *statusv1.ExchangeRequest)
 	}
 	caller, now, bytes := proxy{request.GetProxy(), request.GetRun()}, time.Now(), len(encoded)
 	var others [][]byte
+	lifetime := s.backend.Limits.Timing.Of(reportLifetime)
 	s.mu.Lock()
-	maps.DeleteFunc(s.reports, func(_ proxy, r report) bool { return now.Sub(r.received) > s.backend.Limits.Timing.Of(reportLifetime) })
+	maps.DeleteFunc(s.reports, func(_ proxy, r report) bool { return now.Sub(r.received) > lifetime })
 	for sender, r := range s.reports {
 		if sender != caller {
 			others, bytes = append(others, r.encoded), bytes+len(r.encoded)
@@ -72,9 +75,12 @@ func (s *Service) Exchange(_ context.Context, request *statusv1.ExchangeRequest)
 	if request.GetReport() != nil && bytes <= reportBytesMax {
 		s.reports[caller] = report{encoded, now}
 	}
+	if request.GetDetails() {
+		s.detailsAsked = now
+	}
+	response := &statusv1.ExchangeResponse{DetailsWanted: now.Sub(s.detailsAsked) <= lifetime}
 	s.mu.Unlock()
 
-	response := &statusv1.ExchangeResponse{}
 	if !request.GetFetch() {
 		return response, nil
 	}

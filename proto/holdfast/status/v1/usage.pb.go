@@ -25,7 +25,10 @@ const (
 )
 
 type LoadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also return LoadReport.watches and Period.methods. Other proxies add theirs within seconds, and for as long as
+	// such requests continue.
+	Details       bool `protobuf:"varint,1,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -58,6 +61,13 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *LoadRequest) GetDetails() bool {
+	if x != nil {
+		return x.Details
+	}
+	return false
 }
 
 type LoadResponse struct {
@@ -132,7 +142,9 @@ type LoadReport struct {
 	// Slowest first.
 	Slowest []*SlowRequest `protobuf:"bytes,3,rep,name=slowest,proto3" json:"slowest,omitempty"`
 	// Unary calls in consecutive periods of 5 seconds, newest first, for up to 5 minutes.
-	Periods       []*Period `protobuf:"bytes,4,rep,name=periods,proto3" json:"periods,omitempty"`
+	Periods []*Period `protobuf:"bytes,4,rep,name=periods,proto3" json:"periods,omitempty"`
+	// The groups with the highest lag, and then the largest, first. At most 500.
+	Watches       []*WatchGroup `protobuf:"bytes,5,rep,name=watches,proto3" json:"watches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -195,6 +207,83 @@ func (x *LoadReport) GetPeriods() []*Period {
 	return nil
 }
 
+func (x *LoadReport) GetWatches() []*WatchGroup {
+	if x != nil {
+		return x.Watches
+	}
+	return nil
+}
+
+// WatchGroup is the open watches of one client under one prefix.
+type WatchGroup struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Client *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Count  uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// The revisions by which the slowest of them is behind the highest revision that its proxy knows.
+	Lag           uint64 `protobuf:"varint,4,opt,name=lag,proto3" json:"lag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchGroup) Reset() {
+	*x = WatchGroup{}
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchGroup) ProtoMessage() {}
+
+func (x *WatchGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchGroup.ProtoReflect.Descriptor instead.
+func (*WatchGroup) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WatchGroup) GetClient() *Client {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+func (x *WatchGroup) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *WatchGroup) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *WatchGroup) GetLag() uint64 {
+	if x != nil {
+		return x.Lag
+	}
+	return 0
+}
+
 // Rates are per second.
 type Rates struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -210,7 +299,7 @@ type Rates struct {
 
 func (x *Rates) Reset() {
 	*x = Rates{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[3]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +311,7 @@ func (x *Rates) String() string {
 func (*Rates) ProtoMessage() {}
 
 func (x *Rates) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[3]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +324,7 @@ func (x *Rates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rates.ProtoReflect.Descriptor instead.
 func (*Rates) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Rates) GetCalls() float64 {
@@ -272,7 +361,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[4]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -284,7 +373,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[4]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -297,7 +386,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Client) GetUser() string {
@@ -331,7 +420,7 @@ type ClientLoad struct {
 
 func (x *ClientLoad) Reset() {
 	*x = ClientLoad{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[5]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -343,7 +432,7 @@ func (x *ClientLoad) String() string {
 func (*ClientLoad) ProtoMessage() {}
 
 func (x *ClientLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[5]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -356,7 +445,7 @@ func (x *ClientLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientLoad.ProtoReflect.Descriptor instead.
 func (*ClientLoad) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClientLoad) GetClient() *Client {
@@ -383,7 +472,7 @@ type PrefixLoad struct {
 
 func (x *PrefixLoad) Reset() {
 	*x = PrefixLoad{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[6]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -395,7 +484,7 @@ func (x *PrefixLoad) String() string {
 func (*PrefixLoad) ProtoMessage() {}
 
 func (x *PrefixLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[6]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -408,7 +497,7 @@ func (x *PrefixLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixLoad.ProtoReflect.Descriptor instead.
 func (*PrefixLoad) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PrefixLoad) GetPrefix() []byte {
@@ -448,7 +537,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +549,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[7]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +562,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SlowRequest) GetAgeMs() uint64 {
@@ -552,14 +641,16 @@ type Period struct {
 	// limit of element i-1. Trailing zeros are omitted.
 	Calls []float32 `protobuf:"fixed32,1,rep,packed,name=calls,proto3" json:"calls,omitempty"`
 	// How many of the calls returned an error. Older proxies omit it.
-	Failed        float32 `protobuf:"fixed32,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed float32 `protobuf:"fixed32,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The same calls by the name of their method.
+	Methods       map[string]*Period `protobuf:"bytes,3,rep,name=methods,proto3" json:"methods,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Period) Reset() {
 	*x = Period{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -571,7 +662,7 @@ func (x *Period) String() string {
 func (*Period) ProtoMessage() {}
 
 func (x *Period) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[8]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -584,7 +675,7 @@ func (x *Period) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Period.ProtoReflect.Descriptor instead.
 func (*Period) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Period) GetCalls() []float32 {
@@ -601,6 +692,13 @@ func (x *Period) GetFailed() float32 {
 	return 0
 }
 
+func (x *Period) GetMethods() map[string]*Period {
+	if x != nil {
+		return x.Methods
+	}
+	return nil
+}
+
 type ExchangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Proxy string                 `protobuf:"bytes,1,opt,name=proxy,proto3" json:"proxy,omitempty"`
@@ -608,14 +706,16 @@ type ExchangeRequest struct {
 	Run    uint64      `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`
 	Report *LoadReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	// Return the reports of the other proxies.
-	Fetch         bool `protobuf:"varint,4,opt,name=fetch,proto3" json:"fetch,omitempty"`
+	Fetch bool `protobuf:"varint,4,opt,name=fetch,proto3" json:"fetch,omitempty"`
+	// With fetch: ask the other proxies for details; see LoadRequest.
+	Details       bool `protobuf:"varint,5,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +727,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +740,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExchangeRequest) GetProxy() string {
@@ -671,16 +771,25 @@ func (x *ExchangeRequest) GetFetch() bool {
 	return false
 }
 
+func (x *ExchangeRequest) GetDetails() bool {
+	if x != nil {
+		return x.Details
+	}
+	return false
+}
+
 type ExchangeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Others        []*ExchangeRequest     `protobuf:"bytes,1,rep,name=others,proto3" json:"others,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Others []*ExchangeRequest     `protobuf:"bytes,1,rep,name=others,proto3" json:"others,omitempty"`
+	// The caller's next report should have details.
+	DetailsWanted bool `protobuf:"varint,2,opt,name=details_wanted,json=detailsWanted,proto3" json:"details_wanted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExchangeResponse) Reset() {
 	*x = ExchangeResponse{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +801,7 @@ func (x *ExchangeResponse) String() string {
 func (*ExchangeResponse) ProtoMessage() {}
 
 func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +814,7 @@ func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeResponse.ProtoReflect.Descriptor instead.
 func (*ExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExchangeResponse) GetOthers() []*ExchangeRequest {
@@ -713,6 +822,13 @@ func (x *ExchangeResponse) GetOthers() []*ExchangeRequest {
 		return x.Others
 	}
 	return nil
+}
+
+func (x *ExchangeResponse) GetDetailsWanted() bool {
+	if x != nil {
+		return x.DetailsWanted
+	}
+	return false
 }
 
 type StorageRequest struct {
@@ -727,7 +843,7 @@ type StorageRequest struct {
 
 func (x *StorageRequest) Reset() {
 	*x = StorageRequest{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +855,7 @@ func (x *StorageRequest) String() string {
 func (*StorageRequest) ProtoMessage() {}
 
 func (x *StorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +868,7 @@ func (x *StorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageRequest.ProtoReflect.Descriptor instead.
 func (*StorageRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StorageRequest) GetPrefix() []byte {
@@ -782,7 +898,7 @@ type StorageResponse struct {
 
 func (x *StorageResponse) Reset() {
 	*x = StorageResponse{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +910,7 @@ func (x *StorageResponse) String() string {
 func (*StorageResponse) ProtoMessage() {}
 
 func (x *StorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +923,7 @@ func (x *StorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageResponse.ProtoReflect.Descriptor instead.
 func (*StorageResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StorageResponse) GetRevision() int64 {
@@ -846,7 +962,7 @@ type PrefixStorage struct {
 
 func (x *PrefixStorage) Reset() {
 	*x = PrefixStorage{}
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +974,7 @@ func (x *PrefixStorage) String() string {
 func (*PrefixStorage) ProtoMessage() {}
 
 func (x *PrefixStorage) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_usage_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_usage_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +987,7 @@ func (x *PrefixStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixStorage.ProtoReflect.Descriptor instead.
 func (*PrefixStorage) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_status_v1_usage_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PrefixStorage) GetPrefix() []byte {
@@ -906,20 +1022,28 @@ var File_holdfast_status_v1_usage_proto protoreflect.FileDescriptor
 
 const file_holdfast_status_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x1eholdfast/status/v1/usage.proto\x12\x12holdfast.status.v1\"\r\n" +
-	"\vLoadRequest\"|\n" +
+	"\x1eholdfast/status/v1/usage.proto\x12\x12holdfast.status.v1\"'\n" +
+	"\vLoadRequest\x12\x18\n" +
+	"\adetails\x18\x01 \x01(\bR\adetails\"|\n" +
 	"\fLoadResponse\x122\n" +
 	"\x04load\x18\x01 \x01(\v2\x1e.holdfast.status.v1.LoadReportR\x04load\x12\x18\n" +
 	"\aproxies\x18\x02 \x03(\tR\aproxies\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x01(\tR\n" +
-	"incomplete\"\xf3\x01\n" +
+	"incomplete\"\xad\x02\n" +
 	"\n" +
 	"LoadReport\x128\n" +
 	"\aclients\x18\x01 \x03(\v2\x1e.holdfast.status.v1.ClientLoadR\aclients\x12:\n" +
 	"\bprefixes\x18\x02 \x03(\v2\x1e.holdfast.status.v1.PrefixLoadR\bprefixes\x129\n" +
 	"\aslowest\x18\x03 \x03(\v2\x1f.holdfast.status.v1.SlowRequestR\aslowest\x124\n" +
-	"\aperiods\x18\x04 \x03(\v2\x1a.holdfast.status.v1.PeriodR\aperiods\"M\n" +
+	"\aperiods\x18\x04 \x03(\v2\x1a.holdfast.status.v1.PeriodR\aperiods\x128\n" +
+	"\awatches\x18\x05 \x03(\v2\x1e.holdfast.status.v1.WatchGroupR\awatches\"\x80\x01\n" +
+	"\n" +
+	"WatchGroup\x122\n" +
+	"\x06client\x18\x01 \x01(\v2\x1a.holdfast.status.v1.ClientR\x06client\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x10\n" +
+	"\x03lag\x18\x04 \x01(\x04R\x03lag\"M\n" +
 	"\x05Rates\x12\x14\n" +
 	"\x05calls\x18\x01 \x01(\x01R\x05calls\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x01R\x05bytes\x12\x18\n" +
@@ -948,17 +1072,23 @@ const file_holdfast_status_v1_usage_proto_rawDesc = "" +
 	"\btrace_id\x18\b \x01(\tR\atraceId\x12\x14\n" +
 	"\x05proxy\x18\t \x01(\tR\x05proxy\x12\x1b\n" +
 	"\trange_end\x18\n" +
-	" \x01(\fR\brangeEnd\"6\n" +
+	" \x01(\fR\brangeEnd\"\xd1\x01\n" +
 	"\x06Period\x12\x14\n" +
 	"\x05calls\x18\x01 \x03(\x02R\x05calls\x12\x16\n" +
-	"\x06failed\x18\x02 \x01(\x02R\x06failed\"\x87\x01\n" +
+	"\x06failed\x18\x02 \x01(\x02R\x06failed\x12A\n" +
+	"\amethods\x18\x03 \x03(\v2'.holdfast.status.v1.Period.MethodsEntryR\amethods\x1aV\n" +
+	"\fMethodsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.holdfast.status.v1.PeriodR\x05value:\x028\x01\"\xa1\x01\n" +
 	"\x0fExchangeRequest\x12\x14\n" +
 	"\x05proxy\x18\x01 \x01(\tR\x05proxy\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x126\n" +
 	"\x06report\x18\x03 \x01(\v2\x1e.holdfast.status.v1.LoadReportR\x06report\x12\x14\n" +
-	"\x05fetch\x18\x04 \x01(\bR\x05fetch\"O\n" +
+	"\x05fetch\x18\x04 \x01(\bR\x05fetch\x12\x18\n" +
+	"\adetails\x18\x05 \x01(\bR\adetails\"v\n" +
 	"\x10ExchangeResponse\x12;\n" +
-	"\x06others\x18\x01 \x03(\v2#.holdfast.status.v1.ExchangeRequestR\x06others\">\n" +
+	"\x06others\x18\x01 \x03(\v2#.holdfast.status.v1.ExchangeRequestR\x06others\x12%\n" +
+	"\x0edetails_wanted\x18\x02 \x01(\bR\rdetailsWanted\">\n" +
 	"\x0eStorageRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\"\xa5\x01\n" +
@@ -990,50 +1120,56 @@ func file_holdfast_status_v1_usage_proto_rawDescGZIP() []byte {
 	return file_holdfast_status_v1_usage_proto_rawDescData
 }
 
-var file_holdfast_status_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_holdfast_status_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_holdfast_status_v1_usage_proto_goTypes = []any{
 	(*LoadRequest)(nil),      // 0: holdfast.status.v1.LoadRequest
 	(*LoadResponse)(nil),     // 1: holdfast.status.v1.LoadResponse
 	(*LoadReport)(nil),       // 2: holdfast.status.v1.LoadReport
-	(*Rates)(nil),            // 3: holdfast.status.v1.Rates
-	(*Client)(nil),           // 4: holdfast.status.v1.Client
-	(*ClientLoad)(nil),       // 5: holdfast.status.v1.ClientLoad
-	(*PrefixLoad)(nil),       // 6: holdfast.status.v1.PrefixLoad
-	(*SlowRequest)(nil),      // 7: holdfast.status.v1.SlowRequest
-	(*Period)(nil),           // 8: holdfast.status.v1.Period
-	(*ExchangeRequest)(nil),  // 9: holdfast.status.v1.ExchangeRequest
-	(*ExchangeResponse)(nil), // 10: holdfast.status.v1.ExchangeResponse
-	(*StorageRequest)(nil),   // 11: holdfast.status.v1.StorageRequest
-	(*StorageResponse)(nil),  // 12: holdfast.status.v1.StorageResponse
-	(*PrefixStorage)(nil),    // 13: holdfast.status.v1.PrefixStorage
+	(*WatchGroup)(nil),       // 3: holdfast.status.v1.WatchGroup
+	(*Rates)(nil),            // 4: holdfast.status.v1.Rates
+	(*Client)(nil),           // 5: holdfast.status.v1.Client
+	(*ClientLoad)(nil),       // 6: holdfast.status.v1.ClientLoad
+	(*PrefixLoad)(nil),       // 7: holdfast.status.v1.PrefixLoad
+	(*SlowRequest)(nil),      // 8: holdfast.status.v1.SlowRequest
+	(*Period)(nil),           // 9: holdfast.status.v1.Period
+	(*ExchangeRequest)(nil),  // 10: holdfast.status.v1.ExchangeRequest
+	(*ExchangeResponse)(nil), // 11: holdfast.status.v1.ExchangeResponse
+	(*StorageRequest)(nil),   // 12: holdfast.status.v1.StorageRequest
+	(*StorageResponse)(nil),  // 13: holdfast.status.v1.StorageResponse
+	(*PrefixStorage)(nil),    // 14: holdfast.status.v1.PrefixStorage
+	nil,                      // 15: holdfast.status.v1.Period.MethodsEntry
 }
 var file_holdfast_status_v1_usage_proto_depIdxs = []int32{
 	2,  // 0: holdfast.status.v1.LoadResponse.load:type_name -> holdfast.status.v1.LoadReport
-	5,  // 1: holdfast.status.v1.LoadReport.clients:type_name -> holdfast.status.v1.ClientLoad
-	6,  // 2: holdfast.status.v1.LoadReport.prefixes:type_name -> holdfast.status.v1.PrefixLoad
-	7,  // 3: holdfast.status.v1.LoadReport.slowest:type_name -> holdfast.status.v1.SlowRequest
-	8,  // 4: holdfast.status.v1.LoadReport.periods:type_name -> holdfast.status.v1.Period
-	4,  // 5: holdfast.status.v1.ClientLoad.client:type_name -> holdfast.status.v1.Client
-	3,  // 6: holdfast.status.v1.ClientLoad.rates:type_name -> holdfast.status.v1.Rates
-	3,  // 7: holdfast.status.v1.PrefixLoad.rates:type_name -> holdfast.status.v1.Rates
-	4,  // 8: holdfast.status.v1.SlowRequest.client:type_name -> holdfast.status.v1.Client
-	2,  // 9: holdfast.status.v1.ExchangeRequest.report:type_name -> holdfast.status.v1.LoadReport
-	9,  // 10: holdfast.status.v1.ExchangeResponse.others:type_name -> holdfast.status.v1.ExchangeRequest
-	13, // 11: holdfast.status.v1.StorageResponse.prefixes:type_name -> holdfast.status.v1.PrefixStorage
-	13, // 12: holdfast.status.v1.StorageResponse.total:type_name -> holdfast.status.v1.PrefixStorage
-	0,  // 13: holdfast.status.v1.Usage.Load:input_type -> holdfast.status.v1.LoadRequest
-	11, // 14: holdfast.status.v1.Usage.Storage:input_type -> holdfast.status.v1.StorageRequest
-	9,  // 15: holdfast.status.v1.NodeUsage.Exchange:input_type -> holdfast.status.v1.ExchangeRequest
-	11, // 16: holdfast.status.v1.NodeUsage.Measure:input_type -> holdfast.status.v1.StorageRequest
-	1,  // 17: holdfast.status.v1.Usage.Load:output_type -> holdfast.status.v1.LoadResponse
-	12, // 18: holdfast.status.v1.Usage.Storage:output_type -> holdfast.status.v1.StorageResponse
-	10, // 19: holdfast.status.v1.NodeUsage.Exchange:output_type -> holdfast.status.v1.ExchangeResponse
-	12, // 20: holdfast.status.v1.NodeUsage.Measure:output_type -> holdfast.status.v1.StorageResponse
-	17, // [17:21] is the sub-list for method output_type
-	13, // [13:17] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	6,  // 1: holdfast.status.v1.LoadReport.clients:type_name -> holdfast.status.v1.ClientLoad
+	7,  // 2: holdfast.status.v1.LoadReport.prefixes:type_name -> holdfast.status.v1.PrefixLoad
+	8,  // 3: holdfast.status.v1.LoadReport.slowest:type_name -> holdfast.status.v1.SlowRequest
+	9,  // 4: holdfast.status.v1.LoadReport.periods:type_name -> holdfast.status.v1.Period
+	3,  // 5: holdfast.status.v1.LoadReport.watches:type_name -> holdfast.status.v1.WatchGroup
+	5,  // 6: holdfast.status.v1.WatchGroup.client:type_name -> holdfast.status.v1.Client
+	5,  // 7: holdfast.status.v1.ClientLoad.client:type_name -> holdfast.status.v1.Client
+	4,  // 8: holdfast.status.v1.ClientLoad.rates:type_name -> holdfast.status.v1.Rates
+	4,  // 9: holdfast.status.v1.PrefixLoad.rates:type_name -> holdfast.status.v1.Rates
+	5,  // 10: holdfast.status.v1.SlowRequest.client:type_name -> holdfast.status.v1.Client
+	15, // 11: holdfast.status.v1.Period.methods:type_name -> holdfast.status.v1.Period.MethodsEntry
+	2,  // 12: holdfast.status.v1.ExchangeRequest.report:type_name -> holdfast.status.v1.LoadReport
+	10, // 13: holdfast.status.v1.ExchangeResponse.others:type_name -> holdfast.status.v1.ExchangeRequest
+	14, // 14: holdfast.status.v1.StorageResponse.prefixes:type_name -> holdfast.status.v1.PrefixStorage
+	14, // 15: holdfast.status.v1.StorageResponse.total:type_name -> holdfast.status.v1.PrefixStorage
+	9,  // 16: holdfast.status.v1.Period.MethodsEntry.value:type_name -> holdfast.status.v1.Period
+	0,  // 17: holdfast.status.v1.Usage.Load:input_type -> holdfast.status.v1.LoadRequest
+	12, // 18: holdfast.status.v1.Usage.Storage:input_type -> holdfast.status.v1.StorageRequest
+	10, // 19: holdfast.status.v1.NodeUsage.Exchange:input_type -> holdfast.status.v1.ExchangeRequest
+	12, // 20: holdfast.status.v1.NodeUsage.Measure:input_type -> holdfast.status.v1.StorageRequest
+	1,  // 21: holdfast.status.v1.Usage.Load:output_type -> holdfast.status.v1.LoadResponse
+	13, // 22: holdfast.status.v1.Usage.Storage:output_type -> holdfast.status.v1.StorageResponse
+	11, // 23: holdfast.status.v1.NodeUsage.Exchange:output_type -> holdfast.status.v1.ExchangeResponse
+	13, // 24: holdfast.status.v1.NodeUsage.Measure:output_type -> holdfast.status.v1.StorageResponse
+	21, // [21:25] is the sub-list for method output_type
+	17, // [17:21] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_usage_proto_init() }
@@ -1047,7 +1183,7 @@ func file_holdfast_status_v1_usage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_usage_proto_rawDesc), len(file_holdfast_status_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

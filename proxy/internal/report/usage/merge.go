@@ -18,6 +18,7 @@ type merger struct {
 	prefixes totals[string]
 	slowest  []*statusv1.SlowRequest
 	periods  []*statusv1.Period
+	watches  watchGroups
 }
 
 // merge adds up reports. The periods of two proxies may be offset by up to one period.
@@ -25,26 +26,46 @@ func merge(reports []*statusv1.LoadReport) *statusv1.LoadReport {
 	var sum merger
 	for _, report := range reports {
 		for _, load := range report.GetClients() {
-			c := load.GetClient()
-			sum.clients.add(Client{c.GetUser(), c.GetCertificate(), c.GetAddress()}, amountsOf(load.GetRates()), 1)
+			sum.clients.add(clientOf(load.GetClient()), amountsOf(load.GetRates()), 1)
 		}
 		for _, load := range report.GetPrefixes() {
 			sum.prefixes.add(string(load.GetPrefix()), amountsOf(load.GetRates()), 1)
 		}
 		sum.slowest = append(sum.slowest, report.GetSlowest()...)
 		for i, period := range report.GetPeriods() {
-			sum.addPeriod(i, period.GetCalls(), period.GetFailed())
+			addCounts(sum.period(i), period.GetCalls(), period.GetFailed())
+			for method, part := range period.GetMethods() {
+				addCounts(ofMethod(sum.period(i), method), part.GetCalls(), part.GetFailed())
+			}
+		}
+		for _, group := range report.GetWatches() {
+			sum.watches.add(clientOf(group.GetClient()), string(group.GetPrefix()), group.GetCount(), group.GetLag())
 		}
 	}
 	return sum.report()
 }
 
-// addPeriod adds to the period with the given index, which is at most one beyond the last.
-func (m *merger) addPeriod(index int, counts []float32, failed float32) {
+func clientOf(c *statusv1.Client) Client {
+	return Client{c.GetUser(), c.GetCertificate(), c.GetAddress()}
+}
+
+// period returns the period with the given index, which is at most one beyond the last.
+func (m *merger) period(index int) *statusv1.Period {
 	if index == len(m.periods) {
-		m.periods = append(m.periods, &statusv1.Period{})
+		m.periods = append(m.periods, &statusv1.Period{Methods: map[string]*statusv1.Period{}})
 	}
-	p := m.periods[index]
+	return m.periods[index]
+}
+
+// ofMethod returns a method's part of a period, which it adds if necessary.
+func ofMethod(p *statusv1.Period, method string) *statusv1.Period {
+	if p.GetMethods()[method] == nil {
+		p.Methods[method] = &statusv1.Period{}
+	}
+	return p.GetMethods()[method]
+}
+
+func addCounts(p *statusv1.Period, counts []float32, failed float32) {
 	p.Failed += failed
 	for bucket, count := range counts {
 		if count > 0 {
@@ -56,7 +77,7 @@ func (m *merger) addPeriod(index int, counts []float32, failed float32) {
 
 func (m *merger) report() *statusv1.LoadReport {
 	slices.SortFunc(m.slowest, func(a, b *statusv1.SlowRequest) int { return cmp.Compare(b.GetDurationUs(), a.GetDurationUs()) })
-	report := &statusv1.LoadReport{Slowest: m.slowest[:min(len(m.slowest), slowestMax)], Periods: m.periods}
+	report := &statusv1.LoadReport{Slowest: m.slowest[:min(len(m.slowest), slowestMax)], Periods: m.periods, Watches: m.watches.worst()}
 	for client, rates := range m.clients.heaviest() {
 		report.Clients = append(report.Clients, &statusv1.ClientLoad{Client: client.proto(), Rates: rates})
 	}

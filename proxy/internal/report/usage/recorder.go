@@ -88,8 +88,10 @@ type slowCall struct {
 // histogram counts calls by duration; see statusv1.Period.
 type histogram [56]float32
 
-// period counts the unary calls of one periodLength.
-type period struct {
+// period counts the unary calls of one periodLength by method.
+type period map[string]*counts
+
+type counts struct {
 	calls  histogram
 	failed float32
 }
@@ -126,7 +128,7 @@ func (r *Recorder) Weight(bytes int, took time.Duration) float64 {
 
 // Add records a sample.
 func (r *Recorder) Add(now time.Time, s Sample) {
-	s.Client = Client{cut(s.Client.User), cut(s.Client.Certificate), cut(s.Client.Address)}
+	s.Client = s.Client.cut()
 	load := amounts{calls: s.Weight, bytes: s.Weight * float64(s.Bytes), seconds: s.Weight * s.Took.Seconds()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -140,14 +142,28 @@ func (r *Recorder) Add(now time.Time, s Sample) {
 		r.current.prefixes.add(string(keys.Prefix(s.Key, r.depth)), load)
 	}
 	if s.Method != "" {
-		bucket := 2*math.Log2(float64(max(1, s.Took.Microseconds()))) + 1
-		r.periods[0].calls[min(int(bucket), len(histogram{})-1)] += float32(s.Weight)
-		if s.Code != codes.OK {
-			r.periods[0].failed += float32(s.Weight)
-		}
+		r.periods[0].add(s)
 		r.addSlow(now, s)
 	}
 }
+
+func (p *period) add(s Sample) {
+	if *p == nil {
+		*p = period{}
+	}
+	c := (*p)[s.Method]
+	if c == nil {
+		c = &counts{}
+		(*p)[s.Method] = c
+	}
+	bucket := 2*math.Log2(float64(max(1, s.Took.Microseconds()))) + 1
+	c.calls[min(int(bucket), len(histogram{})-1)] += float32(s.Weight)
+	if s.Code != codes.OK {
+		c.failed += float32(s.Weight)
+	}
+}
+
+func (c Client) cut() Client { return Client{cut(c.User), cut(c.Certificate), cut(c.Address)} }
 
 func cut(text string) string {
 	if len(text) > textBytesMax {
@@ -211,8 +227,12 @@ func (r *Recorder) Report(now time.Time, proxy string) (report *statusv1.LoadRep
 	}
 	idle = len(sum.clients) == 0
 	for i, p := range r.periods[1:] {
-		sum.addPeriod(i, p.calls[:], p.failed)
-		idle = idle && p == period{}
+		total := sum.period(i)
+		for method, c := range p {
+			addCounts(total, c.calls[:], c.failed)
+			addCounts(ofMethod(total, method), c.calls[:], c.failed)
+		}
+		idle = idle && len(p) == 0
 	}
 	r.mu.Unlock()
 	return sum.report(), idle

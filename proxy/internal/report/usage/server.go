@@ -16,14 +16,19 @@ import (
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// reportInterval is the pause between two reports to the leader.
-const reportInterval = 2 * time.Second
+const (
+	// reportInterval is the pause between two reports to the leader.
+	reportInterval = 2 * time.Second
+	// A proxy that has nothing but idle watches asks in every idleIntervals-th interval whether details are wanted.
+	idleIntervals = 5
+)
 
 // Server implements statusv1.UsageServer.
 type Server struct {
 	statusv1.UnimplementedUsageServer
 	// Recorder is nil if this proxy records nothing.
 	Recorder *Recorder
+	Watches  Watches
 	Cluster  *cluster.Client
 	// Name and RunID identify the proxy.
 	Name  string
@@ -32,22 +37,33 @@ type Server struct {
 	Permit func(context.Context) error
 }
 
-// Run sends the proxy's report to the leader until ctx ends. An idle proxy sends nothing.
+// Run sends the proxy's report to the leader until ctx ends. An idle proxy sends no report, and
+// details are sent only while a console shows them.
 func (s *Server) Run(ctx context.Context) {
-	for s.Recorder != nil && clock.Pause(ctx, clock.Next(reportInterval)) == nil {
-		if own := s.own(); own.GetReport() != nil {
-			_, _ = s.exchange(ctx, own) // the next report replaces a lost one
+	for n, details := 0, false; s.Recorder != nil && clock.Pause(ctx, clock.Next(reportInterval)) == nil; n++ {
+		if own := s.own(details); own.GetReport() != nil || n%idleIntervals == 0 && s.Watches.HasWatchStreams() {
+			response, _ := s.exchange(ctx, own) // the next report replaces a lost one
+			details = response.GetDetailsWanted()
 		}
 	}
 }
 
-// own returns the proxy's request to the leader, without a report if the proxy is idle.
-func (s *Server) own() *statusv1.ExchangeRequest {
+// own returns the proxy's request to the leader, without a report if there is nothing to report.
+func (s *Server) own(details bool) *statusv1.ExchangeRequest {
 	own := &statusv1.ExchangeRequest{Proxy: s.Name, Run: s.RunID}
-	if s.Recorder != nil {
-		if report, idle := s.Recorder.Report(time.Now(), s.Name); !idle {
-			own.Report = report
+	if s.Recorder == nil {
+		return own
+	}
+	report, idle := s.Recorder.Report(time.Now(), s.Name)
+	if details {
+		report.Watches = groupWatches(s.Watches, s.Recorder.depth)
+	} else {
+		for _, period := range report.GetPeriods() {
+			period.Methods = nil
 		}
+	}
+	if !idle || len(report.GetWatches()) > 0 {
+		own.Report = report
 	}
 	return own
 }
@@ -67,17 +83,17 @@ func (s *Server) exchange(ctx context.Context, request *statusv1.ExchangeRequest
 }
 
 // Load merges the proxy's own report with those that the leader has.
-func (s *Server) Load(ctx context.Context, _ *statusv1.LoadRequest) (*statusv1.LoadResponse, error) {
+func (s *Server) Load(ctx context.Context, request *statusv1.LoadRequest) (*statusv1.LoadResponse, error) {
 	if err := s.Permit(ctx); err != nil {
 		return nil, err
 	}
 	response := &statusv1.LoadResponse{}
-	exchanged, err := s.exchange(ctx, &statusv1.ExchangeRequest{Proxy: s.Name, Run: s.RunID, Fetch: true})
+	exchanged, err := s.exchange(ctx, &statusv1.ExchangeRequest{Proxy: s.Name, Run: s.RunID, Fetch: true, Details: request.GetDetails()})
 	if err != nil {
 		response.Incomplete = fmt.Sprintf("the reports of other proxies are not available from the leader: %v", cluster.Cause(err))
 	}
 	var reports []*statusv1.LoadReport
-	for _, proxy := range append(exchanged.GetOthers(), s.own()) {
+	for _, proxy := range append(exchanged.GetOthers(), s.own(request.GetDetails())) {
 		if proxy.GetReport() != nil {
 			reports, response.Proxies = append(reports, proxy.GetReport()), append(response.Proxies, proxy.GetProxy())
 		}

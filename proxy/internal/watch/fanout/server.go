@@ -66,6 +66,7 @@ type Config struct {
 type Server struct {
 	config     Config
 	workerPool *workerPool
+	streams    streamSet
 }
 
 // NewServer returns a Server. As in etcd, a notify interval that is not positive selects the
@@ -128,6 +129,8 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 	s.config.Observer.StreamOpened()
 	defer s.config.Observer.StreamClosed()
 	defer cs.close()
+	s.streams.add(cs)
+	defer s.streams.remove(cs)
 	// RecvMsg returns at the latest when the handler does, so there is no need to wait for this
 	// goroutine.
 	go cs.receive(stream.Context())
