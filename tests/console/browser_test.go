@@ -131,6 +131,7 @@ func fill(t *testing.T, client *clientv3.Client) {
 	}
 	put(t, client, "/team/b/secret", "hidden")
 	put(t, client, "<script>", hostile)
+	put(t, client, "/odd +&?#%41", "found")
 	put(t, client, "\xff\x00", "\x00\x01\xfe")
 }
 
@@ -174,11 +175,14 @@ func TestSplitSystemInBrowser(t *testing.T) {
 	b.awaitText("#clients", "192.0.2.11")
 	b.awaitText("#storage", "100,000")
 	b.awaitText("#space", "No alarms")
+	b.await(`getComputedStyle(document.querySelector("#space rect")).fill == "rgb(29, 99, 196)"`)
 	b.await(`document.querySelector("#rate polyline").points.length >= 2`)
 	if *screenshots != "" {
 		b.await(`document.querySelector("#rate polyline").points.length >= 10`)
 	}
 	b.look("overview")
+	pointAtCharts(b)
+	visitMemberAndWatches(b)
 	c.Kill(t, "n3", syscall.SIGKILL)
 	b.await(`(e => e && getComputedStyle(e).borderLeftColor == "rgb(201, 42, 42)")(document.querySelector(".instance.down[data-name=n3]"))`)
 	b.awaitText("#verdict", "2 of 3 voters; one more failure stops writes")
@@ -200,6 +204,27 @@ func TestSplitSystemInBrowser(t *testing.T) {
 	logIn(b)
 }
 
+func pointAtCharts(b tab) {
+	b.awaitText("#rate .legend", "nowAll")
+	b.await(`/Put [1-9]/.test(document.querySelector("#rate .legend").textContent) && document.querySelectorAll("#rate polyline").length >= 2`)
+	b.await(`(e => e.dispatchEvent(new PointerEvent("pointermove", {clientX: e.getBoundingClientRect().left})))(document.querySelector("#rate .plot"))`)
+	b.await(`/^\d+ s ago/.test(document.querySelector("#latency .legend").textContent)`)
+	b.await(`document.body.dispatchEvent(new PointerEvent("pointerover", {bubbles: true}))`)
+	b.awaitText("#rate .legend", "nowAll")
+}
+
+func visitMemberAndWatches(b tab) {
+	b.click(".instance[data-name=n2] a")
+	b.awaitText("#member h2", "n2")
+	b.awaitText("#disk", "median")
+	b.await(`document.querySelectorAll("#peers tbody tr").length == 2 && !document.querySelector("main").textContent.includes("unknown")`)
+	b.look("member")
+	b.click(`nav a[href="#watches"]`)
+	b.awaitText("#watches tbody", "127.0.0.1/team/a/1")
+	b.look("watches")
+	b.click(`nav a[href="#overview"]`)
+}
+
 func browseKeys(b tab) {
 	b.click(`nav a[href="#keys"]`)
 	b.search("/registry/events/", "#browse")
@@ -210,6 +235,7 @@ func browseKeys(b tab) {
 	b.look("tree")
 	b.click("#keys a.folder")
 	b.awaitText("#breadcrumbs", "All keys/registry/events/")
+	b.await(`location.hash == "#keys?under=/registry/events/"`)
 	b.click("#view")
 	b.await(`document.querySelectorAll("#keys tbody tr").length == 100`)
 	b.awaitText("#storage", "25,000")
@@ -227,6 +253,12 @@ func browseKeys(b tab) {
 	b.awaitText("#keys tbody", "hexff00")
 	b.click("#keys tbody a")
 	b.awaitText("#value pre", "00 01 fe")
+	b.await(`location.hash == "#key?key=ff00"`)
+
+	b.await(`location.hash = "#keys?under=/odd"`)
+	b.click("#keys tbody a")
+	b.awaitText("#value pre", "found")
+	b.await(`location.hash == "#key?name=/odd%%20%%2B%%26%%3F%%23%%2541"`)
 
 	b.await(`location.hash = "#key?key=%s"`, id("/team/a/config"))
 	b.awaitText("#value", "of 3600 s left")
@@ -285,6 +317,7 @@ func TestFullStandaloneMemberInBrowser(t *testing.T) {
 	b.run(chromedp.Navigate(url))
 	b.awaitText("#verdict", "Writes are refused: the quota is full")
 	b.await(`document.querySelectorAll(".instance").length == 1`)
+	b.await(`getComputedStyle(document.querySelector("#space rect")).fill == "rgb(201, 42, 42)"`)
 	b.look("overview-full")
 	deleted, err := client.Delete(bounded(t), "/big/value")
 	require.NoError(t, err)

@@ -76,7 +76,7 @@ func TestKeysAndStatistics(t *testing.T) {
 			<-client.Watch(t.Context(), "k", clientv3.WithCreatedNotify())
 		}
 		require.NotContains(t, v.await(t, "/api/load", `"errors":0.2.*"method":"Range","ms":[^,]*,"prefix":\{"text":"/pods/"`), "/console/")
-		v.await(t, "/api/overview", `"leases":1,.*"watches":2\}`)
+		v.await(t, "/api/overview", `"leases":1,.*"watches":2,`)
 	})
 
 	t.Run("a tree counts each key once", func(t *testing.T) {

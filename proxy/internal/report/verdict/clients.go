@@ -89,23 +89,22 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 
 // refusedWrites returns why the leader refuses writes, or nil. The cluster must have a leader.
 func (c cluster) refusedWrites() *statusv1.Finding {
-	const refused = "Writes are refused: "
 	leader, voters := c.withRole(statusv1.Role_ROLE_LEADER)[0], c.voters().running()
 	low := voters.where(func(m Instance) bool { return m.reports(health.LowDiskSpace) })
 	noSpace, fullest := leader.reports("NOSPACE"), c.fullest()
 	switch {
 	case leader.reports("CORRUPT"):
 		return finding(failed, "Find the member with `holdfast ctl alarm list`, replace it, and run `holdfast ctl alarm disarm`.",
-			refused+"a CORRUPT alarm says that the members' data differs")
+			WritesRefused+"a CORRUPT alarm says that the members' data differs")
 	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareFreed:
 		return finding(failed, "Run `holdfast ctl alarm disarm`.",
-			refused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
+			WritesRefused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
 	case noSpace || leader.quotaShare() >= 1:
-		return finding(failed, c.freeSpace()+" Then run `holdfast ctl alarm disarm`.", refused+"the quota is full")
+		return finding(failed, c.freeSpace()+" Then run `holdfast ctl alarm disarm`.", WritesRefused+"the quota is full")
 	case len(low) > 0 && len(voters)-len(low) < c.quorum():
-		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", refused+"disk space is low on %s", low.names())
+		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", WritesRefused+"disk space is low on %s", low.names())
 	case c.current().GetImporting():
-		return finding(failed, "Finish it with `holdfast migrate cutover`.", refused+"a live migration into this cluster is in progress")
+		return finding(failed, "Finish it with `holdfast migrate cutover`.", WritesRefused+"a live migration into this cluster is in progress")
 	}
 	return nil
 }

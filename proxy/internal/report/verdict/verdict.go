@@ -20,6 +20,9 @@ import (
 // Stalled is the reason of a voter that knows a leader but cannot confirm a read with a quorum.
 const Stalled = "linearizable reads time out"
 
+// WritesRefused begins the finding that says why the leader refuses writes.
+const WritesRefused = "Writes are refused: "
+
 // DegradedPrefix precedes the cause in the reason of a voter that is much slower than the others.
 const DegradedPrefix = "degraded: "
 

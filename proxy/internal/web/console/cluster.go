@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -23,11 +25,7 @@ type object = map[string]any
 // overview returns the verdict, the processes, the database size and the alarms. The last two are missing if no
 // member reports them.
 func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
-	viewer, err := c.Viewer(ctx)
-	if err == nil && !viewer.Root {
-		err = c.deny(ctx)
-	}
-	if err != nil {
+	if err := c.permitRoot(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timing().Of(overviewTimeout))
@@ -50,6 +48,7 @@ func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	response := object{
 		"cluster": fmt.Sprintf("%x", cluster.GetClusterId()), "watches": cluster.Watches, "leases": cluster.Leases,
 		"instances": list(cluster.GetInstances(), instance), "processes": list(cluster.GetVerdict().GetProcesses(), instance),
+		"writesRefused": writesRefused(cluster),
 		"events": list(cluster.GetEvents(), func(e *statusv1.Event) object {
 			return object{"ageMs": e.GetAgeMs(), "kind": e.GetKind(), "text": e.GetText()}
 		}),
@@ -69,9 +68,15 @@ func (c console) overview(ctx context.Context, _ *http.Request) (any, error) {
 	return response, nil
 }
 
+func writesRefused(cluster *statusv1.OverviewResponse) bool {
+	return slices.ContainsFunc(cluster.GetVerdict().GetFindings(), func(f *statusv1.Finding) bool {
+		return strings.HasPrefix(f.GetText(), verdict.WritesRefused)
+	})
+}
+
 func instance(i *statusv1.Instance) object {
 	return object{
-		"name": i.GetName(), "role": word(i.GetRole()), "address": i.GetAddress(), "version": i.GetVersion(),
+		"id": fmt.Sprintf("%x", i.GetMemberId()), "name": i.GetName(), "role": word(i.GetRole()), "address": i.GetAddress(), "version": i.GetVersion(),
 		"lag": i.Lag, "health": word(i.GetHealth()), "reason": i.GetReason(), //nolint:protogetter // nil means unknown
 	}
 }
@@ -91,7 +96,7 @@ func list[T any](elements []T, convert func(T) object) []object {
 }
 
 func (c console) load(ctx context.Context, _ *http.Request) (any, error) {
-	response, err := statusv1.NewUsageClient(c.Conn).Load(ctx, &statusv1.LoadRequest{})
+	response, err := statusv1.NewUsageClient(c.Conn).Load(ctx, &statusv1.LoadRequest{Details: true})
 	load := response.GetLoad()
 	withRates := func(o object, r *statusv1.Rates) object {
 		o["calls"], o["bytes"], o["time"] = r.GetCalls(), r.GetBytes(), r.GetSeconds()
@@ -105,6 +110,9 @@ func (c console) load(ctx context.Context, _ *http.Request) (any, error) {
 		}),
 		"prefixes": list(load.GetPrefixes(), func(l *statusv1.PrefixLoad) object {
 			return withRates(object{"prefix": showKey(l.GetPrefix())}, l.GetRates())
+		}),
+		"watches": list(load.GetWatches(), func(g *statusv1.WatchGroup) object {
+			return object{"client": client(g.GetClient()), "prefix": showKey(g.GetPrefix()), "count": g.GetCount(), "lag": g.GetLag()}
 		}),
 		"slowest": list(load.GetSlowest(), func(s *statusv1.SlowRequest) object {
 			slow := object{
@@ -124,7 +132,7 @@ func client(c *statusv1.Client) object {
 }
 
 // period returns the calls and errors per second, and the median and 99th percentile of the latency in
-// milliseconds.
+// milliseconds, in total and by method.
 func period(p *statusv1.Period) object {
 	const seconds = 5
 	total := 0.0
@@ -141,7 +149,11 @@ func period(p *statusv1.Period) object {
 		}
 		return 0
 	}
-	return object{"rate": total / seconds, "errors": p.GetFailed() / seconds, "p50": quantile(0.5), "p99": quantile(0.99)}
+	methods := object{}
+	for name, part := range p.GetMethods() {
+		methods[name] = period(part)
+	}
+	return object{"rate": total / seconds, "errors": p.GetFailed() / seconds, "p50": quantile(0.5), "p99": quantile(0.99), "methods": methods}
 }
 
 func (c console) storage(ctx context.Context, r *http.Request) (any, error) {

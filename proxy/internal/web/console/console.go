@@ -76,7 +76,7 @@ func New(config Config) http.Handler {
 	mux.HandleFunc("GET /api/tail", c.tail)
 	for pattern, serve := range map[string]endpoint{
 		"POST /api/login": c.login, "GET /api/session": c.session,
-		"GET /api/overview": c.overview, "GET /api/load": c.load, "GET /api/storage": c.storage,
+		"GET /api/overview": c.overview, "GET /api/load": c.load, "GET /api/storage": c.storage, "GET /api/member": c.member,
 		"GET /api/keys": c.keys, "GET /api/tree": c.tree, "GET /api/history": c.history, "GET /api/leases": c.leases,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
@@ -93,6 +93,15 @@ func New(config Config) http.Handler {
 		})
 	}
 	return c.guard(mux)
+}
+
+// permitRoot returns an error unless the caller has the root role.
+func (c console) permitRoot(ctx context.Context) error {
+	viewer, err := c.Viewer(ctx)
+	if err == nil && !viewer.Root {
+		return c.deny(ctx)
+	}
+	return err
 }
 
 // deny refuses a caller that lacks a permission.

@@ -1,6 +1,8 @@
 // @ts-check
 // Builds elements. Strings always become text nodes, never HTML.
 
+import {address} from './address.js';
+
 /** @typedef {Node | string | number | false | null | undefined} Child */
 /** @typedef {{text: string, binary?: boolean, cut?: boolean, size: number, id?: string}} Shown */
 
@@ -51,9 +53,6 @@ export function redraw(parent, content) {
   parent.replaceChildren(content);
   parent.querySelector('.scroll')?.scrollTo({left});
 }
-
-/** @type {(page: string, parameters: Record<string, string>) => string} */
-export const address = (page, parameters) => `#${page}?${new URLSearchParams(parameters)}`;
 
 /** @type {(data: Shown) => Element} */
 export const text = data => h('span', {class: 'key'}, data.binary && h('span', {class: 'tag'}, 'hex'), data.text, data.cut && dim('…'));

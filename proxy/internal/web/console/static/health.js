@@ -1,12 +1,14 @@
 // @ts-check
 // Shows the server's verdict on the cluster, and its processes.
 
-import {card, dim, h, number, table} from './dom.js';
+import {address} from './address.js';
+import {bytes, card, dim, h, number, table} from './dom.js';
 
 /**
  * @typedef {{severity: string, text: string, nextStep: string}} Finding
  * @typedef {{ageMs: number, kind: string, text: string}} Happening
- * @typedef {{name: string, role: string, address: string, version: string, lag: ?number, health: string, reason: string}} Process
+ * @typedef {{id: string, name: string, role: string, address: string, version: string, lag: ?number, health: string, reason: string}} Process
+ * @typedef {{size: number, used: number, quota: number}} Space
  */
 
 /** @type {[string, string[]][]} */
@@ -31,10 +33,22 @@ export const processes = (cluster, all) => card('cluster', 'Processes', `cluster
   return listed.length > 0 && h('div', {class: 'tier'}, h('h3', {}, title), listed.map(processCard));
 })));
 
+/** @type {(p: Process) => Element} */
+export const memberLink = p => h('a', {href: address('member', {id: p.id})}, p.name || p.id);
+
+/**
+ * quota shows how much of the quota is in use, in red if writes are refused.
+ * @type {(space: Space, refused?: boolean) => Element}
+ */
+export const quota = (space, refused) => h('div', {},
+  space.quota > 0 && h('svg', {class: refused ? 'meter refused' : 'meter', viewBox: '0 0 1 1', preserveAspectRatio: 'none'},
+    h('rect', {width: space.used / space.quota, height: 1})),
+  h('p', {}, `${bytes(space.used)} in use, in a file of ${bytes(space.size)}`));
+
 /** @param {Process} p */
 function processCard(p) {
   return h('div', {class: `instance ${p.health} ${p.role}`, 'data-name': p.name, title: p.version},
-    h('b', {}, p.name), ['leader', 'follower', 'learner', 'replica'].includes(p.role) && h('span', {class: 'tag'}, p.role),
+    h('b', {}, p.id === '0' ? p.name : memberLink(p)), ['leader', 'follower', 'learner', 'replica'].includes(p.role) && h('span', {class: 'tag'}, p.role),
     h('div', {}, h('span', {class: 'state'}, p.health), p.lag !== null && dim(` · lag ${number(p.lag)}`)),
     h('div', {class: 'dim'}, p.address), p.reason && h('div', {}, p.reason));
 }

@@ -1,9 +1,10 @@
 // @ts-check
 // The page about one key: its value and its revisions.
 
+import {address} from './address.js';
 import {get, report} from './api.js';
 import {diff} from './diff.js';
-import {address, bytes, card, dim, h, text} from './dom.js';
+import {bytes, card, dim, h, text} from './dom.js';
 import {breadcrumbs} from './paths.js';
 
 /**

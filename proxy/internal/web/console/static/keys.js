@@ -1,11 +1,12 @@
 // @ts-check
 // The pages that list keys and leases.
 
+import {address, fromHex, toHex} from './address.js';
 import {get, report, request} from './api.js';
-import {address, bytes, card, dim, h, keyLink, number, redraw, table, text} from './dom.js';
+import {bytes, card, dim, h, keyLink, number, redraw, table, text} from './dom.js';
 import {identity} from './history.js';
 import {stored} from './overview.js';
-import {breadcrumbs, fromHex, toHex} from './paths.js';
+import {breadcrumbs} from './paths.js';
 
 /**
  * @typedef {import('./api.js').Page} Page

@@ -1,17 +1,21 @@
 // @ts-check
 // Chooses the page from the address, after a login if one is needed.
 
+import {parse} from './address.js';
 import {LoginNeeded, get, report, request} from './api.js';
 import {card, h} from './dom.js';
 import {key} from './history.js';
 import {keys, leases} from './keys.js';
-import {events, overview, slow} from './overview.js';
+import {member} from './member.js';
+import {events, overview, slow, watches} from './overview.js';
 
 const pages = new Map([
   ['overview', {show: overview, title: 'Overview', root: true}],
+  ['member', {show: member, title: '', root: true}],
   ['keys', {show: keys, title: 'Keys', root: false}],
   ['key', {show: key, title: '', root: false}],
   ['leases', {show: leases, title: 'Leases', root: false}],
+  ['watches', {show: watches, title: 'Watches', root: true}],
   ['events', {show: events, title: 'Events', root: true}],
   ['slow', {show: slow, title: 'Slow requests', root: true}],
 ]);
@@ -25,7 +29,7 @@ async function route() {
     /** @type {import('./api.js').Session} */
     const session = await get({signal}, 'session');
     const allowed = new Map([...pages].filter(([, page]) => session.root || !page.root));
-    const [wanted, query] = location.hash.slice(1).split('?');
+    const {page: wanted, parameters} = parse(location.hash);
     const name = allowed.has(wanted) ? wanted : [...allowed.keys()][0];
     nav.replaceChildren(...[...allowed].filter(([, page]) => page.title).map(([id, page]) =>
       h('a', {href: `#${id}`, ...id.startsWith(name) && {'aria-current': 'page'}}, page.title)));
@@ -33,7 +37,7 @@ async function route() {
       sessionStorage.getItem('token') && h('button', {click: () => { sessionStorage.clear(); route(); }}, 'Log out')));
     report();
     main.replaceChildren();
-    await allowed.get(name)?.show({parameters: new URLSearchParams(query), signal, session, main});
+    await allowed.get(name)?.show({parameters, signal, session, main});
   } catch (error) {
     if (error instanceof LoginNeeded) askForLogin();
     else report(error);

@@ -1,17 +1,18 @@
 // @ts-check
 // The pages about the whole cluster.
 
+import {address} from './address.js';
 import {every, get} from './api.js';
-import {chart} from './chart.js';
-import {address, bytes, card, dim, h, keyLink, number, prefixLink, redraw, table, text} from './dom.js';
-import {processes, timeline, verdict} from './health.js';
+import {bytes, card, dim, h, keyLink, number, prefixLink, redraw, table, text} from './dom.js';
+import {processes, quota, timeline, verdict} from './health.js';
+import {traffic} from './traffic.js';
 
 /**
  * @typedef {import('./api.js').Page} Page
  * @typedef {import('./dom.js').Shown} Shown
  * @typedef {{cluster: string, findings: import('./health.js').Finding[], processes: import('./health.js').Process[], revision?: number,
- *   events: import('./health.js').Happening[],
- *   watches: ?number, leases: ?number, space?: {size: number, used: number, quota: number}, alarms?: {alarm: string, member: string}[]}} State
+ *   events: import('./health.js').Happening[], writesRefused: boolean,
+ *   watches: ?number, leases: ?number, space?: import('./health.js').Space, alarms?: {alarm: string, member: string}[]}} State
  * @typedef {{user: string, certificate: string, address: string}} Client
  * @typedef {{calls: number, bytes: number, time: number, client: Client, prefix: Shown}} Load
  */
@@ -23,8 +24,8 @@ const silenceMs = 8000;
 /** @param {Page} page */
 export async function overview(page) {
   const row = (/** @type {Element[]} */ ...cards) => h('div', {class: 'row'}, cards);
-  const [health, cluster, totals, rate, latency, errors, prefixes, clients, storage, happened] = Array.from({length: 10}, () => row());
-  page.main.append(health, cluster, totals, row(rate, latency, errors), row(prefixes, clients, storage), happened);
+  const [health, cluster, totals, charts, prefixes, clients, storage, happened] = Array.from({length: 8}, () => row());
+  page.main.append(health, cluster, totals, charts, row(prefixes, clients, storage), happened);
   const forget = () => {
     health.replaceChildren(verdict([{severity: 'failed', text: 'The state of the cluster is unknown', nextStep: 'Run `holdfast status` with all endpoints.'}]));
     cluster.replaceChildren();
@@ -41,14 +42,7 @@ export async function overview(page) {
   });
   every(page, 2, async () => {
     const load = await get(page, 'load');
-    /** @type {{rate: number, errors: number, p50: number, p99: number}[]} */
-    const periods = load.periods;
-    const now = periods[0] ?? {rate: 0, errors: 0, p50: 0, p99: 0};
-    rate.replaceChildren(card('rate', 'Calls', `${number(now.rate)}/s`, chart('/s', periods.map(p => p.rate))));
-    latency.replaceChildren(card('latency', 'Latency', `p99 ${number(now.p99)} ms, median (dashed) ${number(now.p50)} ms`,
-      chart(' ms', periods.map(p => p.p99), periods.map(p => p.p50))));
-    errors.replaceChildren(card('errors', 'Errors', `${number(now.errors)}/s, ${number(100 * now.errors / (now.rate || 1))}% of calls`,
-      chart('/s', periods.map(p => p.errors))));
+    charts.replaceChildren(...traffic(load.periods));
     prefixes.replaceChildren(card('prefixes', 'Busiest prefixes', load.incomplete ? 'this proxy only' : 'last minute',
       busiest('Prefix', load.prefixes, l => prefixLink(l.prefix))));
     clients.replaceChildren(card('clients', 'Busiest clients', load.incomplete ? 'this proxy only' : 'last minute',
@@ -69,13 +63,9 @@ function countsCard({watches, leases, revision}) {
 }
 
 /** @param {State} state */
-function spaceCard({space, alarms}) {
+function spaceCard({space, alarms, writesRefused}) {
   return card('space', 'Quota', space && space.quota > 0 && `${number(100 * space.used / space.quota)}% of ${bytes(space.quota)}`,
-    space ? [
-      space.quota > 0 && h('svg', {class: 'meter', viewBox: '0 0 1 1', preserveAspectRatio: 'none'},
-        h('rect', {width: space.used / space.quota, height: 1})),
-      h('p', {}, `${bytes(space.used)} in use, in a file of ${bytes(space.size)}`),
-    ] : h('p', {class: 'bad'}, 'No member reports its size.'),
+    space ? quota(space, writesRefused) : h('p', {class: 'bad'}, 'No member reports its size.'),
     alarms?.length ? alarms.map(a => h('p', {class: 'bad'}, h('b', {}, `Alarm ${a.alarm}`), a.member && ` on ${a.member}`))
       : h('p', {class: 'dim'}, alarms ? 'No alarms.' : 'Alarms cannot be read without a quorum.'));
 }
@@ -112,6 +102,19 @@ export async function slow(page) {
         [`${number(s.ms)} ms`, `${s.age} s`, s.method, s.prefix ? rangeLink(s.prefix) : s.key.size > 0 && keyLink(s.key),
           client(s.client), s.code, bytes(s.bytes), trace(s.trace)]),
       'No recent calls.')));
+  });
+}
+
+/** @param {Page} page */
+export async function watches(page) {
+  every(page, 2, async () => {
+    /** @type {[{incomplete: string, watches: {client: Client, prefix: Shown, count: number, lag: number}[]}, State]} */
+    const [{incomplete, watches}, state] = await Promise.all([get(page, 'load'), get(page, 'overview')]);
+    const listed = watches.reduce((sum, w) => sum + w.count, 0), all = Math.max(listed, state.watches ?? 0);
+    redraw(page.main, card('watches', `${number(all)} ${all === 1 ? 'watch' : 'watches'}`,
+      incomplete || (listed < all ? `${number(listed)} listed so far` : 'lag in revisions, highest first'),
+      table(['Client', 'Prefix', '#Watches', '#Lag'],
+        watches.map(w => [client(w.client), w.prefix.size ? prefixLink(w.prefix) : 'all keys', number(w.count), number(w.lag)]), 'No watches are listed.')));
   });
 }
 

@@ -1,19 +1,8 @@
 // @ts-check
-// Keys travel in hexadecimal, because they need not be text.
+// The folders above a key.
 
-import {address, h, text} from './dom.js';
-
-/** @type {(text: string) => string} */
-export const toHex = text => Array.from(new TextEncoder().encode(text), b => b.toString(16).padStart(2, '0')).join('');
-
-/**
- * fromHex returns null for bytes that are not printable text.
- * @type {(hex: string) => ?string}
- */
-export function fromHex(hex) {
-  const decoded = new TextDecoder().decode(Uint8Array.from(hex.match(/../g) ?? [], pair => parseInt(pair, 16)));
-  return toHex(decoded) === hex && !/\p{C}/u.test(decoded) ? decoded : null;
-}
+import {address, fromHex} from './address.js';
+import {h, text} from './dom.js';
 
 /**
  * breadcrumbs links to each folder above a key or prefix. A leading slash is not a folder of its own.
