@@ -103,10 +103,12 @@ $(RELEASES):
 # ---- Running ------------------------------------------------------------------------------------
 
 # exec: signals to make's child must reach the runner, not a shell.
-## run: Run one standalone member on 127.0.0.1:2379 with its data in default.holdfast; Ctrl-C stops it
+## run: Run one standalone member on 127.0.0.1:2379 with its data in default.holdfast and the console on port 2400; Ctrl-C stops it
 .PHONY: run
 run: bin/holdfast bin/etcdctl bin/cluster
-	@exec bin/cluster standalone -- --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
+	@echo 'holdfast: the console will be at http://127.0.0.1:2400'
+	@exec bin/cluster standalone -- --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
+	--listen-console-urls http://127.0.0.1:2400
 
 ## cluster: Run the split system as local processes, with clients on ports 2379 and 22379; Ctrl-C stops it
 .PHONY: cluster

@@ -44,7 +44,7 @@ func TestCommands(t *testing.T) {
 const readyLine = `holdfast: ready, clients at (\S+)\n`
 
 // defaultPort matches the ports of the pages, and the bases from which they compute ports.
-var defaultPort = regexp.MustCompile(`\b2[2-5](?:79|80)\b`)
+var defaultPort = regexp.MustCompile(`\b(?:2[2-5](?:79|80)|2400)\b`)
 
 // reader follows a page in a temporary directory that holds the Makefile and the built programs.
 type reader struct {
@@ -92,7 +92,7 @@ func freeShift(t *testing.T) int {
 	t.Helper()
 	for range 100 {
 		shift, free := 32001+rand.IntN(500)-2379, true
-		for _, port := range []int{2379, 2380, 2381, 2479, 2480, 2481, 2579, 2580, 2581} {
+		for _, port := range []int{2379, 2380, 2381, 2400, 2479, 2480, 2481, 2579, 2580, 2581} {
 			l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:"+strconv.Itoa(port+shift))
 			free = err == nil && l.Close() == nil && free
 		}
@@ -153,6 +153,8 @@ func (r *reader) command(t *testing.T, command string) string {
 		r.servers++
 		r.server.start(t, "exec "+command+" $BUILT")
 		r.shell.run(t, "export ETCDCTL_ENDPOINTS="+r.server.await(t, readyLine)[1])
+		_, page := framework.Get(t, r.server.await(t, `the console will be at (\S+)\n`)[1])
+		require.Contains(t, page, "<title>Holdfast</title>")
 	case strings.HasPrefix(command, "make cluster-start P="):
 		name := strings.TrimPrefix(command, "make cluster-start P=")
 		r.shell.run(t, "kill -9 "+r.server.await(t, `(?m)^`+name+` pid (\d+) metrics`)[1])
