@@ -20,6 +20,7 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // visitor calls the console as a page would.
@@ -168,10 +169,8 @@ func TestConsoleWithTLSAndAuth(t *testing.T) {
 // A proxy that has reached no node cannot know whether auth is enabled.
 func TestConsoleIsClosedUntilTheProxyReachesANode(t *testing.T) {
 	url := consoleURL(t, "http")
-	proxy := exec.CommandContext(t.Context(), framework.Program(t, "proxy"),
-		"--listen-console-urls", url, "--listen-client-urls", consoleURL(t, "http"), "--consensus-endpoints", consoleURL(t, "http"))
-	require.NoError(t, proxy.Start())
-	t.Cleanup(func() { _ = proxy.Wait() }) // the end of the context kills it
+	launch.Start(t, exec.Command(framework.Program(t, "proxy"),
+		"--listen-console-urls", url, "--listen-client-urls", consoleURL(t, "http"), "--consensus-endpoints", consoleURL(t, "http")), timeout)
 	require.Eventually(t, func() bool {
 		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", framework.HostPort(t, url))
 		return err == nil && conn.Close() == nil

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 var enabled = flag.Bool("patroni", false, "run the test, which needs Patroni and PostgreSQL")
@@ -58,7 +59,7 @@ watchdog: {mode: "off"}
 type server struct {
 	name, dir, bin string
 	api, port      int
-	patroni        *exec.Cmd
+	patroni        *launch.Process
 }
 
 // owner returns the user postgres if the test runs as root, which PostgreSQL refuses, and nil otherwise.
@@ -84,21 +85,15 @@ func start(t *testing.T, name string, c *framework.Cluster) *server {
 	hosts := strings.ReplaceAll(strings.Join(c.Endpoints(), ","), "http://", "")
 	file := filepath.Join(dir, "patroni.yml")
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, configuration, name, hosts, s.api, s.port, dir, s.bin), 0o644))
-	log, err := os.Create(filepath.Join(dir, "log"))
-	require.NoError(t, err)
-	defer log.Close()
-	s.patroni = exec.Command("patroni", file)
-	s.patroni.Dir, s.patroni.Stdout, s.patroni.Stderr = dir, log, log
+	cmd := exec.Command("patroni", file)
+	cmd.Dir = dir
 	if credential := owner(t); credential != nil {
 		require.NoError(t, os.Chown(dir, int(credential.Uid), int(credential.Gid)))
-		s.patroni.SysProcAttr = &syscall.SysProcAttr{Credential: credential}
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: credential}
 	}
-	require.NoError(t, s.patroni.Start())
+	s.patroni = launch.Start(t, cmd, timeout)
 	t.Cleanup(func() {
 		s.kill()
-		if output, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("%s:\n%s", name, output)
-		}
 		os.RemoveAll(dir)
 	})
 	return s
@@ -106,11 +101,12 @@ func start(t *testing.T, name string, c *framework.Cluster) *server {
 
 // kill ends Patroni without letting it release its lock, and then PostgreSQL without a checkpoint.
 func (s *server) kill() {
-	if s.patroni.ProcessState != nil {
+	select {
+	case <-s.patroni.Exited():
 		return
+	default:
+		s.patroni.Kill()
 	}
-	s.patroni.Process.Kill()
-	s.patroni.Wait()
 	text, _ := os.ReadFile(filepath.Join(s.dir, "data", "postmaster.pid"))
 	first, _, _ := strings.Cut(string(text), "\n")
 	if pid, err := strconv.Atoi(first); err == nil && pid > 1 {

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // works matches the finding that clients notice no problem.
@@ -65,12 +66,10 @@ func TestNATSAndBackup(t *testing.T) {
 	t.Parallel()
 	c := framework.Split(t, framework.Options{Without: []string{"hub2", "lease2"}})
 	endpoint := c.Endpoints()[0]
-	backup := exec.CommandContext(t.Context(), framework.Program(t, "holdfast"), "backup", "run", "--endpoints", c.Endpoints()[1], "--to", t.TempDir())
-	require.NoError(t, backup.Start())
-	t.Cleanup(func() { _ = backup.Wait() }) // the end of the context kills it
+	backup := launch.Start(t, exec.Command(framework.Program(t, "holdfast"), "backup", "run", "--endpoints", c.Endpoints()[1], "--to", t.TempDir()), timeout)
 	awaitVerdict(t, endpoint, 0, works, `^nats +nats .* healthy$`, ` backup .* healthy$`)
-	require.NoError(t, backup.Process.Signal(syscall.SIGTERM))
-	require.NoError(t, backup.Wait())
+	require.NoError(t, backup.Signal(syscall.SIGTERM))
+	require.Zero(t, backup.ExitCode(t))
 
 	c.Kill(t, "nats", syscall.SIGKILL)
 	awaitVerdict(t, endpoint, 1, works, `^failed: NATS is down`, `^nats +nats .* down .*\n\z`) // the backup's row has gone

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os/exec"
@@ -17,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 const rootFlag = "--user=root:secret"
@@ -31,15 +31,13 @@ func must(t *testing.T, path string, args ...string) string {
 // runUntil runs a program until the output of check matches want, and then stops it.
 func runUntil(t *testing.T, path string, args, check []string, want string) {
 	t.Helper()
-	ctx, stop := context.WithCancel(t.Context())
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	require.NoError(t, cmd.Start())
-	defer func() { stop(); _ = cmd.Wait() }() // reports the cancellation
+	process := launch.Start(t, exec.Command(path, args...), time.Minute)
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		output, _ := run(t, path, check...)
 		require.Regexp(c, want, output)
 	}, time.Minute, 5*poll)
+	require.NoError(t, process.Signal(syscall.SIGTERM))
+	process.ExitCode(t)
 }
 
 // backUp has the program copy the cluster into the bucket, with one more write.
