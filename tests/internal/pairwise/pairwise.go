@@ -3,7 +3,6 @@ package pairwise
 
 import (
 	"iter"
-	"maps"
 	"math/rand/v2"
 	"slices"
 )
@@ -61,47 +60,23 @@ func Missed(dimensions []Dimension, rows []Row) (missed []string, total int) {
 	return missed, len(missing(dimensions, nil))
 }
 
-// Cover returns count random rows, each with as many new pairs as it can find. They have all pairs, unless count is
-// too small for that.
-func Cover(rng *rand.Rand, dimensions []Dimension, count int) (rows []Row) {
-	const attempts = 20
-	for range attempts {
-		rows = nil
-		for range count {
-			rows = append(rows, next(rng, dimensions, missing(dimensions, rows)))
-		}
-		if len(missing(dimensions, rows)) == 0 {
-			break
+// Cover returns count random rows, in which the values of a dimension are equally frequent. They have all pairs, unless
+// count is too small for that. The dimensions are drawn in order, so a further one at the end changes no other choice.
+func Cover(rng *rand.Rand, dimensions []Dimension, count int) []Row {
+	const attempts = 1000
+	rows := make([]Row, count)
+	for i := range rows {
+		rows[i] = Row{}
+	}
+	for drawn, d := range dimensions {
+		for range attempts {
+			for i, n := range rng.Perm(count) {
+				rows[i][d.Name] = d.Values[n%len(d.Values)]
+			}
+			if len(missing(dimensions[:drawn+1], rows)) == 0 {
+				break
+			}
 		}
 	}
 	return rows
-}
-
-// next draws a row, and changes single values for as long as that adds wanted pairs.
-func next(rng *rand.Rand, dimensions []Dimension, wanted map[pair]bool) Row {
-	gain := func(row Row) (count int) {
-		for p := range pairs(dimensions, row) {
-			if wanted[p] {
-				count++
-			}
-		}
-		return count
-	}
-	row := Row{}
-	for _, d := range dimensions {
-		row[d.Name] = d.Values[rng.IntN(len(d.Values))]
-	}
-	for best, before := gain(row), -1; best > before; {
-		before = best
-		for _, i := range rng.Perm(len(dimensions)) {
-			for _, value := range dimensions[i].Values {
-				changed := maps.Clone(row)
-				changed[dimensions[i].Name] = value
-				if count := gain(changed); count > best {
-					row, best = changed, count
-				}
-			}
-		}
-	}
-	return row
 }

@@ -18,10 +18,19 @@ func TestMissed(t *testing.T) {
 }
 
 func TestCoverNeedsFewerRowsThanAllCombinations(t *testing.T) {
-	draw := func() []Row { return Cover(rand.New(rand.NewPCG(1, 0)), dimensions(), 5) }
+	draw := func() []Row { return Cover(rand.New(rand.NewPCG(1, 0)), dimensions(), 6) }
 	missed, _ := Missed(dimensions(), draw())
 	require.Empty(t, missed)
 	first := draw()
-	require.Len(t, first, 5)
+	require.Len(t, first, 6)
 	require.Equal(t, first, draw())
+}
+
+func TestAFurtherDimensionChangesNoOtherChoice(t *testing.T) {
+	before := Cover(rand.New(rand.NewPCG(1, 0)), dimensions(), 8)
+	after := Cover(rand.New(rand.NewPCG(1, 0)), append(dimensions(), Dimension{"d", []string{"1", "2", "3"}}), 8)
+	for _, row := range after {
+		delete(row, "d")
+	}
+	require.Equal(t, before, after)
 }
