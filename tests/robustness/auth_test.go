@@ -1,8 +1,10 @@
 package robustness
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"slices"
 	"testing"
@@ -44,23 +46,27 @@ func (s *system) enableAuth(t *testing.T) {
 	require.NoError(t, workload.EnableAuth(ctx, conn, worker()))
 	s.authEnabled = true
 	s.logIn(t)
-	s.refusesStrangers(ctx, t)
+	s.refusesStrangers(t)
 	if s.secure() && !s.oracle() {
-		var err error
-		s.token, err = worker().Login(ctx, conn)
-		require.NoError(t, err)
+		s.retry(t, func(ctx context.Context) (err error) {
+			s.token, err = worker().Login(ctx, conn)
+			return err
+		})
 	}
 }
 
 // refusesStrangers checks that every node enforces authentication, also one that has joined later.
-func (s *system) refusesStrangers(ctx context.Context, t *testing.T) {
+func (s *system) refusesStrangers(t *testing.T) {
 	t.Helper()
 	for _, n := range s.present() {
 		stranger := pb.NewKVClient(s.ConnAs(t, "stranger", s.nodeURL(n.name)))
-		require.Eventually(t, func() bool { // an etcd member checks before it has caught up
+		s.retry(t, func(ctx context.Context) error { // an etcd member checks before it has caught up
 			_, err := stranger.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
-			return errors.Is(err, rpctypes.ErrGRPCPermissionDenied) || !s.secure() && errors.Is(err, rpctypes.ErrGRPCUserEmpty)
-		}, recoverTimeout, pollPause, "%s serves an unknown user", n.name)
+			if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) || !s.secure() && errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+				return nil
+			}
+			return fmt.Errorf("VIOLATION %s does not refuse an unknown user: %w", n.name, cmp.Or(err, errors.New("it answers")))
+		})
 	}
 }
 

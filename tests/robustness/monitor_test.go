@@ -33,6 +33,7 @@ const (
 type monitor struct {
 	run     *run
 	outage  *outage
+	starved *starvation
 	report  func(text string)
 	ctx     context.Context //nolint:containedctx // the lifetime of the probes, which start at any time
 	cancel  context.CancelFunc
@@ -41,9 +42,8 @@ type monitor struct {
 	mu     sync.Mutex // also guards the probes
 	now    time.Duration
 	ticked *sync.Cond
-	// counted is the time that counts towards the bounds, and starved the share of a tick that does not.
+	// counted is the time that counts towards the bounds.
 	counted time.Duration
-	starved float64
 	probes  map[string]*probe
 	since   map[suspicion]time.Duration
 	leader  string
@@ -71,7 +71,7 @@ func startMonitor(ctx context.Context, t *testing.T, x *trial) *monitor {
 	t.Helper()
 	r := x.run
 	m := &monitor{
-		run: r, outage: x.outage, report: func(text string) { x.violation(t, text) }, now: recent, acknowledged: 1, mixed: x.config.on("mixed"),
+		run: r, outage: x.outage, starved: x.starved, report: func(text string) { x.violation(t, text) }, now: recent, acknowledged: 1, mixed: x.config.on("mixed"),
 		probes: map[string]*probe{}, leases: map[int64]*keptLease{},
 	}
 	_, m.roundTrip = x.config.roundTrips()
@@ -92,21 +92,7 @@ func startMonitor(ctx context.Context, t *testing.T, x *trial) *monitor {
 			m.step(time.Since(begun) - tick*r.scale)
 		}
 	})
-	m.running.Go(func() { m.watchCPU(t) })
 	return m
-}
-
-// watchCPU keeps m.starved current.
-func (m *monitor) watchCPU(t *testing.T) {
-	var s starvation
-	for last := time.Now(); m.sleep(probeEvery); last = time.Now() {
-		var pids []int
-		for _, name := range m.run.Running() {
-			pids = append(pids, m.run.PID(t, name))
-		}
-		share := float64(s.measure(pids)) / float64(time.Since(last))
-		m.locked(func() { m.starved = min(share, 1) })
-	}
 }
 
 func (m *monitor) stop() {
@@ -135,10 +121,10 @@ func (m *monitor) step(lateness time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.ticked.Broadcast()
-	previous := m.counted
-	stalled := tick+lateness/m.run.scale > stalledTick || m.starved > stalledShare
+	previous, starved := m.counted, m.starved.current()
+	stalled := tick+lateness/m.run.scale > stalledTick || starved > stalledShare
 	m.lateness = lateness
-	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-m.starved)*float64(tick))
+	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-starved)*float64(tick))
 	s, running, before := m.situation(), m.run.Running(), m.since
 	m.since = map[suspicion]time.Duration{}
 	for name, p := range m.probes {

@@ -260,7 +260,7 @@ func (r *run) finish(t *testing.T, stopWriters, stopReaders func()) {
 	}
 	r.keptLive(ctx, t)
 	if r.authEnabled {
-		r.refusesStrangers(ctx, t)
+		r.refusesStrangers(t)
 	}
 	stopReaders()
 	r.readers.Wait()

@@ -1,6 +1,7 @@
 package robustness
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/relay"
+	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
 // setup turns a configuration into the flags, programs and links of a system's processes.
@@ -31,6 +33,7 @@ type setup struct {
 	replica, preferred string
 	clusterToken       string
 	placed             []string
+	starved            *starvation
 }
 
 // buildUnderTest returns today's programs, or those of -release.
@@ -69,6 +72,8 @@ func startConfigured(t *testing.T, kind string, c config, seed uint64) *setup {
 		require.NoError(t, os.RemoveAll(s.dataDir(name)))
 	}
 	u.nameMembers(prefix)
+	u.starved = watchStarvation(t, s)
+	s.withTimeout = u.starved.withTimeout
 	for _, name := range s.members() {
 		if delete(s.removed, name); !slices.Contains(s.Processes(), name) {
 			u.reserve(t, name)
@@ -98,7 +103,6 @@ func startConfigured(t *testing.T, kind string, c config, seed uint64) *setup {
 func (u *setup) nameMembers(prefix string) {
 	s, c, rng := u.system, u.config, rand.New(rand.NewPCG(u.seed, 2))
 	s.scale, s.later = c.scale(), 7
-	s.withTimeout = stretchedTimeouts(s.scale)
 	for i := range c.voters() {
 		s.first = append(s.first, fmt.Sprint(prefix, i+1))
 	}
@@ -306,6 +310,16 @@ func (x *trial) admit(t *testing.T, name string) {
 func (s *system) eventually(t *testing.T, timeout time.Duration, check func() error) {
 	t.Helper()
 	require.NoError(t, s.await(t, timeout, check))
+}
+
+// retry repeats a call until it succeeds. Each attempt has its own timeout, so that one cannot use up the time of the next.
+func (s *system) retry(t *testing.T, call func(context.Context) error) {
+	t.Helper()
+	s.eventually(t, recoverTimeout, func() error {
+		ctx, cancel := s.withTimeout(t.Context(), workload.OpTimeout)
+		defer cancel()
+		return call(ctx)
+	})
 }
 
 // await is like eventually, but returns the error.

@@ -4,7 +4,12 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // awaitTick takes scale ticks on an idle machine, and longer while goroutines have to wait for a CPU.
@@ -15,24 +20,51 @@ func awaitTick(scale time.Duration) {
 	}
 }
 
-// stretchedTimeouts returns a function like context.WithTimeout that counts ticks of the given scale.
-func stretchedTimeouts(scale time.Duration) func(context.Context, time.Duration) (context.Context, context.CancelFunc) {
-	return func(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-		ctx, cancel := context.WithCancel(ctx)
-		go func() {
-			defer cancel()
-			for timeout *= scale; timeout > 0 && ctx.Err() == nil; timeout -= tick {
-				awaitTick(1)
-			}
-		}()
-		return ctx, cancel
-	}
-}
-
-// starvation measures how long the kernel has kept runnable threads waiting. One server can starve while
+// starvation measures how long the kernel has kept the servers' runnable threads waiting. One server can starve while
 // the test itself runs.
 type starvation struct {
+	scale  time.Duration
 	waited map[string]time.Duration // by thread
+	share  atomic.Value             // float64
+}
+
+// watchStarvation measures the processes of a system until the test ends.
+func watchStarvation(t *testing.T, of *system) *starvation {
+	t.Helper()
+	s := &starvation{scale: of.scale}
+	var watching sync.WaitGroup
+	t.Cleanup(watching.Wait)
+	watching.Go(func() {
+		for last := time.Now(); clock.Pause(t.Context(), probeEvery*s.scale) == nil; last = time.Now() {
+			var pids []int
+			for _, name := range of.Running() {
+				pids = append(pids, of.PID(t, name))
+			}
+			s.share.Store(min(float64(s.measure(pids))/float64(time.Since(last)), 1))
+		}
+	})
+	return s
+}
+
+// current returns the share of the time for which a server has recently waited.
+func (s *starvation) current() float64 {
+	share, _ := s.share.Load().(float64) // 0 before the first measurement
+	return share
+}
+
+// withTimeout is like context.WithTimeout, but counts ticks as the monitor does. Some of each tick always counts, so
+// that a cluster that keeps all CPUs busy still times out.
+func (s *starvation) withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	const leastCounted = 0.1
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for timeout *= s.scale; timeout > 0 && ctx.Err() == nil; {
+			awaitTick(1)
+			timeout -= time.Duration(max(1-s.current(), leastCounted) * float64(tick))
+		}
+	}()
+	return ctx, cancel
 }
 
 // measure returns the longest time that a thread of the processes has waited since the previous call.

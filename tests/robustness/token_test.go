@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
-	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
 // admin stands in for root without TLS, because root has no password.
@@ -28,9 +27,7 @@ func (s *system) logIn(t *testing.T) {
 	}
 	auth := pb.NewAuthClient(s.ConnAs(t, "", s.Endpoints()[0]))
 	for user, name := range map[string]string{root: admin, worker().Name: worker().Name, guest: guest} {
-		s.eventually(t, recoverTimeout, func() error {
-			ctx, cancel := s.withTimeout(t.Context(), workload.OpTimeout)
-			defer cancel()
+		s.retry(t, func(ctx context.Context) error {
 			response, err := auth.Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password(name)})
 			s.tokens.Store(user, response.GetToken())
 			return err
