@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -84,13 +85,15 @@ type trials struct {
 func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 	t.Helper()
 	t.Run(fmt.Sprintf("%s/seed=%d", kind, seed), func(t *testing.T) {
-		program := map[string]string{"standalone": "holdfast", "split": "consensus-node"}[kind]
-		path := framework.Program(t, "etcd")
-		if program != "" {
-			path = buildUnderTest(t)(t, program)
+		build := buildUnderTest(t)
+		if kind == "etcd" {
+			build = framework.Program
 		}
-		c := draw(kind, seed).with(t, p.choices).with(t, *configFlag).supported(t, kind, path)
-		scenarios := schedule(t, kind, c, seed, cmp.Or(*onlyFlag, p.scenarios))
+		path := build(t, map[string]string{"standalone": "holdfast", "split": "consensus-node", "etcd": "etcd"}[kind])
+		configOf := func(seed uint64) config {
+			return draw(kind, seed).with(t, p.choices).with(t, *configFlag).supported(t, kind, path)
+		}
+		c, scenarios := configOf(seed), schedule(t, kind, configOf, seed, cmp.Or(*onlyFlag, p.scenarios))
 		if len(scenarios) == 0 {
 			t.Logf("no scenario of -only is possible with -config=%s", c)
 			return
@@ -100,6 +103,11 @@ func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 		all.mu.Lock()
 		all.rows = append(all.rows, row)
 		all.mu.Unlock()
+		var names []string
+		for _, s := range scenarios {
+			names = append(names, s.name)
+		}
+		t.Logf("%s -config=%s -only=%s", timestamp(), c, strings.Join(names, ","))
 		defer logReplay(t, kind, seed)
 		x := startTrial(t, kind, c, seed)
 		for _, s := range scenarios {
@@ -109,24 +117,32 @@ func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 	})
 }
 
-// schedule returns the scenarios of one cluster. Without -duration they are those that the patterns select. With it they
-// are random, and fewer if they take longer.
-func schedule(t *testing.T, kind string, c config, seed uint64, patterns string) (list []scenario) {
+// drawScenarios returns the random scenarios of a seed. The seeds that cover all pairs together also share out the actions.
+func drawScenarios(kind string, configOf func(seed uint64) config, seed uint64) (list []scenario) {
+	all, counts := newCatalog(kind), dealt{}
+	for i := range seed%coverSeeds + 1 {
+		earlier := seed - seed%coverSeeds + i
+		c := configOf(earlier)
+		list = all.within(kind, c).random(rand.New(rand.NewPCG(earlier, 1)), counts, c.scenarios())
+	}
+	return list
+}
+
+// schedule returns the scenarios of one cluster: those that the patterns select, or random ones if there is no pattern.
+// With -duration, the patterns select a random sample.
+func schedule(t *testing.T, kind string, configOf func(seed uint64) config, seed uint64, patterns string) (list []scenario) {
 	t.Helper()
-	rng, count, all := rand.New(rand.NewPCG(seed, 1)), 8, newCatalog(kind)
-	if c.scale() > 1 {
-		count = 3
-	}
 	if patterns == "" {
-		return all.within(kind, c).random(rng, count)
+		return drawScenarios(kind, configOf, seed)
 	}
+	rng, c, all := rand.New(rand.NewPCG(seed, 1)), configOf(seed), newCatalog(kind)
 	for pattern := range strings.SplitSeq(patterns, ",") {
 		require.NotEmpty(t, all.matching(pattern), "no scenario of %s matches %q; README.md lists them", kind, pattern)
 		list = append(list, all.within(kind, c).matching(pattern)...)
 	}
 	if timed() {
 		rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-		list = list[:min(count, len(list))]
+		list = list[:min(c.scenarios(), len(list))]
 	}
 	return list
 }
@@ -147,4 +163,22 @@ func logReplay(t *testing.T, kind string, seed uint64) {
 		}
 	})
 	t.Log("run again with", flags)
+}
+
+func TestConsecutiveSeedsPlayEveryActionAndDisaster(t *testing.T) {
+	t.Parallel()
+	const kind = "standalone"
+	c, first := config{}.with(t, "plain,replica=on,auth=on,tls=on,small-quota=on"), seed(t)/coverSeeds*coverSeeds
+	var played []string
+	for i := range uint64(coverSeeds) {
+		for _, s := range drawScenarios(kind, func(uint64) config { return c }, first+i) {
+			played = append(played, s.name)
+		}
+	}
+	for _, s := range slices.Concat(disasters()...) {
+		require.Contains(t, played, s.name)
+	}
+	for _, group := range operatorActions(kind) {
+		require.True(t, slices.ContainsFunc(group, func(s scenario) bool { return slices.Contains(played, s.name) }), group[0].name)
+	}
 }

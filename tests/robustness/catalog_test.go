@@ -12,6 +12,9 @@ import (
 type scenario struct {
 	name string
 	play func(t *testing.T, x *trial)
+	// conditions are what a fault consists of. An action has none.
+	conditions []condition
+	disaster   bool
 }
 
 // catalog is everything that can happen to one kind of system.
@@ -41,8 +44,23 @@ func (c catalog) within(kind string, choices config) catalog {
 	return catalog{conditions(c.links), conditions(c.processes), actions(c.actions), actions(c.disasters)}
 }
 
-// random returns count scenarios, and then a disaster if one is possible.
-func (c catalog) random(rng *rand.Rand, count int) (list []scenario) {
+// dealt counts how often each action or variant has been drawn.
+type dealt map[string]int
+
+// deal returns one of the items that have been drawn least often, so that none repeats before all have had their turn.
+func deal[T any](rng *rand.Rand, counts dealt, items []T, name func(T) string) T {
+	items = slices.Clone(items)
+	rng.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
+	item := slices.MinFunc(items, func(a, b T) int { return counts[name(a)] - counts[name(b)] })
+	counts[name(item)]++
+	return item
+}
+
+// random returns count scenarios, and then up to half as many different disasters.
+func (c catalog) random(rng *rand.Rand, counts dealt, count int) (list []scenario) {
+	variant := func(group []scenario) scenario {
+		return deal(rng, counts, group, func(s scenario) string { return s.name })
+	}
 	for range count {
 		n := rng.IntN(100)
 		if len(c.links) == 0 { // a single process
@@ -58,11 +76,13 @@ func (c catalog) random(rng *rand.Rand, count int) (list []scenario) {
 		case n < 70:
 			list = append(list, overlap(pick(rng, c.processes)))
 		default:
-			list = append(list, pick(rng, pick(rng, c.actions)))
+			list = append(list, variant(deal(rng, counts, c.actions, func(group []scenario) string {
+				return strings.Split(group[0].name, ":")[0] + ":*"
+			})))
 		}
 	}
-	if len(c.disasters) > 0 {
-		list = append(list, pick(rng, pick(rng, c.disasters)))
+	for _, i := range rng.Perm(len(c.disasters))[:min(len(c.disasters), (count+1)/2)] {
+		list = append(list, variant(c.disasters[i]))
 	}
 	return list
 }
@@ -94,7 +114,7 @@ func overlap(conditions ...condition) scenario {
 	for _, c := range conditions {
 		names = append(names, c.name())
 	}
-	return scenario{strings.Join(names, "+"), func(t *testing.T, x *trial) {
+	return scenario{name: strings.Join(names, "+"), conditions: conditions, play: func(t *testing.T, x *trial) {
 		for _, c := range conditions {
 			c.begin(t, x.outage, x.rng)
 		}

@@ -25,6 +25,7 @@ type dimension struct {
 	flags string
 }
 
+// dimensions returns all dimensions. Add a new one at the end, so that every seed keeps its other choices.
 func dimensions() []dimension {
 	return []dimension{
 		{"voters", "3 1 2 5", "initial-cluster consensus-endpoints"},
@@ -141,6 +142,14 @@ func (c config) scale() time.Duration {
 	return max(1, 10*most/time.Second)
 }
 
+// scenarios returns how many faults and actions a cluster plays. Those of far members take longer.
+func (c config) scenarios() int {
+	if c.scale() > 1 {
+		return 3
+	}
+	return 8
+}
+
 // String returns the choices as -config takes them.
 func (c config) String() string {
 	choices := []string{"plain"}
@@ -159,6 +168,8 @@ func (c config) holders(kind, role string) []string {
 	switch {
 	case role == "follower":
 		return voters[1:]
+	case role == "most" && len(voters) < 3: // it would be all voters
+		return nil
 	case role == "voters":
 		return voters
 	case role == "nonvoter":

@@ -31,12 +31,18 @@ type disaster struct {
 
 // disasters returns the variants of each disaster.
 func disasters() [][]scenario {
-	return [][]scenario{
+	groups := [][]scenario{
 		variants("copy", survive(rollBack), "one most all", "in-place", "killed terminated"),
 		variants("partial", survive(recreateSome), "restore restore-alone force", "one most", "running stopped"),
 		variants("late-volume", survive(mountLate), "one most all"),
 		variants("changed-bytes", survive(changeBytes), "leader follower nonvoter"),
 	}
+	for _, group := range groups {
+		for i := range group {
+			group[i].disaster = true
+		}
+	}
+	return groups
 }
 
 func survive(action func(t *testing.T, d *disaster, args []string)) func(*testing.T, *trial, []string) {
@@ -55,6 +61,7 @@ func survive(action func(t *testing.T, d *disaster, args []string)) func(*testin
 		d.checkOneHistory(t)
 		x.followAdvice(t, d.keeper)
 		d.checkRecovered(t)
+		x.outage.heal() // forgets the leader
 	}
 }
 

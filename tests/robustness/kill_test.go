@@ -8,8 +8,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/stretchr/testify/require"
 )
 
 // downShortest and downLongest bound how long a process stays away after the system was seen to go on without it.
@@ -28,6 +26,12 @@ func (r *run) away(t *testing.T, rng *rand.Rand, goesOn bool, names ...string) {
 	for _, name := range names {
 		r.Kill(t, name, syscall.SIGKILL)
 	}
+	r.stayAway(t, rng, goesOn, names...)
+}
+
+// stayAway is like away for processes that have been stopped.
+func (r *run) stayAway(t *testing.T, rng *rand.Rand, goesOn bool, names ...string) {
+	t.Helper()
 	if goesOn {
 		r.progress(t, fmt.Sprintf("without %v", names), names...)
 	}
@@ -41,8 +45,6 @@ func (r *run) away(t *testing.T, rng *rand.Rand, goesOn bool, names ...string) {
 	}
 	r.StartAll(t, names...)
 }
-
-func killNode(t *testing.T, r *run, rng *rand.Rand) { r.away(t, rng, true, pick(rng, r.names())) }
 
 // killLeader measures what a failover costs too.
 func killLeader(t *testing.T, r *run, rng *rand.Rand) {
@@ -68,30 +70,6 @@ func (r *run) gap(from time.Duration) (longest time.Duration) {
 		}
 	}
 	return longest
-}
-
-func killAllNodes(t *testing.T, r *run, rng *rand.Rand) { r.away(t, rng, false, r.names()...) }
-
-func killService(t *testing.T, r *run, rng *rand.Rand) { r.away(t, rng, true, pick(rng, r.services)) }
-
-// killTwoServices may take both of a kind, and then what only they do stands still.
-func killTwoServices(t *testing.T, r *run, rng *rand.Rand) {
-	first, second := pickTwo(rng, r.services)
-	both := func(a, b string) bool { return (first == a && second == b) || (first == b && second == a) }
-	r.away(t, rng, !both("hub1", "hub2") && !both("proxy1", "proxy2"), first, second)
-}
-
-// terminate ends a process as an operator does.
-func terminate(t *testing.T, r *run, rng *rand.Rand) {
-	name := pick(rng, r.Processes())
-	t.Logf("  SIGTERM to %s", name)
-	r.Kill(t, name, syscall.SIGTERM)
-	r.Wait(t, name)
-	if !r.oracle() && name != "nats" {
-		require.Equal(t, 0, r.ExitCode(t, name), "exit code of %s after SIGTERM", name)
-	}
-	r.progress(t, "without "+name, name)
-	r.Start(t, name)
 }
 
 // pause stops a process, as a debugger, a slow disk or a busy machine does, for less or more than an election takes.

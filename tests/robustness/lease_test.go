@@ -142,7 +142,7 @@ func leaseFaults(s *system) (out []fault) {
 		}},
 		{"cut-owner-from-bus", splitCuts, func(t *testing.T, r *run, rng *rand.Rand) { r.cutOwner(t, rng, "nats") }},
 		{"deaf-owner", splitCuts, deafOwner},
-		{"isolate-leader", cuts, isolateLeader},
+		{"isolate-leader", cuts, survived("partitioned:leader:voters", "rejected:leader:voters")},
 		{"kill-leader-pause-owner", split, killLeaderPauseOwner},
 	} {
 		if f.on == nil || f.on(s) {

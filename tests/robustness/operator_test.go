@@ -42,7 +42,7 @@ func operatorActions(kind string) [][]scenario {
 // variants returns a scenario for each combination of one word from each parameter.
 func variants(name string, play func(t *testing.T, x *trial, args []string), parameters ...string) (list []scenario) {
 	if len(parameters) == 0 {
-		return []scenario{{name, func(t *testing.T, x *trial) { play(t, x, strings.Split(name, ":")[1:]) }}}
+		return []scenario{{name: name, play: func(t *testing.T, x *trial) { play(t, x, strings.Split(name, ":")[1:]) }}}
 	}
 	for word := range strings.FieldsSeq(parameters[0]) {
 		list = append(list, variants(name+":"+word, play, parameters[1:]...)...)

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
@@ -194,4 +196,9 @@ func (f processFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
 	t.Logf("  %v %v; %s leads", f.signal, names, o.firstLeader)
 	o.stopped = append(o.stopped, names...)
 	o.stop(t, f.signal, names...)
+	for _, name := range except(names, "nats") {
+		if f.signal == syscall.SIGTERM && !o.oracle() {
+			require.Zero(t, o.ExitCode(t, name), "VIOLATION the exit code of %s after SIGTERM", name)
+		}
+	}
 }

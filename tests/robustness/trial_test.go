@@ -47,7 +47,7 @@ func startTrial(t *testing.T, kind string, c config, seed uint64) *trial {
 		current: "the start", reported: map[string]bool{},
 	}
 	s := x.setup.system
-	t.Logf("%s -config=%s; the latest release on %v", timestamp(), c, x.released)
+	t.Logf("%s started; the latest release on %v", timestamp(), x.released)
 	if c.on("auth") {
 		s.addUsers(t)
 	}
@@ -126,7 +126,7 @@ func timestamp() string { return time.Now().Format("15:04:05.000") }
 // play runs a scenario, repairs the cluster and waits until it works again.
 func (x *trial) play(t *testing.T, s scenario) {
 	t.Helper()
-	if x.ended {
+	if x.ended && !s.disaster {
 		restore(t, x, []string{"new-token", "auth-on", "none"})
 	}
 	t.Logf("%s %s", timestamp(), s.name)
