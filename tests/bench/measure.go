@@ -55,6 +55,7 @@ type stage struct {
 
 	network *relay.Network
 	links   linkFigures
+	light   lightFigures
 }
 
 // span is the interval between two samples.

@@ -53,6 +53,7 @@ type result struct {
 	largeFigures
 	trafficFigures
 	faultFigures
+	lightFigures
 	linkFigures
 	// NodesUsPerOp is CPUUsPerOp for the consensus nodes alone. It is set only for the split
 	// system.
@@ -88,7 +89,7 @@ func (r *result) maintenanceFigures(st *stage) {
 		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
 	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
-	r.faultFigures, r.linkFigures = st.fault, st.links
+	r.faultFigures, r.linkFigures, r.lightFigures = st.fault, st.links, st.light
 	if st.restarted.start > 0 {
 		r.LoadedMB, r.StartedMB = float64(st.restarted.loadedBytes)/1e6, float64(st.restarted.peakBytes)/1e6
 		r.StartMs = milliseconds(st.restarted.start)
@@ -125,6 +126,7 @@ func (r result) String() string {
 		line += fmt.Sprintf("  loaded %.0f MB, started in %.0f ms with %.0f MB", r.LoadedMB, r.StartMs, r.StartedMB)
 	}
 	line += r.backupFigures.describe() + r.largeFigures.describe() + r.trafficFigures.describe() + r.linkFigures.describe() + r.faultFigures.describe()
+	line += r.lightFigures.describe()
 	if r.loadLimited() {
 		line += "  THE LOAD WAS THE LIMIT"
 	}

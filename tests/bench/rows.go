@@ -100,6 +100,7 @@ func rows() []row {
 	three = append(three, cutoverRow(), largeRow())
 	three = append(three, faultRows()...)
 	three = append(append(three, farRows()...), thinRows()...)
+	three = append(three, lightRows()...)
 	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)
 	three = append(three, backupRows()...)

@@ -15,6 +15,16 @@ func (n *Network) Received(name string) int64 {
 	return n.received[name]
 }
 
+// Carried returns the number of bytes that the relays have taken for all processes.
+func (n *Network) Carried() (sum int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, bytes := range n.received {
+		sum += bytes
+	}
+	return sum
+}
+
 // limited reads one direction of a connection no faster than its faults' BytesPerSecond.
 type limited struct {
 	source  io.Reader
