@@ -121,7 +121,7 @@ func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
 func (i *Instance) Close() { i.nodes.Pool().Close() }
 
 // Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives,
-// or leaves that to the others because the member in its process is a learner or degraded.
+// or leaves that to the others because it is far from the leader, or the member in its process is a learner or degraded.
 func (i *Instance) Serving() bool { return i.service.Serving() || i.nodes.Degraded() }
 
 // HTTP returns the handler for /health and /metrics. /health returns 200 while the instance is

@@ -69,10 +69,24 @@ func (r *rig) keepSteady(ttl int64, through ...string) *leases {
 		}, leaseTimeout, poll)
 	}
 	kept := r.keep([]int64{ttl}, through...)
+	if r.Name != "split" { // whose lease-services are equally far from the leader
+		r.awaitSoleOwner(kept, owners...)
+	}
 	epoch := r.epoch(owners[0])
 	kept.survive(4)
 	require.Equal(r.t, epoch, r.epoch(owners[0]), "the lease-service membership changed")
 	return kept
+}
+
+// awaitSoleOwner waits until one of the instances owns all leases, and returns it.
+func (r *rig) awaitSoleOwner(kept *leases, among ...string) string {
+	r.t.Helper()
+	found := -1
+	require.Eventually(r.t, func() bool {
+		found = slices.IndexFunc(among, func(name string) bool { return r.owned(name) == len(kept.clients) })
+		return found >= 0
+	}, leaseTimeout, poll)
+	return among[found]
 }
 
 // watchWithAuth enables auth, and checks that a watch at the named process gets events.
@@ -117,8 +131,9 @@ func TestFarMembers(t *testing.T) {
 			hurried := r.status(serving[0], fmt.Sprint("--command-timeout=", *farTrip))
 			require.Contains(t, hurried, "no response within --command-timeout", "members that had no time to answer are not down")
 
+			// A standalone owner is the leader, and an election may take longer than clients wait.
 			lost := owners[len(owners)-1]
-			require.Positive(t, r.owned(lost))
+			require.Equal(t, r.Name == "split", r.owned(lost) > 0)
 			r.Kill(t, lost, syscall.SIGKILL)
 			require.Eventually(t, func() bool {
 				sum := 0
@@ -134,6 +149,68 @@ func TestFarMembers(t *testing.T) {
 			r := startFar(t, start, *farTrip, *farTrip)
 			r.watchWithAuth(r.watched)
 		})
+	}
+}
+
+// Each site has the processes whose names end in its number.
+func TestOwnersFollowTheLeader(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
+		"standalone": framework.StandaloneCluster, "split": framework.Split,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := startRigWith(t, func(tb testing.TB, network *relay.Network, options framework.Options) *framework.Cluster {
+				tb.Helper()
+				names := []string{"s1", "s2", "s3", "n1", "n2", "n3", "proxy1", "proxy2", "lease1", "lease2"}
+				for _, from := range names {
+					for _, to := range names {
+						if from[len(from)-1] != to[len(to)-1] {
+							network.Inject(relay.Fault{From: from, To: to, Distance: 25 * time.Millisecond})
+						}
+					}
+				}
+				return start(tb, options)
+			})
+			serving, owners := r.frontends()
+			slices.Sort(serving)
+			kept := r.keep([]int64{10}, serving[0])
+			for _, site := range []string{"1", "2"} {
+				at := func(name string) bool { return strings.HasSuffix(name, site) }
+				r.moveLeader(at)
+				r.awaitSoleOwner(kept, owners[slices.IndexFunc(owners, at)])
+				kept.survive(1)
+				for _, owner := range owners {
+					code, body := framework.Get(t, r.httpURL(owner)+"/health")
+					require.Equal(t, 200, code, "%s: %s", owner, body)
+				}
+			}
+			require.Contains(t, r.status(serving[0]), "ok: 3 of 3 voters")
+
+			r.Kill(t, owners[slices.IndexFunc(owners, func(name string) bool { return strings.HasSuffix(name, "2") })], syscall.SIGKILL)
+			kept.survive(3)
+		})
+	}
+}
+
+// moveLeader makes the member lead whose name matches.
+func (r *rig) moveLeader(matches func(name string) bool) {
+	r.t.Helper()
+	if r.assignRoles(); matches(r.leader) {
+		return
+	}
+	through := r.leader
+	if r.Name == "split" {
+		through = "proxy1"
+	}
+	client := r.ClientAt(r.t, r.ClientURL(through))
+	list, err := client.MemberList(bounded(r.t))
+	require.NoError(r.t, err)
+	for _, m := range list.Members {
+		if matches(m.Name) {
+			_, err = client.MoveLeader(bounded(r.t), m.ID)
+			require.NoError(r.t, err)
+		}
 	}
 }
 

@@ -31,7 +31,7 @@ type Confirmation struct {
 	Sequence uint64
 	// Removal is the minimum time between Sent and the instance's removal.
 	Removal time.Duration
-	// Standby is set if View omits the instance because it reported itself unreachable. It owns no lease
+	// Standby is set if View omits the instance because it is unreachable or far from the leader. It owns no lease
 	// in that epoch, but it is in contact, so the time is no outage.
 	Standby bool
 }

@@ -6,16 +6,19 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -28,6 +31,10 @@ type consensusClient struct {
 	address  func() string
 	// unanswered has the address of each node whose last heartbeat timed out.
 	unanswered sync.Map
+	clock      clock.Clock
+
+	mu       sync.Mutex
+	distance assignment.Distance
 }
 
 // awaitCluster waits until a node has reported the cluster ID.
@@ -58,12 +65,33 @@ func (c *consensusClient) heartbeat(ctx context.Context, leave, reachable bool) 
 			}
 			c.unanswered.Delete(node.Address)
 		}
-		response, err := node.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave, Reachable: &reachable})
+		request := &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave, Reachable: &reachable, RoundTripUs: c.roundTripUs()}
+		sent := c.clock.Now()
+		response, err := node.LeaseHeartbeat(ctx, request)
+		if err == nil && response.HeldUs != nil {
+			c.observe(node, c.clock.Now()-sent-time.Duration(response.GetHeldUs())*time.Microsecond)
+		}
 		if status.Code(err) == codes.DeadlineExceeded {
 			c.unanswered.Store(node.Address, nil)
 		}
 		return response, err
 	})
+}
+
+func (c *consensusClient) observe(leader nodeclient.Node, trip time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.distance.Observe(leader.Address, trip)
+}
+
+// roundTripUs returns the round trip to the leader in microseconds, or nil if it is not known.
+func (c *consensusClient) roundTripUs() *uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if trip, ok := c.distance.RoundTrip(); ok {
+		return new(uint32(trip.Microseconds()))
+	}
+	return nil
 }
 
 // ping returns nil if the node's responses arrive. If only requests did, further heartbeats would keep this

@@ -93,7 +93,7 @@ func New(cfg Config) *Service {
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	s := &Service{
 		cfg: cfg, core: decider.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
-		consensus: consensusClient{nodes: cfg.Nodes, instance: cfg.Instance, address: cfg.Address},
+		consensus: consensusClient{nodes: cfg.Nodes, instance: cfg.Instance, address: cfg.Address, clock: cfg.Clock},
 		relays:    relayPool{dial: cfg.Dial, open: map[string]*relay{}},
 		loaded:    make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 	}
@@ -116,12 +116,13 @@ func (s *Service) Parts() []lifecycle.Part {
 }
 
 // Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives,
-// or is a learner's and has a confirmed heartbeat.
+// or has a confirmed heartbeat and is on standby although nothing is wrong with it: it is a learner's, or far from the leader.
 func (s *Service) Serving() bool {
 	now := s.cfg.Clock.Now()
+	spare := s.learner.Load() || s.inbound.check(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.core.Serving(now) || s.learner.Load() && s.core.Holds(now)
+	return s.core.Serving(now) || spare && s.core.Holds(now)
 }
 
 // Unreachable returns an error while proxies reach this instance only through the consensus nodes.

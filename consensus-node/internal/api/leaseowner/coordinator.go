@@ -153,7 +153,7 @@ const confirmTimeout = 2 * timing.T
 func (c *Coordinator) LeaseHeartbeat(
 	ctx context.Context, request *consensusv1.LeaseHeartbeatRequest,
 ) (*consensusv1.LeaseHeartbeatResponse, error) {
-	instance := request.GetInstance()
+	instance, arrived := request.GetInstance(), c.tracker.now()
 	if !lease.Named(instance) {
 		return nil, lease.ErrInstances
 	}
@@ -165,6 +165,9 @@ func (c *Coordinator) LeaseHeartbeat(
 		detector.Heartbeat(now, instance, request.GetLeave())
 		if request.Reachable != nil {
 			detector.Reached(instance, request.GetReachable())
+		}
+		if request.RoundTripUs != nil {
+			detector.Measured(instance, time.Duration(request.GetRoundTripUs())*time.Microsecond)
 		}
 	})
 	bounded, cancel := c.backend.Within(ctx, confirmTimeout)
@@ -184,6 +187,7 @@ func (c *Coordinator) LeaseHeartbeat(
 	member := slices.ContainsFunc(view.Leases.Cluster().GetInstances(), func(i *feedv1.Instance) bool { return i.GetName() == instance.GetName() })
 	return &consensusv1.LeaseHeartbeatResponse{
 		Sequence: view.Leases.Sequence(), View: view.Leases.Cluster(), RemovalMs: uint32(liveness.Removal.Milliseconds()),
-		Standby: !member && request.Reachable != nil && !request.GetReachable(),
+		Standby: !member && (request.Reachable != nil && !request.GetReachable() || request.RoundTripUs != nil),
+		HeldUs:  new(uint32((c.tracker.now() - arrived).Microseconds())),
 	}, nil
 }

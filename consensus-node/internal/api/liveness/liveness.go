@@ -11,7 +11,8 @@
 // leadership, unless Inherit provides an earlier bound on those heartbeats.
 //
 // An instance that reports that proxies cannot reach it is a member only as a last resort: it is
-// removed as soon as a reachable one is a member, and joins only an empty membership.
+// removed as soon as a reachable one is a member, and joins only an empty membership. Likewise, one that is much
+// farther from the leader than a reachable member is left out, so that no keepalive travels farther than to the leader.
 package liveness
 
 import (
@@ -41,6 +42,10 @@ const Grace = timing.T / 2
 // do not wait for responses, so only lost packets delay their heartbeats.
 const silenceMax = timing.T / 2
 
+// An instance is far if its round trip to the leader exceeds twice that of another plus farMargin. It returns
+// when it is within half of that excess, so that one near the limit does not come and go.
+const farMargin = 10 * time.Millisecond
+
 // heard is the last heartbeat that this leader received from one incarnation, that is, one start of a
 // lease-service process.
 type heard struct {
@@ -49,6 +54,9 @@ type heard struct {
 	leaving  bool
 	// Neither is set for an older instance, which does not report whether proxies reach it.
 	reachable, unreachable bool
+	// trip is the instance's round trip to the leader, if measured is set.
+	trip     time.Duration
+	measured bool
 }
 
 // Detector tracks lease-service heartbeats on one node. It is not safe for concurrent use.
@@ -105,6 +113,14 @@ func (k *Detector) Reached(instance *feedv1.Instance, reachable bool) {
 	}
 }
 
+// Measured records an instance's round trip to the leader, as reported in the heartbeat that was just recorded.
+func (k *Detector) Measured(instance *feedv1.Instance, trip time.Duration) {
+	if h, ok := k.heard[instance.GetIncarnation()]; ok {
+		h.trip, h.measured = trip, true
+		k.heard[instance.GetIncarnation()] = h
+	}
+}
+
 // Decide returns the membership change that is due at now, or nil if there is none.
 func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewChange {
 	if !k.leading {
@@ -126,13 +142,8 @@ func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewC
 			})
 		}
 	}
-	joined := k.joining(now, view, present)
-	if slices.ContainsFunc(change.Instances, func(i *feedv1.Instance) bool { return k.replaces(now, i) }) {
-		k.withdraw(change)
-	}
-	if len(change.Instances) > 0 || slices.ContainsFunc(joined, func(i *feedv1.Instance) bool { return !k.unreachable(i) }) {
-		joined = slices.DeleteFunc(joined, k.unreachable)
-	}
+	k.withdraw(now, change)
+	joined := k.admit(k.joining(now, view, present), change.GetInstances())
 	if len(change.Departed) == 0 && len(joined) == 0 && !moved {
 		return nil
 	}
@@ -145,22 +156,37 @@ func (k *Detector) unreachable(instance *feedv1.Instance) bool {
 	return k.heard[instance.GetIncarnation()].unreachable
 }
 
-// replaces reports whether a member can take the leases of an unreachable one: it is reachable, and has not
-// missed a heartbeat.
-func (k *Detector) replaces(now time.Duration, instance *feedv1.Instance) bool {
+// far reports whether an instance's round trip exceeds that of a reachable one among others by more than
+// a share of the excess that farMargin describes.
+func (k *Detector) far(instance *feedv1.Instance, others []*feedv1.Instance, percent time.Duration) bool {
 	h := k.heard[instance.GetIncarnation()]
-	return h.reachable && now-h.at <= k.silence/2
+	return h.measured && slices.ContainsFunc(others, func(i *feedv1.Instance) bool {
+		other := k.heard[i.GetIncarnation()]
+		return other.reachable && other.measured && h.trip-other.trip > (other.trip+farMargin)*percent/100
+	})
 }
 
-// withdraw removes the unreachable members. They are not released, because they acknowledge forwarded
-// keepalives until they learn of the change.
-func (k *Detector) withdraw(change *journalv1.ViewChange) {
-	for _, instance := range change.GetInstances() {
-		if k.unreachable(instance) {
-			change.Departed = append(change.Departed, &feedv1.Departed{Name: instance.GetName(), Incarnation: instance.GetIncarnation()})
+// withdraw removes the members that are unreachable or far, in favour of those that are reachable and have not missed
+// a heartbeat. They are not released, because they acknowledge keepalives until they learn of the change.
+func (k *Detector) withdraw(now time.Duration, change *journalv1.ViewChange) {
+	able := slices.DeleteFunc(slices.Clone(change.GetInstances()), func(i *feedv1.Instance) bool {
+		h := k.heard[i.GetIncarnation()]
+		return !h.reachable || now-h.at > k.silence/2
+	})
+	change.Instances = slices.DeleteFunc(change.Instances, func(i *feedv1.Instance) bool {
+		leaves := len(able) > 0 && k.unreachable(i) || k.far(i, able, 100)
+		if leaves {
+			change.Departed = append(change.Departed, &feedv1.Departed{Name: i.GetName(), Incarnation: i.GetIncarnation()})
 		}
-	}
-	change.Instances = slices.DeleteFunc(change.Instances, k.unreachable)
+		return leaves
+	})
+}
+
+// admit returns the candidates that do not stay on standby beside the members and each other.
+func (k *Detector) admit(candidates, members []*feedv1.Instance) []*feedv1.Instance {
+	all := slices.Concat(members, candidates)
+	lastResort := len(members) == 0 && !slices.ContainsFunc(candidates, func(i *feedv1.Instance) bool { return !k.unreachable(i) })
+	return slices.DeleteFunc(candidates, func(i *feedv1.Instance) bool { return !lastResort && k.unreachable(i) || k.far(i, all, 50) })
 }
 
 // prune forgets lease-service processes (incarnations) that are not members and have been silent for so long

@@ -47,6 +47,9 @@ func TestTranscripts(t *testing.T) {
 				if d.HasArg("reachable") || d.HasArg("unreachable") {
 					detector.Reached(instance, d.HasArg("reachable"))
 				}
+				if trip := 0; d.MaybeScanArgs(t, "trip-ms", &trip) {
+					detector.Measured(instance, time.Duration(trip)*time.Millisecond)
+				}
 			case "decide":
 				change := detector.Decide(now, view)
 				if change == nil {

@@ -2534,7 +2534,10 @@ type LeaseHeartbeatRequest struct {
 	Leave bool `protobuf:"varint,2,opt,name=leave,proto3" json:"leave,omitempty"`
 	// False if proxies reach the instance only through the nodes, or its member is degraded. It then stays in
 	// the membership only while no other instance reports true. Older instances omit it.
-	Reachable     *bool `protobuf:"varint,3,opt,name=reachable,proto3,oneof" json:"reachable,omitempty"`
+	Reachable *bool `protobuf:"varint,3,opt,name=reachable,proto3,oneof" json:"reachable,omitempty"`
+	// The fastest recent round trip to the leader, in microseconds. An instance that is much farther away than
+	// another is left out of the membership. Older instances omit it, as do those that have just started.
+	RoundTripUs   *uint32 `protobuf:"varint,4,opt,name=round_trip_us,json=roundTripUs,proto3,oneof" json:"round_trip_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2590,6 +2593,13 @@ func (x *LeaseHeartbeatRequest) GetReachable() bool {
 	return false
 }
 
+func (x *LeaseHeartbeatRequest) GetRoundTripUs() uint32 {
+	if x != nil && x.RoundTripUs != nil {
+		return *x.RoundTripUs
+	}
+	return 0
+}
+
 type LeaseHeartbeatResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -2597,8 +2607,10 @@ type LeaseHeartbeatResponse struct {
 	// Under this membership, the instance may acknowledge the keepalives that arrive until this many
 	// milliseconds after it sent the heartbeat. It is the same with all settings and in all releases.
 	RemovalMs uint32 `protobuf:"varint,3,opt,name=removal_ms,json=removalMs,proto3" json:"removal_ms,omitempty"`
-	// The instance is left out of the membership because it reported that it is not reachable.
-	Standby       bool `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`
+	// The instance is left out of the membership because it reported that it is not reachable, or far.
+	Standby bool `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`
+	// How long the leader took to respond, in microseconds. Older nodes omit it.
+	HeldUs        *uint32 `protobuf:"varint,5,opt,name=held_us,json=heldUs,proto3,oneof" json:"held_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2659,6 +2671,13 @@ func (x *LeaseHeartbeatResponse) GetStandby() bool {
 		return x.Standby
 	}
 	return false
+}
+
+func (x *LeaseHeartbeatResponse) GetHeldUs() uint32 {
+	if x != nil && x.HeldUs != nil {
+		return *x.HeldUs
+	}
+	return 0
 }
 
 type ExpireLeasesRequest struct {
@@ -3216,19 +3235,24 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\x12)\n" +
 	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\x12/\n" +
 	"\x11checkpoint_age_ms\x18\x05 \x01(\x12H\x00R\x0fcheckpointAgeMs\x88\x01\x01B\x14\n" +
-	"\x12_checkpoint_age_ms\"\x96\x01\n" +
+	"\x12_checkpoint_age_ms\"\xd1\x01\n" +
 	"\x15LeaseHeartbeatRequest\x126\n" +
 	"\binstance\x18\x01 \x01(\v2\x1a.holdfast.feed.v1.InstanceR\binstance\x12\x14\n" +
 	"\x05leave\x18\x02 \x01(\bR\x05leave\x12!\n" +
-	"\treachable\x18\x03 \x01(\bH\x00R\treachable\x88\x01\x01B\f\n" +
+	"\treachable\x18\x03 \x01(\bH\x00R\treachable\x88\x01\x01\x12'\n" +
+	"\rround_trip_us\x18\x04 \x01(\rH\x01R\vroundTripUs\x88\x01\x01B\f\n" +
 	"\n" +
-	"_reachable\"\x99\x01\n" +
+	"_reachableB\x10\n" +
+	"\x0e_round_trip_us\"\xc3\x01\n" +
 	"\x16LeaseHeartbeatResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x04view\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12\x1d\n" +
 	"\n" +
 	"removal_ms\x18\x03 \x01(\rR\tremovalMs\x12\x18\n" +
-	"\astandby\x18\x04 \x01(\bR\astandby\"\x9e\x01\n" +
+	"\astandby\x18\x04 \x01(\bR\astandby\x12\x1c\n" +
+	"\aheld_us\x18\x05 \x01(\rH\x00R\x06heldUs\x88\x01\x01B\n" +
+	"\n" +
+	"\b_held_us\"\x9e\x01\n" +
 	"\x13ExpireLeasesRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -3464,6 +3488,7 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[26].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[27].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[28].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

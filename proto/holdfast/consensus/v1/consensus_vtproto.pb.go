@@ -1994,6 +1994,11 @@ func (m *LeaseHeartbeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RoundTripUs != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.RoundTripUs))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Reachable != nil {
 		i--
 		if *m.Reachable {
@@ -2068,6 +2073,11 @@ func (m *LeaseHeartbeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.HeldUs != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.HeldUs))
+		i--
+		dAtA[i] = 0x28
 	}
 	if m.Standby {
 		i--
@@ -3289,6 +3299,9 @@ func (m *LeaseHeartbeatRequest) SizeVT() (n int) {
 	if m.Reachable != nil {
 		n += 2
 	}
+	if m.RoundTripUs != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.RoundTripUs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3317,6 +3330,9 @@ func (m *LeaseHeartbeatResponse) SizeVT() (n int) {
 	}
 	if m.Standby {
 		n += 2
+	}
+	if m.HeldUs != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.HeldUs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8394,6 +8410,26 @@ func (m *LeaseHeartbeatRequest) UnmarshalVT(dAtA []byte) error {
 			}
 			b := bool(v != 0)
 			m.Reachable = &b
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RoundTripUs", wireType)
+			}
+			var v uint32
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.RoundTripUs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8547,6 +8583,26 @@ func (m *LeaseHeartbeatResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Standby = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HeldUs", wireType)
+			}
+			var v uint32
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HeldUs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -14503,6 +14559,26 @@ func (m *LeaseHeartbeatRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			b := bool(v != 0)
 			m.Reachable = &b
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RoundTripUs", wireType)
+			}
+			var v uint32
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.RoundTripUs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -14656,6 +14732,26 @@ func (m *LeaseHeartbeatResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Standby = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HeldUs", wireType)
+			}
+			var v uint32
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HeldUs = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
