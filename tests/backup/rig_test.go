@@ -160,6 +160,11 @@ func endpoints(c *framework.Cluster) string { return "--endpoints=" + strings.Jo
 
 func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...string) *instance {
 	t.Helper()
+	return startBackupAt(t, endpoints(c), bucket, flags...)
+}
+
+func startBackupAt(t *testing.T, endpoints, bucket string, flags ...string) *instance {
+	t.Helper()
 	dir := ok(os.MkdirTemp("", "backup"))(t) // short enough for a socket
 	socket := filepath.Join(dir, "metrics")
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -170,7 +175,7 @@ func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...str
 			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
 	}}
-	args := []string{"run", endpoints(c), "--to", bucket, "--flush-interval=50ms", "--listen-metrics-urls=unix://" + socket}
+	args := []string{"run", endpoints, "--to", bucket, "--flush-interval=50ms", "--listen-metrics-urls=unix://" + socket}
 	b.Process = launch.Start(t, command(t.Context(), t, append(args, flags...)...), timeout)
 	return b
 }

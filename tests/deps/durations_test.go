@@ -19,7 +19,7 @@ import (
 const durationsFile = "testdata/fixed-durations.txt"
 
 // A wait for another process must be a timing.Wait, so that it follows the cluster's timeouts. The compiler
-// does not know what a duration is for, so each fixed one in the servers is listed under the reason why it may be fixed.
+// does not know what a duration is for, so each fixed one in the programs is listed under the reason why it may be fixed.
 func TestFixedDurationsAreJustified(t *testing.T) {
 	text, err := os.ReadFile(durationsFile)
 	require.NoError(t, err)
@@ -32,7 +32,7 @@ func TestFixedDurationsAreJustified(t *testing.T) {
 		}
 	}
 	var unlisted []string
-	for _, name := range serverDurations(t) {
+	for _, name := range programDurations(t) {
 		if !listed[name] {
 			unlisted = append(unlisted, name)
 		}
@@ -52,11 +52,11 @@ func (*Client) m() { time.After(5 * time.Second); const local = time.Hour }
 func units(ms int64) { _ = (time.Duration(ms) * time.Millisecond).Round(time.Second) / time.Minute }`))
 }
 
-// serverDurations returns the directory and name of each declaration that holds a fixed duration.
-func serverDurations(t *testing.T) (names []string) {
+// programDurations returns the directory and name of each declaration that holds a fixed duration.
+func programDurations(t *testing.T) (names []string) {
 	t.Helper()
 	testSupport := []string{"sim", "simtime", "bustest", "leaks", "testdata"}
-	for _, dir := range []string{"services", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy/internal/standalone"} {
+	for _, dir := range []string{"services", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy/internal"} {
 		require.NoError(t, fs.WalkDir(os.DirFS(root(t)), dir, func(path string, entry fs.DirEntry, err error) error {
 			switch {
 			case err != nil:

@@ -103,8 +103,7 @@ func (r *runFlags) run(ctx context.Context, c console) (err error) {
 		mux.Handle("GET /health", health.Handler(func() error { return r.healthy(exporter.Metrics.Lag()) }))
 		parts = append(parts, listening.Serve(grpcserver.Config{Logger: c.logger, HTTP: mux}, listeners...).Part("metrics"))
 	}
-	const stopWithin = 15 * time.Second
-	return lifecycle.NewGroup(c.logger, stopWithin, append(parts, lifecycle.Part{Name: "backup", Run: func(ctx context.Context) error {
+	return lifecycle.NewGroup(c.logger, export.StopWithin, append(parts, lifecycle.Part{Name: "backup", Run: func(ctx context.Context) error {
 		return explain(exporter.Run(ctx))
 	}})...).Run(ctx)
 }

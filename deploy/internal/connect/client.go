@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -25,6 +26,7 @@ type Client struct {
 	conns  []*grpc.ClientConn
 	// login admits one login at a time.
 	login chan struct{}
+	trips roundTrips
 
 	mu      sync.Mutex
 	current session
@@ -77,7 +79,10 @@ func (c *Client) Invoke(ctx context.Context, method string, request, response an
 		if err != nil {
 			return err
 		}
-		err = c.conns[s.endpoint].Invoke(withToken(ctx, s.token), method, request, response, options...)
+		began := time.Now()
+		if err = c.conns[s.endpoint].Invoke(withToken(ctx, s.token), method, request, response, options...); err == nil {
+			c.trips.observe(request, time.Since(began))
+		}
 		if err = c.observe(s, err); !needsLogin(err) || attempt == loginsMax {
 			return err
 		}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,9 +15,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/config"
 )
-
-// probeTimeout limits the search for the cause of a failed connection.
-const probeTimeout = 2 * time.Second
 
 // handshakeSymptoms are parts of gRPC's errors for a connection that was accepted and never became ready.
 // gRPC keeps only the text, which depends on whether a read or a write noticed the failure first.
@@ -90,14 +86,15 @@ func (d diagnosis) cause(ctx context.Context) string {
 
 // probe makes a TLS connection and sends no data on it.
 func probe(ctx context.Context, socket config.Socket, settings *tls.Config) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	conn, err := (&tls.Dialer{Config: settings}).DialContext(ctx, socket.Network, socket.Address)
+	plain, err := dialResponsive(ctx, socket)
 	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	if socket.TLS { // TLS 1.3 refuses a client after the client's side of the handshake has finished
+	context.AfterFunc(ctx, func() { _ = plain.Close() })
+	conn := tls.Client(plain, settings)
+	if err = conn.HandshakeContext(ctx); err == nil && socket.TLS { // TLS 1.3 refuses a client after the client's side of the handshake has finished
 		_, err = conn.Read(make([]byte, 1))
 	}
 	return err

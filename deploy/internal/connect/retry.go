@@ -81,7 +81,8 @@ func (c *Client) Check(ctx context.Context) (err error) {
 	return nil
 }
 
-// CallTimeout limits each attempt of [Call].
+// CallTimeout limits each attempt of [Call]. One call takes up to five round trips, and the next attempt reuses the
+// connection and the login. A limit on several calls comes from [Client.Wait].
 const CallTimeout = 10 * time.Second
 
 // Call makes a unary call that is safe to repeat, with [Retry] and [CallTimeout].

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Source is a cluster to follow. Its methods retry until they succeed, fail for good, or their
@@ -121,13 +122,13 @@ func (s *Source) RemoveDownloads(cutoff time.Time) {
 }
 
 // silenceMax is how long a stream may send nothing although data is due.
-const silenceMax = 30 * time.Second
+const silenceMax = 30 * timing.T
 
 // receive overwrites file with a snapshot and checks its hash, which is the stream's last message.
 func (s *Source) receive(ctx context.Context, file *os.File, snapshot *Snapshot, task *progress.Task) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(silenceMax, func() { s.Client.Reset(); cancel() })
+	silence := time.AfterFunc(s.Client.Wait(silenceMax), func() { s.Client.Reset(); cancel() })
 	defer silence.Stop()
 	if err := file.Truncate(0); err != nil {
 		return err
@@ -151,7 +152,7 @@ func (s *Source) receive(ctx context.Context, file *os.File, snapshot *Snapshot,
 		case snapshot.Size == 0:
 			snapshot.Time = time.Now()
 		}
-		silence.Reset(silenceMax)
+		silence.Reset(s.Client.Wait(silenceMax))
 		_, _ = sum.Write(last) // a hash never fails
 		last = response.GetBlob()
 		if _, err := file.WriteAt(last, snapshot.Size); err != nil {

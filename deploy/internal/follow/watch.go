@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // watcher turns a watch on all keys into whole revisions.
@@ -98,7 +99,7 @@ func (w *watcher) watch(ctx context.Context) error {
 }
 
 // stallMax is how long a watch may stay silent while the source is known to have later revisions.
-const stallMax = 10 * time.Second
+const stallMax = 10 * timing.T
 
 // guard returns when ctx ends or the watch stalls, as it does on a member that has stopped applying.
 func (w *watcher) guard(ctx context.Context) {
@@ -106,13 +107,14 @@ func (w *watcher) guard(ctx context.Context) {
 	for {
 		since, behind := w.idleSince.Load(), f.newest.Load() > f.received.Load()
 		pause := time.Second
-		if behind && since != 0 {
-			pause = stallMax
+		suspect := behind && since != 0
+		if suspect {
+			pause = f.source.Client.Wait(stallMax)
 		}
 		if clock.Pause(ctx, pause) != nil {
 			return
 		}
-		if pause == stallMax && w.idleSince.Load() == since {
+		if suspect && w.idleSince.Load() == since {
 			f.source.Client.Reset()
 			return
 		}

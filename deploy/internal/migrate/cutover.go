@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // The source is fenced (made read-only) after a round of comparisons with at most settledKeys changed keys,
@@ -243,7 +244,7 @@ func (a *attempt) recover(ctx context.Context, cause error) error {
 // release gives up the cutover's claim, so that a waiting "migrate run" continues at once. Errors are
 // ignored, because "migrate run" also continues once the cutover's heartbeats have stopped.
 func (a *attempt) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, 2*heartbeatInterval))
+	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, a.target.wait(2*timing.T)))
 	defer cancel()
 	_, _ = a.target.take(ctx, a.claimed, migrationv1.Purpose_PURPOSE_UNSPECIFIED, &migrationv1.Take{SourceClusterId: a.claimed.GetSourceClusterId()})
 }

@@ -14,11 +14,12 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // sourceTimeout limits a call to the source after the cutover, when it may be gone. It is shorter
-// than any lease TTL.
-const sourceTimeout = time.Second
+// than any lease TTL that suits the distance.
+const sourceTimeout = timing.T
 
 // concurrentLeases limits the leases that are being checked at one time.
 const concurrentLeases = 32
@@ -124,7 +125,7 @@ func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp
 }
 
 func (m *migrator) sourceTTL(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.source.Client.Wait(sourceTimeout))
 	defer cancel()
 	return pb.NewLeaseClient(m.source.Client).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
 }

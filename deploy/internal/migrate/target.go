@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // partBytes is the target's limit for one part of a message.
@@ -50,6 +52,9 @@ func (t *target) Invoke(ctx context.Context, method string, request, response an
 func (t *target) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	return t.logins[t.current.Load()].NewStream(ctx, desc, method, options...)
 }
+
+// wait returns the length of a wait for the target.
+func (t *target) wait(w timing.Wait) time.Duration { return t.logins[t.current.Load()].Wait(w) }
 
 func (t *target) status(ctx context.Context) (*migrationv1.ImportResponse, error) {
 	response, err := connect.Call(ctx, t.log, "read the target's state", migrationv1.NewMigrationClient(t).ImportStatus, &migrationv1.ImportStatusRequest{})

@@ -10,16 +10,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	// v2Timeout limits the wait for a member's v2 keys. Its advertised URL may not be reachable.
-	v2Timeout = 5 * time.Second
+	v2Timeout = 5 * timing.T
 	// v2ListingBytesMax limits a listing. A larger one counts as unreadable, and so as not empty.
 	v2ListingBytesMax = 16 << 20
 
@@ -97,7 +97,7 @@ func (m *migrator) v2URLs(ctx context.Context) ([]string, error) {
 }
 
 func (m *migrator) askV2(ctx context.Context, url string) v2Answer {
-	ctx, cancel := context.WithTimeout(ctx, min(m.timeout, v2Timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(m.timeout, m.source.Client.Wait(v2Timeout)))
 	defer cancel()
 	response, err := m.source.Client.Get(ctx, url, "/v2/keys/?recursive=true")
 	if err != nil {

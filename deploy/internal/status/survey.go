@@ -24,7 +24,8 @@ import (
 
 const (
 	// stragglerWaitMax bounds the wait for the other endpoints once one has answered. It exceeds the 2 s
-	// in which a connection attempt fails, plus the 2 s that a proxy waits for a silent member.
+	// in which a connection attempt fails, plus the 2 s that a proxy waits for a silent member. Twice the time
+	// of the first answer is added, for endpoints that are far away.
 	stragglerWaitMax = 5 * time.Second
 	// attemptsMax bounds the calls to one endpoint. During a rolling upgrade, a load balancer may pick
 	// a proxy that does not serve the call yet.
@@ -39,6 +40,7 @@ type answer struct {
 	endpoint string
 	overview *statusv1.OverviewResponse
 	err      error
+	took     time.Duration
 	// steady is set if the endpoint has shown the same leadership in all rechecks.
 	steady bool
 }
@@ -87,16 +89,18 @@ func askAll(ctx context.Context, via *connect.Dialer, endpoints []string) []*ans
 		a := &answer{endpoint: endpoint}
 		answers[i] = a
 		go func() {
+			began := time.Now()
 			if a.overview, a.err = fetch(ctx, via, endpoint); a.err != nil && errors.Is(ctx.Err(), context.Canceled) {
 				a.err = errors.New("no response in time")
 			}
+			a.took = time.Since(began)
 			done <- a
 		}()
 	}
 	var stragglers *time.Timer
 	for range endpoints {
 		if a := <-done; stragglers == nil && a.err == nil {
-			stragglers = time.AfterFunc(min(time.Until(deadline)*3/4, stragglerWaitMax), cancel)
+			stragglers = time.AfterFunc(min(time.Until(deadline)*3/4, stragglerWaitMax+2*a.took), cancel)
 		}
 	}
 	if stragglers != nil {
@@ -116,7 +120,7 @@ func recheckRivals(ctx context.Context, via *connect.Dialer, answers []*answer) 
 		var asking sync.WaitGroup
 		for i, a := range suspects {
 			asking.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, stragglerWaitMax)
+				ctx, cancel := context.WithTimeout(ctx, stragglerWaitMax+2*a.took)
 				defer cancel()
 				again, err := fetch(ctx, via, a.endpoint)
 				lasts[i] = err == nil && leadershipOf(again) == leadershipOf(a.overview)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // confirm returns nil if the source continues the stored history, and then records the source's generation in
@@ -42,9 +43,12 @@ func (e *Exporter) confirm(ctx context.Context, at *position) error {
 	return nil
 }
 
+// checkTimeout limits the calls that compare the source's history with the backup.
+const checkTimeout = 10 * timing.T
+
 // check is Source.Check with a timeout.
 func (e *Exporter) check(ctx context.Context, state follow.State) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, e.Source.Client.Wait(checkTimeout))
 	defer cancel()
 	return e.Source.Check(ctx, state)
 }

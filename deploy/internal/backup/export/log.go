@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // A full copy of the leases and users is stored again after this many segments or bytes of changes. That
@@ -123,9 +124,10 @@ func (l *segmentLog) append(ctx context.Context, c changes) error {
 // readCompaction updates the source's compact revision. It is read after the changes, so the history from there
 // to them is no larger than what the source has held. An unavailable source delays the segment only briefly.
 func (l *segmentLog) readCompaction(ctx context.Context, last int64) {
-	const least, most = 500 * time.Millisecond, 3 * time.Second // stopTimeout allows for two attempts
+	const least, most = timing.T / 2, (stopMax - syncMax) / 2 // a stop allows for two attempts
+	wait := l.Source.Client.Wait
 	// After an error, the next segment tries again.
-	_ = l.compactionTimeout.Run(ctx, least, most, func(ctx context.Context) (err error) {
+	_ = l.compactionTimeout.Run(ctx, min(wait(least), most), min(wait(6*least), most), func(ctx context.Context) (err error) {
 		l.at.state.CompactRevision, err = l.Source.CompactRevision(ctx, l.at.state.CompactRevision, last)
 		return err
 	})

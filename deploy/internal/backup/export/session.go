@@ -10,12 +10,18 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // At shutdown, the last changes get syncTimeout to arrive and until stopTimeout to be stored.
+const syncTimeout, stopTimeout = 3 * timing.T, 8 * timing.T
+
+// However far the source is, those waits end after syncMax and stopMax, so that an Exporter stops within StopWithin.
+// Supervisors usually allow 30 s.
 const (
-	syncTimeout = 3 * time.Second
-	stopTimeout = 8 * time.Second
+	syncMax    = 16 * time.Second
+	stopMax    = 24 * time.Second
+	StopWithin = 27 * time.Second
 )
 
 // session appends the source's changes to one timeline (a stretch of history without gaps).
@@ -45,8 +51,8 @@ func (s *session) run(ctx context.Context) error {
 	s.follower = follow.New(s.Source, s.log.at.state, follow.Options{Complete: time.Unix(0, s.log.at.header.Time), Confirm: s.confirmResumed})
 	s.Metrics.follower.Store(s.follower)
 	defer context.AfterFunc(ctx, func() {
-		time.AfterFunc(stopTimeout, stopStoring)
-		syncing, cancel := context.WithTimeout(following, syncTimeout)
+		time.AfterFunc(min(s.Source.Client.Wait(stopTimeout), stopMax), stopStoring)
+		syncing, cancel := context.WithTimeout(following, min(s.Source.Client.Wait(syncTimeout), syncMax))
 		defer cancel()
 		_, _ = s.follower.Sync(syncing) // on failure, the next start copies the remaining changes
 		stopFollowing()

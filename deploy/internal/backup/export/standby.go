@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
-	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -92,7 +91,7 @@ func (s *standby) matchesSource(ctx context.Context) bool {
 	}
 	head, err := s.check(ctx, s.end)
 	if err == nil && s.end.Generation != nil {
-		limited, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+		limited, cancel := context.WithTimeout(ctx, s.Source.Client.Wait(checkTimeout))
 		defer cancel()
 		_, err = s.Source.Continues(limited, s.end.Generation, time.Time{})
 	}
