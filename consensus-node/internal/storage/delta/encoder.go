@@ -1,0 +1,124 @@
+// Package delta compresses the rows of the revision bucket, each against one earlier row with a similar key. It makes
+// the choices; package compressed has the format, and DESIGN.md the reasons.
+package delta
+
+import (
+	"bytes"
+
+	"github.com/klauspost/compress/s2"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/effort"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
+)
+
+const (
+	// valueBytesMin is the smallest value that can shrink by more than the header of a compressed row.
+	valueBytesMin = 96
+	// dictionaries is how many bases are kept ready for encoding. Each takes 32 KiB and its value.
+	dictionaries = 64
+	// baseSizeFactor limits how much larger than a row its base may be, because a read may have to expand both.
+	baseSizeFactor = 4
+	// A base suits a value that shrinks to 1/goodShare with it.
+	goodShare = 10
+)
+
+// Encoder compresses the rows of one database in revision order. The zero value is ready to use. It is not safe for
+// concurrent use.
+//
+// What it remembers is only a hint, so it stays valid when rows are deleted or a transaction is rolled back.
+type Encoder struct {
+	candidates candidates
+	decoder    compressed.Decoder
+	backoff    effort.Backoff
+
+	kv                      mvccpb.KeyValue
+	block, other, row, back []byte
+}
+
+// Encode returns the form in which to store the plain row at rev, and the base that it needs, if any. The result is plain
+// itself or a new slice. find is as in compressed.Decoder, and must see the rows that were encoded earlier.
+func (e *Encoder) Encode(rev compressed.Revision, plain []byte, find func(compressed.Revision) []byte) (row []byte, base compressed.Revision) {
+	if len(plain) < valueBytesMin || !e.backoff.Try() {
+		return plain, compressed.Revision{}
+	}
+	defer e.release()
+	if dbformat.DecodeInto(&e.kv, plain) != nil || len(e.kv.GetValue()) < valueBytesMin {
+		return plain, compressed.Revision{}
+	}
+	e.decoder.Find, e.decoder.Dictionaries = find, dictionaries
+	if base = e.encodeValue(len(plain)); base == (compressed.Revision{}) {
+		e.candidates.add(e.kv.GetKey(), rev)
+	}
+	e.row = compressed.Append(e.row[:0], plain, base, e.block)
+	if !e.backoff.Useful(len(plain), len(e.row)) || !e.readsBack(plain) {
+		return plain, compressed.Revision{}
+	}
+	return bytes.Clone(e.row), base
+}
+
+// encodeValue sets e.block to the encoding of the current value, and returns its base. Without one, the row can become a base.
+func (e *Encoder) encodeValue(rowBytes int) compressed.Revision {
+	value := e.kv.GetValue()
+	good := len(value) / goodShare
+	var best *candidate
+	for _, c := range e.candidates.around(e.kv.GetKey()) {
+		dictionary := e.dictionary(c, rowBytes)
+		if dictionary == nil {
+			continue
+		}
+		if e.other = dictionary.Encode(e.other, value); best == nil || len(e.other) < len(e.block) {
+			best, e.block, e.other = c, e.other, e.block
+		}
+		if len(e.block) <= good {
+			return best.rev
+		}
+	}
+	// A new base costs extra now and may save on later values. Pay for one when the old base has wasted as much.
+	e.other = s2.Encode(e.other[:cap(e.other)], value)
+	if best != nil {
+		if best.wasted += len(e.block) - good; best.wasted < len(e.other)-len(e.block) {
+			return best.rev
+		}
+		best.wasted = 0
+	}
+	e.block, e.other = e.other, e.block
+	return compressed.Revision{}
+}
+
+// dictionary returns that of a candidate, or nil if it cannot be the base of a row of the given size.
+func (e *Encoder) dictionary(c *candidate, rowBytes int) *s2.Dict {
+	if c == nil {
+		return nil
+	}
+	stored := e.decoder.Find(c.rev)
+	row, err := compressed.Parse(stored)
+	if stored == nil || err != nil || row.Base != (compressed.Revision{}) {
+		e.candidates.remove(c)
+		return nil
+	}
+	if row.Size > baseSizeFactor*rowBytes {
+		return nil
+	}
+	dictionary, _ := e.decoder.Dictionary(c.rev) // the checksum of the database reports a damaged base
+	return dictionary
+}
+
+// readsBack reports whether e.row expands to plain. All members would make the same mistake, so none could repair it.
+func (e *Encoder) readsBack(plain []byte) bool {
+	back, err := e.decoder.Expand(e.back[:0], e.row)
+	e.back = back
+	return err == nil && bytes.Equal(back, plain)
+}
+
+// keptBytesMax limits the buffers that are kept for the next row.
+const keptBytesMax = 256 << 10
+
+// release drops the references to the caller's memory, and large buffers.
+func (e *Encoder) release() {
+	if len(e.kv.GetValue()) > keptBytesMax {
+		e.block, e.other, e.row, e.back = nil, nil, nil, nil
+	}
+	e.kv.Key, e.kv.Value, e.decoder.Find = nil, nil, nil
+}
