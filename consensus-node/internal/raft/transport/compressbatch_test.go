@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -21,11 +22,13 @@ func appendOf(index, commit uint64, data []byte) *raftpb.Message {
 	return m
 }
 
-func TestOnlyABacklogIsCompressed(t *testing.T) {
-	p := newPair(t, Config{}, &fakeNode{})
+// shares returns a function that sends an entry, and returns the share of its size that was sent.
+func shares(t *testing.T, cfg Config) func(committed bool, data []byte) float64 {
+	t.Helper()
+	p := newPair(t, cfg, &fakeNode{})
 	p.connect(t)
-	random, index := noise(2*backlogBytes), uint64(0)
-	share := func(committed bool, data []byte) float64 {
+	index := uint64(0)
+	return func(committed bool, data []byte) float64 {
 		index++
 		m, before := appendOf(index, 0, data), p.sentBytes(t)
 		if committed {
@@ -42,15 +45,22 @@ func TestOnlyABacklogIsCompressed(t *testing.T) {
 		})
 		return (p.sentBytes(t) - before) / float64(len(data))
 	}
+}
+
+func TestCompressAllEntries(t *testing.T) {
+	share, random := shares(t, Config{Compress: true}), noise(4000)
+	require.Greater(t, share(false, random), 1.0)
+	require.Less(t, share(false, random), 0.1, "it refers to the earlier batch")
+}
+
+func TestOnlyABacklogIsCompressed(t *testing.T) {
+	share, random := shares(t, Config{}), noise(2*backlogBytes)
 	zeros := make([]byte, len(random))
 	require.Greater(t, share(false, zeros), 1.0, "a write waits for it")
 	require.Less(t, share(true, zeros), 0.1)
 	require.Greater(t, share(true, zeros[:backlogBytes/2]), 1.0, "a follower that is only just behind")
-	require.Greater(t, share(true, make([]byte, decodedBytesMax/2)), 1.0, "too large to copy")
+	require.Greater(t, share(true, make([]byte, zstream.MessageBytesMax/2)), 1.0, "too large to copy")
 	require.Greater(t, share(true, random), 1.0)
-	for range skippedBatches {
-		require.Greater(t, share(true, zeros), 1.0, "after random data")
-	}
 	require.Less(t, share(true, random), 0.1, "it refers to the earlier batch")
 }
 
@@ -59,23 +69,21 @@ func TestBadCompressedBatches(t *testing.T) {
 	require.NoError(t, err)
 	data, size := good.GetCompressed(), good.GetDecodedSize()
 	var wide bytes.Buffer
-	encoder, err := zstd.NewWriter(&wide, zstd.WithWindowSize(2*zstdWindowBytes), zstd.WithEncoderConcurrency(1))
+	encoder, err := zstd.NewWriter(&wide, zstd.WithWindowSize(2*zstream.WindowBytes), zstd.WithEncoderConcurrency(1))
 	require.NoError(t, err)
 	_, err = encoder.Write([]byte{0x12, 0})
 	require.NoError(t, err)
 	require.NoError(t, encoder.Flush())
 	for name, batch := range map[string]*peerv1.MessageBatch{
 		"no size":      {Compressed: data},
-		"huge size":    {Compressed: data, DecodedSize: decodedBytesMax + 1},
+		"huge size":    {Compressed: data, DecodedSize: zstream.MessageBytesMax + 1},
 		"longer":       {Compressed: data, DecodedSize: size / 4},
 		"shorter":      {Compressed: data, DecodedSize: size + 1},
 		"truncated":    {Compressed: data[:len(data)-1], DecodedSize: size},
 		"no Zstandard": {Compressed: noise(100), DecodedSize: size},
 		"wide window":  {Compressed: wide.Bytes(), DecodedSize: 2},
 	} {
-		var d decompressor
-		_, err := d.expand(batch)
-		d.close()
+		_, err := expand(&zstream.Decoder{}, batch)
 		require.Equal(t, codes.InvalidArgument, status.Code(err), name)
 	}
 }

@@ -89,6 +89,8 @@ type Config struct {
 	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
 	// MiB/s, before compression. With 0 the rate follows the latencies given to Transport.ObserveWrite.
 	SnapshotBytesPerSecond int64
+	// Compress compresses all entries that are sent, and not only a backlog.
+	Compress bool
 	// KeepRate applies the rate limit even to snapshots that the Raft node marks as urgent, so that they
 	// cannot starve the leader's heartbeats on a slow network.
 	KeepRate bool

@@ -145,7 +145,7 @@ func (p *peer) session(ctx context.Context) error {
 			return reason(ctx, err)
 		}
 		s := newSender(sendQueue, stream, p.cfg.StallTimeout, p.counts.sentBytes)
-		s.compressor = compressorFor(stream)
+		s.compressor = p.cfg.compressorFor(stream)
 		senders = append(senders, s)
 	}
 	late.Stop()

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -104,12 +105,12 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 // takeAll delivers and acknowledges batches until the stream ends.
 func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck], from uint64, batch *peerv1.MessageBatch) (err error) {
 	var unacked window
-	var compressed decompressor
-	defer compressed.close()
+	var decoder zstream.Decoder
+	defer decoder.Restart()
 	bytes, failed := s.cfg.Metrics.receivedBytes.WithLabelValues(label(from)), s.cfg.Metrics.receivedFailed.WithLabelValues(label(from))
 	for taken := uint64(1); ; taken++ {
 		bytes.Add(float64(batchBytes(batch.GetMessages()) + len(batch.GetCompressed())))
-		if batch, err = compressed.expand(batch); err == nil {
+		if batch, err = expand(&decoder, batch); err == nil {
 			err = s.take(stream.Context(), from, batch)
 		}
 		if err != nil {

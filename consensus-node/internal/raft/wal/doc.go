@@ -29,7 +29,7 @@
 //   - The hard state's commit index may lag behind the applied index. Start with the larger of it
 //     and the database's consistent index, and reject a consistent index beyond the last entry.
 //
-// # Format, version 1
+// # Format
 //
 // All integers are little-endian. The directory holds segments named by sequence number (16 hex
 // digits and ".log"), spare files with arbitrary content ("*.spare"), unfinished files ("*.tmp")
@@ -48,6 +48,11 @@
 // Each record's CRC32C continues that of the preceding bytes, starting at the segment header, so a
 // record is valid only at its position. A random per-segment salt seeds every CRC32C, so neither
 // stale bytes in a recycled file nor bytes in a user's value can pass for a group.
+//
+// That is version 1. In a segment of version 2, which only a log that compresses creates, a group may
+// instead have one record that holds its records in compressed form: a byte that is 1 if it starts a
+// Zstandard frame, their size (4 bytes), and the frame's next blocks. Each segment and each process starts
+// a new frame, so a lost tail or a released segment is never referred to.
 //
 // # Torn tail or corruption
 //

@@ -8,7 +8,10 @@ import (
 )
 
 const (
-	version          = 1
+	// A segment has versionCompressed only if it may have compressed records, so that earlier releases read the others.
+	versionPlain      = 1
+	versionCompressed = 2
+
 	headerSize       = 128
 	groupHeaderSize  = 48
 	recordHeaderSize = 9
@@ -45,6 +48,7 @@ type Metadata struct {
 
 // segmentHeader starts a segment. It is made durable before the segment gets its final name.
 type segmentHeader struct {
+	version    uint32
 	md         Metadata
 	seq        uint64
 	salt       uint64
@@ -59,7 +63,7 @@ type segmentHeader struct {
 func (h *segmentHeader) encode(b []byte) uint32 {
 	clear(b[:headerSize])
 	copy(b, segmentMagic[:])
-	order.PutUint32(b[8:], version)
+	order.PutUint32(b[8:], h.version)
 	order.PutUint32(b[12:], headerSize)
 	order.PutUint64(b[16:], h.md.ClusterID)
 	order.PutUint64(b[24:], h.md.NodeID)
@@ -85,14 +89,13 @@ func (h *segmentHeader) decode(b []byte) (chain uint32, err error) {
 		return 0, errors.New("the file is not a raft log segment")
 	}
 	chain = crc32.Checksum(b[:headerSize-4], castagnoli)
-	if chain != order.Uint32(b[headerSize-4:]) {
-		if v := order.Uint32(b[8:]); v != version && !intactAs(b, version) {
-			return 0, versionError(v)
-		}
-		return 0, errors.New("segment header checksum mismatch")
+	h.version = order.Uint32(b[8:])
+	known, intact := h.version == versionPlain || h.version == versionCompressed, chain == order.Uint32(b[headerSize-4:])
+	if !known && (intact || !intactAs(b, versionPlain) && !intactAs(b, versionCompressed)) {
+		return 0, fmt.Errorf("%w: found %d, expected at most %d", ErrVersion, h.version, versionCompressed)
 	}
-	if v := order.Uint32(b[8:]); v != version {
-		return 0, versionError(v)
+	if !intact {
+		return 0, errors.New("segment header checksum mismatch")
 	}
 	h.md = Metadata{ClusterID: order.Uint64(b[16:]), NodeID: order.Uint64(b[24:]), Incarnation: order.Uint64(b[32:])}
 	h.seq, h.salt = order.Uint64(b[40:]), order.Uint64(b[48:])
@@ -102,10 +105,6 @@ func (h *segmentHeader) decode(b []byte) (chain uint32, err error) {
 		return 0, errors.New("the segment header has invalid sizes")
 	}
 	return chain, nil
-}
-
-func versionError(v uint32) error {
-	return fmt.Errorf("%w: found %d, expected %d", ErrVersion, v, version)
 }
 
 // intactAs reports whether the header's checksum would match if its version were v, which means

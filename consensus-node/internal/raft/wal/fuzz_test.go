@@ -92,7 +92,7 @@ func repairSegment(b []byte, seq uint64, prevEnd int64, prevChain uint32) (int64
 		return 0, 0
 	}
 	h := segmentHeader{
-		md: Metadata{ClusterID: 1}, seq: seq, salt: order.Uint64(b[48:]), size: int64(len(b)),
+		version: versionPlain, md: Metadata{ClusterID: 1}, seq: seq, salt: order.Uint64(b[48:]), size: int64(len(b)),
 		openingEnd: headerSize + int64(order.Uint16(b[64:])), prevEnd: prevEnd, prevChain: prevChain,
 	}
 	at := place{seq: seq, salt: h.salt, end: headerSize, chain: h.encode(b)}

@@ -20,6 +20,8 @@ const (
 	recordHardState recordType = 3 // raftpb.HardState
 	recordSnapshot  recordType = 4 // raftpb.SnapshotMetadata: the database covers the log up to it
 	recordReset     recordType = 5 // like recordSnapshot, but also discards all earlier entries
+	// recordCompressed holds all other records of its group, without checksums; only in a segment of versionCompressed.
+	recordCompressed recordType = 6
 )
 
 // keepBufferBytes is the largest buffer that is reused for the next group, so that one huge group
@@ -133,21 +135,23 @@ func (g *group) finish(kind groupKind, at place, durable int64) uint32 {
 	return chain
 }
 
-// writeTo writes the finished group at the offset, in one write unless it has splices, and releases those.
-func (g *group) writeTo(file io.WriterAt, offset int64) error {
-	defer clear(g.splices)
-	from := 0
+// appendParts appends the group's bytes from an offset in its header on, as one slice unless it has splices.
+func (g *group) appendParts(parts [][]byte, from int) [][]byte {
 	for _, s := range g.splices {
-		for _, part := range [][]byte{g.buf[from:s.at], s.data} {
-			if _, err := file.WriteAt(part, offset); err != nil {
-				return err
-			}
-			offset += int64(len(part))
-		}
-		from = s.at
+		parts, from = append(parts, g.buf[from:s.at], s.data), s.at
 	}
-	_, err := file.WriteAt(g.buf[from:], offset)
-	return err
+	return append(parts, g.buf[from:])
+}
+
+// writeTo writes the finished group at the offset.
+func (g *group) writeTo(file io.WriterAt, offset int64) error {
+	for _, part := range g.appendParts(make([][]byte, 0, 1), 0) {
+		if _, err := file.WriteAt(part, offset); err != nil {
+			return err
+		}
+		offset += int64(len(part))
+	}
+	return nil
 }
 
 // place is the position and running checksum for the next group.

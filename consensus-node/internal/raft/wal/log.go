@@ -30,6 +30,8 @@ type Log struct {
 	segments []segmentInfo // ascending; the last is being written
 	spares   []string
 	group    group // reused
+	// compressor is nil until Compress is called.
+	compressor *compressor
 	// wanted is signaled when a spare file is needed, and preparing is set while one is created.
 	wanted    chan struct{}
 	preparing bool
@@ -37,7 +39,10 @@ type Log struct {
 	tail
 	file vfs.File // the last segment
 	place
-	size    int64 // size of the last segment
+	version uint32 // of the last segment
+	// size is that of the last segment, less what compression has saved in it. A segment therefore holds no more
+	// entries than without compression, and a start takes no longer.
+	size    int64
 	durable int64 // everything before this offset is on the disk
 	claimed int64 // highest offset that a synced header records as durable
 	dataEnd int64 // end of the last group with records
@@ -182,14 +187,19 @@ func (l *Log) confirm() error {
 // is written only if confirm is set, to record in its header that the earlier data is durable.
 func (l *Log) write(sync, confirm bool) error {
 	if l.group.count > 0 || confirm {
-		if l.end+l.group.size()+sealSize > l.size {
-			if err := l.rotate(l.group.size()); err != nil {
+		need := l.group.size()
+		compress := l.compressor != nil && l.compressor.encoder.Wants(int(need-groupHeaderSize))
+		if compress {
+			need = packedBound(&l.group)
+		}
+		if l.end+need+sealSize > l.size || compress && l.version < versionCompressed {
+			if err := l.rotate(need); err != nil {
 				return l.fail("start a new segment of the raft log", err)
 			}
 			// The new segment's header records everything before it as durable.
 		}
 		if !confirm || l.claimed < l.dataEnd {
-			if err := l.put(kindData); err != nil {
+			if err := l.put(compress); err != nil {
 				return err
 			}
 		}
@@ -201,17 +211,25 @@ func (l *Log) write(sync, confirm bool) error {
 }
 
 // put writes the group at the end of the last segment.
-func (l *Log) put(kind groupKind) error {
-	chain := l.group.finish(kind, l.place, l.durable)
+func (l *Log) put(compress bool) (err error) {
+	defer clear(l.group.splices)
+	g := &l.group
+	if compress {
+		if g, err = l.compressor.pack(g); err != nil {
+			return l.fail("compress for the raft log", err)
+		}
+		l.size -= max(0, l.group.size()-g.size())
+	}
+	chain := g.finish(kindData, l.place, l.durable)
 	start := time.Now()
-	if err := l.group.writeTo(l.file, l.end); err != nil {
+	if err := g.writeTo(l.file, l.end); err != nil {
 		return l.fail("write the raft log", err)
 	}
 	if l.opts.ObserveWrite != nil {
-		l.opts.ObserveWrite(int(l.group.size()), time.Since(start))
+		l.opts.ObserveWrite(int(g.size()), time.Since(start))
 	}
-	l.end, l.chain = l.end+l.group.size(), chain
-	if l.group.count > 0 {
+	l.end, l.chain = l.end+g.size(), chain
+	if g.count > 0 {
 		l.dataEnd = l.end
 	}
 	l.wantSpare()
@@ -235,6 +253,15 @@ func (l *Log) sync() error {
 func (l *Log) fail(what string, err error) error {
 	l.err = fmt.Errorf("%s in %s: %w", what, l.dir, err)
 	return l.err
+}
+
+// Compress compresses what is appended from now on. Releases before feature level 4 then refuse the log.
+func (l *Log) Compress() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.compressor == nil {
+		l.compressor = &compressor{}
+	}
 }
 
 // LastIndex returns the index of the last entry, durable or not, or of the snapshot if no entry follows it.

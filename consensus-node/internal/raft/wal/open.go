@@ -101,7 +101,7 @@ func (l *Log) resume(s *scan) error {
 		return errors.Join(err, f.Close())
 	}
 	cur := s.cur
-	l.file, l.size = f, cur.size
+	l.file, l.size, l.version = f, cur.size-cur.saved, cur.version
 	l.place = place{seq: cur.seq, salt: cur.salt, end: cur.off, chain: cur.chain}
 	l.durable, l.claimed, l.dataEnd = cur.off, s.claimed, s.dataEnd
 	return nil

@@ -17,10 +17,17 @@ func (s *scan) apply(seg *segment, h groupHeader, records []byte) error {
 	if h.count == 0 {
 		return s.show(Record{File: seg.path, Offset: h.off, Kind: RecordConfirm, Durable: h.durable})
 	}
-	off := h.off + groupHeaderSize
+	off, packed := h.off+groupHeaderSize, h.count == 1 && recordType(records[8]) == recordCompressed
+	if packed {
+		plain, err := s.unpack(seg, payloadOf(records))
+		if err != nil {
+			return s.damage(seg.path, off, "invalid record: "+err.Error())
+		}
+		seg.saved += max(0, int64(len(plain)-len(records)))
+		records = plain
+	}
 	for len(records) > 0 {
-		n := recordExtent(records)
-		payload := records[recordHeaderSize : recordHeaderSize+int(order.Uint32(records[4:]))]
+		n, payload := recordExtent(records), payloadOf(records)
 		r := Record{File: seg.path, Offset: off, Durable: h.durable}
 		if err := s.record(recordType(records[8]), payload, &r, h.off == headerSize); err != nil {
 			return s.damage(seg.path, off, "invalid record: "+err.Error())
@@ -28,9 +35,15 @@ func (s *scan) apply(seg *segment, h groupHeader, records []byte) error {
 		if err := s.show(r); err != nil {
 			return err
 		}
-		records, off = records[n:], off+int64(n)
+		if records = records[n:]; !packed {
+			off += int64(n)
+		}
 	}
 	return nil
+}
+
+func payloadOf(record []byte) []byte {
+	return record[recordHeaderSize : recordHeaderSize+int(order.Uint32(record[4:]))]
 }
 
 func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) error {

@@ -55,7 +55,10 @@ func writeSeal(f vfs.File, at place) error {
 // startSegment creates a segment with its opening group under a temporary name, makes it durable,
 // renames it and makes it the current segment.
 func (l *Log) startSegment(h segmentHeader, need int64) error {
-	h.salt = l.opts.Salt()
+	h.salt, h.version = l.opts.Salt(), versionPlain
+	if l.compressor != nil {
+		h.version, l.compressor.inFrame = versionCompressed, false
+	}
 	var opening group
 	opening.reset()
 	if err := opening.addState(&l.tail); err != nil {
@@ -83,7 +86,7 @@ func (l *Log) startSegment(h segmentHeader, need int64) error {
 	if f, err = l.fs.Open(path(l.dir, h.seq)); err != nil {
 		return err
 	}
-	l.file, l.place, l.size = f, at, h.size
+	l.file, l.place, l.size, l.version = f, at, h.size, h.version
 	l.durable, l.claimed, l.dataEnd = at.end, at.end, at.end
 	l.segments = append(l.segments, segmentInfo{seq: h.seq, size: h.size})
 	return nil

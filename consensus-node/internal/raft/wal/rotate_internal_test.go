@@ -60,7 +60,7 @@ func TestAFileIsWantedAtHalf(t *testing.T) {
 		defer log.mu.Unlock()
 		log.group.reset()
 		require.NoError(t, log.group.addBase(0))
-		require.NoError(t, log.put(kindData))
+		require.NoError(t, log.put(false))
 	}
 	for log.end < 2048-100 {
 		fill()

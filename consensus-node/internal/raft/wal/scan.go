@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 )
 
@@ -30,6 +31,7 @@ type scan struct {
 	infos   []segmentInfo
 	others  []string
 	buf     []byte // content of the segment being read
+	decoder zstream.Decoder
 
 	// State of the last segment.
 	cur     segment
@@ -138,6 +140,7 @@ func (s *scan) segment(seg, next *segment) error {
 		return err
 	}
 	s.claimed, s.dataEnd = seg.openingEnd, 0
+	defer s.decoder.Restart()
 	if s.unsealed && next != nil {
 		return s.sealMissing()
 	}

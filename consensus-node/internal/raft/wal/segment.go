@@ -107,6 +107,7 @@ type segment struct {
 	written int64  // all bytes from this offset on are zero
 	off     int64  // end of the groups read so far
 	chain   uint32
+	saved   int64 // by compression, in the groups read so far
 }
 
 // next validates the group at s.off and returns its header and records. It does not advance if it

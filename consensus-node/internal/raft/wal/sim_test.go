@@ -151,7 +151,10 @@ func (s *sim) life() {
 		s.failAfter(s.rng.IntN(40))
 	}
 	err := s.open()
-	for n := s.rng.IntN(120); err == nil && n > 0; n-- {
+	for n, compressAt := s.rng.IntN(120), s.rng.IntN(120); err == nil && n > 0; n-- {
+		if n == compressAt {
+			s.log.Compress()
+		}
 		err = s.step()
 	}
 	if err == nil && s.rng.IntN(3) == 0 {

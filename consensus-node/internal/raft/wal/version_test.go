@@ -20,7 +20,7 @@ func TestLaterVersion(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, log.Close())
 	header := fsys.Content(segmentPath(1))
-	binary.LittleEndian.PutUint32(header[8:], 2)
+	binary.LittleEndian.PutUint32(header[8:], 3)
 	for _, change := range []func(){
 		func() { header[100] ^= 1 },
 		func() {

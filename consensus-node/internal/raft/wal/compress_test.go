@@ -1,0 +1,51 @@
+package wal_test
+
+import (
+	"encoding/binary"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
+)
+
+func TestCompression(t *testing.T) {
+	fsys, written := faultfs.New(1), 0
+	opts := wal.Options{SegmentBytes: 4 << 20, ObserveWrite: func(bytes int, _ time.Duration) { written += bytes }}
+	log, err := wal.Create(fsys, dir, wal.Metadata{}, opts)
+	require.NoError(t, err)
+	var want []string
+	add := func(size int) {
+		want = append(want, strings.Repeat("value", size/5))
+		require.NoError(t, log.Append([]*raftpb.Entry{entry(uint64(len(want)), 1, want[len(want)-1])}, hardState(1, 1, 0), true))
+	}
+	add(1000)
+	for range 2 { // each process starts a frame
+		log.Compress()
+		add(1000)
+		add(1500_000) // spliced
+		add(10)
+		require.NoError(t, log.Close())
+		log, _, err = wal.Open(fsys, dir, opts)
+		require.NoError(t, err)
+	}
+	require.Less(t, written, 10_000)
+	log.Compress()
+	add(1500_000)
+	require.NoError(t, log.Close())
+
+	_, state, err := wal.Open(fsys, dir, opts)
+	require.NoError(t, err)
+	require.Len(t, state.Entries, len(want))
+	for i, e := range state.Entries {
+		require.True(t, want[i] == string(e.GetData()), "entry %d", i+1) //nolint:testifylint // too long to print
+	}
+	// The second segment starts with the first compressed record, and is full by its uncompressed size.
+	for seq, version := range map[uint64]uint32{1: 1, 2: 2, 3: 2} {
+		require.Equal(t, version, binary.LittleEndian.Uint32(fsys.Content(segmentPath(seq))[8:]), "segment %d", seq)
+	}
+}

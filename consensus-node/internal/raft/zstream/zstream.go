@@ -1,0 +1,112 @@
+// Package zstream compresses a sequence of messages as one Zstandard frame, so that each can refer to the earlier ones.
+// The receiver must decode all of them, in order.
+package zstream
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/effort"
+)
+
+const (
+	// WindowBytes is how far back a message can refer, which determines the memory of both sides.
+	WindowBytes = 1 << 20
+	// MessageBytesMax limits a message. It allows for a request of the default maximum size.
+	MessageBytesMax = 4 << 20
+	// messageBytesMin is the smallest message that is worth the CPU time.
+	messageBytesMin = 256
+	// keptBytesMax limits the output buffer that is kept for the next message.
+	keptBytesMax = 1 << 20
+)
+
+// Encoder compresses the messages of one frame. The zero value is ready to use, and allocates on first use.
+type Encoder struct {
+	encoder *zstd.Encoder
+	out     bytes.Buffer
+	backoff effort.Backoff
+}
+
+// Wants reports whether to compress a message of the given size. It declines most messages while they do not shrink.
+func (e *Encoder) Wants(size int) bool {
+	return size >= messageBytesMin && size <= MessageBytesMax && e.backoff.Try()
+}
+
+// Bound returns the most bytes that Encode returns for a message of the given size.
+func Bound(size int) int {
+	const frameHeader, blockHeader, blockBytes = 32, 3, 32 << 10
+	return size + frameHeader + blockHeader*(1+size/blockBytes)
+}
+
+// Encode returns the compressed concatenation of parts, which is valid until the next call. The caller must deliver it
+// even if it is larger.
+func (e *Encoder) Encode(parts ...[]byte) (_ []byte, err error) {
+	if e.encoder == nil {
+		e.encoder, err = zstd.NewWriter(&e.out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(WindowBytes),
+			zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)) // the frame never ends, so no checksum is sent
+		if err != nil {
+			return nil, err
+		}
+	}
+	if e.out.Reset(); e.out.Cap() > keptBytesMax {
+		e.out = bytes.Buffer{}
+	}
+	size := 0
+	for _, part := range parts {
+		if _, err := e.encoder.Write(part); err != nil {
+			return nil, err
+		}
+		size += len(part)
+	}
+	if err := e.encoder.Flush(); err != nil {
+		return nil, err
+	}
+	e.backoff.Useful(size, e.out.Len())
+	return e.out.Bytes(), nil
+}
+
+// Restart makes the next message start a new frame.
+func (e *Encoder) Restart() {
+	if e.encoder != nil {
+		e.encoder.Reset(&e.out)
+	}
+}
+
+// Decoder expands the messages of one frame. The zero value is ready to use.
+type Decoder struct {
+	decoder *zstd.Decoder
+	in      bytes.Reader
+}
+
+// Decode returns the next message, of the given size, in a new slice. After an error only Restart may be called.
+func (d *Decoder) Decode(compressed []byte, size int) (_ []byte, err error) {
+	if size <= 0 || size > MessageBytesMax {
+		return nil, fmt.Errorf("it expands to %d bytes, expected 1 to %d", size, MessageBytesMax)
+	}
+	d.in.Reset(compressed)
+	if d.decoder == nil { // without concurrency, it starts no goroutine and reads only the blocks that it is asked for
+		if d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytes)); err != nil {
+			return nil, err
+		}
+	}
+	plain := make([]byte, size)
+	if _, err := io.ReadFull(d.decoder, plain); err != nil {
+		return nil, err
+	}
+	if d.in.Len() > 0 {
+		return nil, errors.New("it expands to more than the announced size")
+	}
+	return plain, nil
+}
+
+// Restart releases the Decoder's memory, and makes it expect the start of a frame.
+func (d *Decoder) Restart() {
+	if d.decoder != nil {
+		d.decoder.Close()
+	}
+	d.decoder = nil
+}

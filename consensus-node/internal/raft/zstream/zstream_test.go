@@ -1,0 +1,59 @@
+package zstream_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
+)
+
+func noise(size int) []byte {
+	data := make([]byte, size)
+	_, _ = rand.Read(data)
+	return data
+}
+
+func TestMessagesStayWithinTheBound(t *testing.T) {
+	var encoder zstream.Encoder
+	var decoder zstream.Decoder
+	for _, size := range []int{1, 300, 64 << 10, 64<<10 + 1, zstream.MessageBytesMax, 300} {
+		message := noise(size)
+		data, err := encoder.Encode(message[:size/2], message[size/2:])
+		require.NoError(t, err)
+		require.LessOrEqual(t, len(data), zstream.Bound(size))
+		got, err := decoder.Decode(data, size)
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(message, got))
+	}
+}
+
+func TestIncompressibleMessagesAreRarelyTried(t *testing.T) {
+	var encoder zstream.Encoder
+	tries := func(message func() []byte) (n int) {
+		for range 2000 {
+			if encoder.Wants(1000) {
+				_, err := encoder.Encode(message())
+				require.NoError(t, err)
+				n++
+			}
+		}
+		return n
+	}
+	require.Less(t, tries(func() []byte { return noise(1000) }), 40)
+	require.Greater(t, tries(func() []byte { return make([]byte, 1000) }), 1800)
+}
+
+func FuzzDecode(f *testing.F) {
+	seed, err := new(zstream.Encoder).Encode(bytes.Repeat([]byte("message"), 100))
+	require.NoError(f, err)
+	f.Add(seed, 700)
+	f.Fuzz(func(t *testing.T, data []byte, size int) {
+		if got, err := new(zstream.Decoder).Decode(data, size); err == nil {
+			require.Len(t, got, size)
+			require.LessOrEqual(t, size, zstream.MessageBytesMax)
+		}
+	})
+}
