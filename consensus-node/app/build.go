@@ -119,7 +119,8 @@ func (n *Node) openDisk() error {
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
-			QuietOps:      int(min(n.cfg.SnapshotCount, store.DefaultQuietOps)), // the log is truncated only up to a commit
+			QuietOps: int(min(n.cfg.SnapshotCount, store.DefaultQuietOps)), // the log is truncated only up to a commit
+			Compress: storage.compress, ExpandedBytesMax: quota.Bytes(n.cfg.Space.QuotaBytes),
 			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
 			OnDamage:  func() { offer(n.damaged, struct{}{}) },
 			OnDurable: func(uint64) { offer(n.durable, struct{}{}) },
@@ -211,6 +212,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
 		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot,
+		Compress: n.cfg.storage.compress,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
@@ -289,6 +291,7 @@ func (n *Node) buildAPI() {
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
+		Compress: n.cfg.storage.compress, QuotaBytes: n.space.QuotaBytes,
 		Warnings: n.dir.RejectedWarnings,
 		RunID:    rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}

@@ -50,6 +50,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "scrub", Run: func(ctx context.Context) error { return storagehealth.Scrub(ctx, n.disk.Store) }},
 		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
 		{Name: "compaction", Run: compaction.Run},
+		{Name: "compression", Run: n.startCompression},
 		{Name: "growth", Run: n.describe.Run},
 		{Name: "events", Run: func(ctx context.Context) error { return n.describe.Observe(ctx, n.cfg.Name) }},
 		{Name: "feed", Run: feed.Run},

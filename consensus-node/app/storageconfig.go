@@ -14,6 +14,7 @@ import (
 type storageConfig struct {
 	walDir          string
 	noSync, mlock   bool
+	compress        bool
 	commitInterval  time.Duration
 	commitOps       int
 	defragMegabytes uint
@@ -22,6 +23,9 @@ type storageConfig struct {
 func (c *storageConfig) declare(set *config.Set) {
 	set.Group("Storage", func(f *pflag.FlagSet) {
 		f.StringVar(&c.walDir, "wal-dir", "", "Directory of the Raft log, for example on its own disk (default \"${data-dir}/member/log\").")
+		f.BoolVar(&c.compress, "compress-values", false,
+			"Compress values in the database, in the log and between members. Set it on every member; a defragmentation converts existing values. "+
+				"etcd and releases before 0.4 then need \"snapshot export\" to read the data.")
 		f.DurationVar(&c.commitInterval, "backend-batch-interval", 0,
 			"Longest time between database commits (0: "+store.DefaultCommitInterval.String()+", or "+store.QuietInterval.String()+
 				" while little is written). Requests do not wait for commits.")
@@ -43,7 +47,7 @@ func (n *Node) defragmentAtStart() {
 	if threshold == 0 || max(before-database.SizeInUse(), 0)/megabyte < int64(threshold) {
 		return
 	}
-	release, err := n.volume.ClaimCopy(database.SizeInUse())
+	release, err := n.volume.ClaimCopy(database.CopySize())
 	if err == nil {
 		defer release()
 		err = database.Defragment(context.Background())

@@ -29,6 +29,8 @@ const (
 	OwnAuthTokens    = "holdfast_auth_tokens"
 	OwnImport        = "holdfast_import"
 	OwnImportParts   = "holdfast_import_parts"
+	OwnBases         = "holdfast_bases"
+	OwnBaseUses      = "holdfast_base_uses"
 )
 
 // Rows of Meta, Auth and OwnMeta.
@@ -51,7 +53,7 @@ const (
 func Buckets() []string {
 	return []string{
 		Key, Meta, Lease, Alarm, Cluster, Members, MembersRemoved, Auth, AuthUsers, AuthRoles,
-		OwnMeta, OwnLease, OwnAuth, OwnAuthPasswords, OwnAuthTokens, OwnImport, OwnImportParts,
+		OwnMeta, OwnLease, OwnAuth, OwnAuthPasswords, OwnAuthTokens, OwnImport, OwnImportParts, OwnBases, OwnBaseUses,
 	}
 }
 

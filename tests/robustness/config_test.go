@@ -50,6 +50,7 @@ func dimensions() []dimension {
 		{"compaction", "off on", ""},
 		{"mixed", "off on", ""},
 		{"balancer", "off on", ""},
+		{"compression", "off on", "compress-values=true"},
 	}
 }
 

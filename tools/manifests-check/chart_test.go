@@ -30,6 +30,7 @@ env: {ETCD_LOG_LEVEL: debug, ETCD_LISTEN_METRICS_URLS: "http://[::]:9100"}
 members:
   replicas: 5
   antiAffinity: preferred
+  compressValues: true
   leaderPriority: {ordinals: {0: 2, "4": -1}, zones: {east: 1000000}}
   storage: {size: 1Ti, className: fast}
   resources: {limits: {memory: 8Gi}}
@@ -253,6 +254,7 @@ func TestChartValuesTakeEffect(t *testing.T) {
 		{"consensus endpoints", strings.Count(environment(proxy)["HOLDFAST_CONSENSUS_ENDPOINTS"], "://"), 5},
 		{"storage", claim.Resources.Requests.Storage().String() + " " + *claim.StorageClassName, "1Ti fast"},
 		{"automatic defragmentation", environment(members)["HOLDFAST_AUTO_DEFRAG"], true},
+		{"compression", environment(members)["HOLDFAST_COMPRESS_VALUES"], true},
 		{"leader priority", environment(members)["HOLDFAST_LEADER_PRIORITY"], "db-consensus-0=2,db-consensus-4=-1,east=1000000"},
 		{"GOMEMLIMIT", environment(members)["GOMEMLIMIT"], "6144MiB"},
 		{"a shared variable", environment(proxy)["ETCD_LOG_LEVEL"], "debug"},

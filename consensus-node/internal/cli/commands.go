@@ -28,6 +28,13 @@ func Commands(program string) []process.Command {
 			return snapshotStatus(program, src.Args, stdout)
 		},
 	}
+	export := process.Command{
+		Use: "export FILE", Summary: "Write an uncompressed copy of a snapshot, which etcd and earlier releases can restore.",
+		Flags: new(exportFlags).declare,
+		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
+			return exportSnapshot(ctx, program, src.Args, stdout)
+		},
+	}
 	dump := process.Command{
 		Use: "dump", Summary: "Print the Raft log of a stopped member as JSON lines.",
 		Flags: func(f *pflag.FlagSet) { declareDataDir(f, &datadir.Dir{}) },
@@ -43,7 +50,7 @@ func Commands(program string) []process.Command {
 		},
 	}
 	return []process.Command{
-		{Use: "snapshot", Summary: "Restore or inspect a snapshot file.", Commands: []process.Command{restore, status}},
+		{Use: "snapshot", Summary: "Restore, inspect or export a snapshot file.", Commands: []process.Command{restore, status, export}},
 		{Use: "log", Summary: "Inspect the Raft log of a stopped member.", Commands: []process.Command{dump}},
 		{Use: "migrate", Summary: "Move data from etcd to Holdfast.", Commands: []process.Command{dataDir}},
 		resizeCommand(),

@@ -1,4 +1,4 @@
-// Package cli implements the offline commands: snapshot restore, snapshot status, log dump and
+// Package cli implements the offline commands: snapshot restore, status and export, log dump and
 // migrate data-dir.
 package cli
 
@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
-// Snapshot runs "restore" or "status" with etcdutl's arguments and flags. Like etcdutl, it ignores the
+// Snapshot runs "export", or "restore" or "status" with etcdutl's arguments and flags. Like etcdutl, it ignores the
 // environment, which configures the server. Errors are one line each.
 func Snapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
 	command := ""
@@ -34,10 +34,12 @@ func Snapshot(ctx context.Context, program string, args []string, stdout, stderr
 	switch command {
 	case "restore":
 		return restoreSnapshot(ctx, program, args[1:], stdout, stderr)
+	case "export":
+		return exportSnapshot(ctx, program, args[1:], stdout)
 	case "status":
 		return snapshotStatus(program, args[1:], stdout)
 	}
-	return failure.New(failure.Config, fmt.Sprintf("unknown snapshot command %q: use \"restore\" or \"status\"", command))
+	return failure.New(failure.Config, fmt.Sprintf("unknown snapshot command %q: use \"restore\", \"status\" or \"export\"", command))
 }
 
 // parseFile parses the flags of a command that takes one file. For --help it prints the usage and
@@ -74,11 +76,15 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "Members of the new cluster, name=url,....")
 	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "Token of the new cluster.")
 	f.Var(r.peers, "initial-advertise-peer-urls", "Peer URLs to advertise to the other members.")
-	f.BoolVar(&r.skipHash, "skip-hash-check", false,
-		"Accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost.")
+	declareSkipHash(f, &r.skipHash)
 	f.Uint64Var(&r.bump, "bump-revision", 0, "Amount to add to the latest revision, so that it exceeds any that clients have seen.")
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "Mark all revisions up to the bumped one as compacted; required with --bump-revision.")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
+}
+
+func declareSkipHash(f *pflag.FlagSet, skip *bool) {
+	f.BoolVar(skip, "skip-hash-check", false,
+		"Accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost.")
 }
 
 // plan validates the flags as etcdutl does, by the rules for a server's first start.

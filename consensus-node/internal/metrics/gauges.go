@@ -148,6 +148,8 @@ func (n *Sources) storeMetrics(gauge func(name, help string, value func() float6
 	gauge("etcd_disk_defrag_inflight", "1 while the database is being defragmented.", func() float64 { return truth(store.Defragmenting()) })
 	gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.",
 		func() float64 { return float64(n.QuotaBytes) })
+	gauge("holdfast_store_compression_saved_bytes", "How much more the stored values would take without compression.",
+		func() float64 { return float64(store.Saved()) })
 	gauge("holdfast_store_pending_bytes", "Bytes of applied changes not yet committed to the database.",
 		func() float64 { return float64(store.Pending()) })
 	gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.", n.state(func(v *apply.View) int64 { return v.KV.Keys() }))

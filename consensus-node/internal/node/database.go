@@ -34,13 +34,13 @@ type Store interface {
 
 // Reader is an immutable read snapshot of the stored revisions; see [store.Reader].
 type Reader interface {
-	mvcc.Encoded
+	mvcc.Rows
 	mvcc.Changes
 	// Visit scans all revisions. fn must not retain its arguments.
 	Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
 	// VisitIndex is a faster Visit without values, and reports whether it was available.
 	VisitIndex(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error)
-	// Stored yields keys and values in their on-disk encoding.
+	// Stored yields keys and values in their uncompressed on-disk encoding.
 	Stored(err *error) iter.Seq2[[]byte, []byte]
 	// Generation counts the commits, snapshot installs and defragmentations before the Reader was opened.
 	Generation() uint64

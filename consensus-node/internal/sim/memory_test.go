@@ -259,7 +259,9 @@ func (r *pictureReader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return r.p.revs[i].kv, nil
 }
 
-func (r *pictureReader) Encoded(rev mvcc.Revision) ([]byte, error) {
+func (*pictureReader) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
+
+func (r *pictureReader) Row(rev mvcc.Revision) ([]byte, error) {
 	i, ok := r.p.find(rev)
 	if !ok {
 		return nil, fmt.Errorf("%w: %d_%d", store.ErrNoRevision, rev.Main, rev.Sub)

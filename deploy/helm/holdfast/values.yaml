@@ -83,6 +83,8 @@ members:
   dataDir: /data/holdfast
   # Defragment one member at a time, and clear NOSPACE when there is space again.
   autoDefrag: true
+  # Compress values in the database, in the log and between members. Releases before 0.4 cannot read the data then.
+  compressValues: false
   # Leadership moves to the healthy member with the highest number; the default is 0. An ordinal takes
   # precedence over a zone, and zones need zones.routing.
   leaderPriority:

@@ -14,13 +14,45 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
-// ParseEvent returns the event that a row of schema.Key stores, as a watch delivers it.
-func ParseEvent(key, value []byte) (*mvccpb.Event, error) {
+// Revisions is the bucket schema.Key of a snapshot, whose rows may be compressed.
+type Revisions struct {
+	*bbolt.Bucket
+	decoder compressed.Decoder
+	plain   []byte
+}
+
+// RevisionsOf returns the revisions in a transaction of ViewDatabase.
+func RevisionsOf(tx *bbolt.Tx) *Revisions {
+	const dictionaries = 64
+	r := &Revisions{Bucket: tx.Bucket([]byte(schema.Key))}
+	r.decoder = compressed.Decoder{Find: r.Base, Dictionaries: dictionaries}
+	return r
+}
+
+// Base returns the row that compressed rows refer to, which may have been compacted, or nil if it is missing.
+func (r *Revisions) Base(base compressed.Revision) []byte {
+	key := schema.AppendRevision(nil, base.Main, base.Sub, false)
+	row := r.Get(key)
+	if bases := r.Tx().Bucket([]byte(schema.OwnBases)); row == nil && bases != nil {
+		return bases.Get(key)
+	}
+	return row
+}
+
+// Event returns the event that a row stores, as a watch delivers it.
+func (r *Revisions) Event(key, value []byte) (_ *mvccpb.Event, err error) {
 	revision, _, deleted, ok := schema.ParseRevision(key)
 	if !ok {
 		return nil, fmt.Errorf("malformed revision %x", key)
+	}
+	if compressed.Is(value) {
+		if r.plain, err = r.decoder.Expand(r.plain[:0], value); err != nil {
+			return nil, fmt.Errorf("revision %x: %w", key, err)
+		}
+		value = r.plain
 	}
 	event := &mvccpb.Event{Kv: &mvccpb.KeyValue{}}
 	if err := proto.Unmarshal(value, event.GetKv()); err != nil {
@@ -135,12 +167,13 @@ func (s *Snapshot) readRevision(tx *bbolt.Tx) error {
 		}
 	}
 	var events []*mvccpb.Event
-	cursor := tx.Bucket([]byte(schema.Key)).Cursor()
+	revisions := RevisionsOf(tx)
+	cursor := revisions.Cursor()
 	// A revision bump writes an empty row, and compacts at it.
 	key, value := cursor.Seek(schema.AppendRevision(nil, s.CompactRevision, 0, false))
 	state.Revision, s.Bumped = max(s.CompactRevision, 1), key != nil && len(value) == 0
 	for key, value := cursor.Last(); key != nil; key, value = cursor.Prev() {
-		event, err := ParseEvent(key, value)
+		event, err := revisions.Event(key, value)
 		if err != nil {
 			return err
 		}

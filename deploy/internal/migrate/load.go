@@ -42,7 +42,7 @@ func (c *copier) load(ctx context.Context, snapshot *follow.Snapshot) error {
 	}
 	err := follow.ViewDatabase(snapshot.Path, func(tx *bbolt.Tx) error {
 		_ = os.Remove(snapshot.Path) // it stays open, and a kill during the copy leaves no file
-		l := loader{copier: c, rows: tx.Bucket([]byte(schema.Key)), head: head, base: max(compactRevision(tx), target.GetState().GetBaseRevision())}
+		l := loader{copier: c, rows: follow.RevisionsOf(tx), head: head, base: max(compactRevision(tx), target.GetState().GetBaseRevision())}
 		l.task = c.progress.Start("copying the snapshot", progress.Revisions, snapshot.Revision-head)
 		defer l.task.End()
 		if l.base > head {
@@ -73,7 +73,7 @@ func compactRevision(tx *bbolt.Tx) (revision int64) {
 // loader copies the key bucket of one snapshot.
 type loader struct {
 	*copier
-	rows *bbolt.Bucket
+	rows *follow.Revisions
 	// head is the target's revision at the start. base is the revision up to which compaction has left gaps
 	// in the history.
 	head, base int64
@@ -86,7 +86,7 @@ func (l loader) scan(after, upTo int64, fn func(event *mvccpb.Event, sub int64) 
 	const subOffset = 9 // after the main revision and '_'
 	cursor := l.rows.Cursor()
 	for key, value := cursor.Seek(binary.BigEndian.AppendUint64(nil, uint64(after+1))); key != nil; key, value = cursor.Next() {
-		event, err := follow.ParseEvent(key, value)
+		event, err := l.rows.Event(key, value)
 		if err != nil || event.GetKv().GetModRevision() > upTo {
 			return err
 		}

@@ -127,7 +127,9 @@ func (l *leaving) Value(mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return &mvccpb.KeyValue{Key: []byte("k")}, nil
 }
 
-func (l *leaving) Encoded(mvcc.Revision) ([]byte, error) {
+func (*leaving) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
+
+func (l *leaving) Row(mvcc.Revision) ([]byte, error) {
 	l.next()
 	return []byte("any"), nil
 }

@@ -209,7 +209,7 @@ func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reach
 }
 
 // storedRevision converts one revision's changes to the feed's format, without decoding key-values.
-func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revision, error) {
+func storedRevision(changes []mvcc.Change, values mvcc.Rows) (*feedv1.Revision, error) {
 	revision := &feedv1.Revision{Revision: changes[0].Rev.Main, Events: make([]*feedv1.Event, len(changes))}
 	for i, c := range changes {
 		event := &feedv1.Event{Key: buffers.Bytes(c.Key), Deleted: c.Deleted, PreviousModRevision: c.Prev.Main}
@@ -218,7 +218,7 @@ func storedRevision(changes []mvcc.Change, values mvcc.Encoded) (*feedv1.Revisio
 			event.Kv = dbformat.Encode(&mvccpb.KeyValue{Key: event.GetKey(), ModRevision: c.Rev.Main})
 			continue
 		}
-		stored, err := values.Encoded(c.Rev)
+		stored, err := mvcc.Encoded(values, c.Rev)
 		if err != nil {
 			return nil, err
 		}

@@ -64,7 +64,7 @@ func valueAt(view *node.View, key []byte, modRevision int64) ([]byte, error) {
 		return nil, err
 	}
 	if stored.Main > 0 && stored.Main == modRevision {
-		data, err := view.Values.Encoded(stored)
+		data, err := mvcc.Encoded(view.Values, stored)
 		return bytes.Clone(data), err
 	}
 	if at == modRevision {

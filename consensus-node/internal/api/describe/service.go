@@ -31,6 +31,9 @@ type Service struct {
 	// InitialCluster is the value of --initial-cluster, or empty if the flag is not set.
 	InitialCluster string
 	AutoCompaction bool
+	// Compress is --compress-values.
+	Compress   bool
+	QuotaBytes int64
 	// Warnings, if set, returns those about the data directory.
 	Warnings func() []string
 	Events   *Events
@@ -40,8 +43,9 @@ type Service struct {
 	// RunID is the value of DescribeResponse.Run.
 	RunID uint64
 
-	growth  growth
-	backups backups
+	growth   growth
+	backups  backups
+	estimate estimate
 }
 
 // Run samples the size of the database until ctx ends.
@@ -73,7 +77,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		Leases: new(uint64(view.Leases.Len())), Importing: migration.Active(view.Import), Growth: s.growth.until(s.sample(view.KV)),
 	}
 	response.UptimeMs, response.Disk = new(uint64(time.Since(s.Started).Milliseconds())), s.disk()
-	response.Growth.AutoCompaction = s.AutoCompaction
+	response.Growth.AutoCompaction, response.Compression = s.AutoCompaction, s.compression()
 	s.describeTiming(response, view.Members.Members())
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))

@@ -11,7 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Defragment defragments the database. As in etcd, it continues if the caller stops waiting, until it
@@ -25,7 +27,10 @@ func (s *Service) Defragment(ctx context.Context, _ *consensusv1.Call, _ *pb.Def
 }
 
 func (s *Service) defragmentOnce(ctx context.Context) error {
-	release, err := s.claimCopy(s.backend.Store.SizeInUse())
+	if err := s.finishCompaction(ctx); err != nil {
+		return err
+	}
+	release, err := s.claimCopy(s.backend.Store.CopySize())
 	if err != nil {
 		return status.Errorf(codes.ResourceExhausted, "holdfast: %v: make room on it and retry the defragmentation", err)
 	}
@@ -33,10 +38,38 @@ func (s *Service) defragmentOnce(ctx context.Context) error {
 	before, start := s.backend.Store.Size(), time.Now()
 	if err := s.backend.Store.Defragment(ctx); err != nil {
 		s.backend.Logger.Warn("defragmentation failed", "error", err)
+		if errors.Is(err, store.ErrExpands) {
+			return status.Errorf(codes.FailedPrecondition, "holdfast: %v", err)
+		}
 		return err
 	}
 	s.backend.Logger.Info("defragmentation finished",
 		"bytes_before", before, "bytes_after", s.backend.Store.Size(), "took", time.Since(start).String())
+	return nil
+}
+
+// finishCompaction waits for the deletions of the cluster's last compaction, so that a defragmentation copies nothing that
+// was compacted before it was requested. A member that cannot reach the leader uses the last compaction that it knows.
+func (s *Service) finishCompaction(ctx context.Context) error {
+	briefly := func(wait func(context.Context) error) error {
+		ctx, cancel := context.WithTimeout(ctx, s.backend.Timing().Of(timing.T))
+		defer cancel()
+		return wait(ctx)
+	}
+	if s.backend.Raft.Status().Leader != 0 {
+		_ = briefly(s.backend.Node.Readable)
+	}
+	_, revision := s.backend.Node.Revisions()
+	for !s.backend.Store.DiskFull() { // the defragmentation reports that
+		if briefly(func(ctx context.Context) error { return s.backend.Node.AwaitCompacted(ctx, revision) }) == nil {
+			break
+		}
+		view, err := s.backend.Node.Current() // fails once the node has stopped
+		if err != nil {
+			return err
+		}
+		view.Release()
+	}
 	return nil
 }
 

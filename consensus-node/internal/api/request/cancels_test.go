@@ -1,6 +1,7 @@
 package request
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +54,9 @@ func (l *leaving) Value(mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return &mvccpb.KeyValue{Key: []byte("k")}, nil
 }
 
-func (l *leaving) Encoded(mvcc.Revision) ([]byte, error) {
+func (*leaving) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
+
+func (l *leaving) Row(mvcc.Revision) ([]byte, error) {
 	l.next()
 	return []byte("any"), nil
 }
@@ -131,7 +134,9 @@ func TestLongReadsEndWithTheirTime(t *testing.T) {
 // large is a database of large values.
 type large struct{ node.Reader }
 
-func (large) Encoded(mvcc.Revision) ([]byte, error) { return make([]byte, manyBytes), nil }
+func (large) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
+
+func (large) Row(mvcc.Revision) ([]byte, error) { return bytes.Repeat([]byte("v"), manyBytes), nil }
 
 func (large) Value(mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return &mvccpb.KeyValue{Value: make([]byte, manyBytes)}, nil

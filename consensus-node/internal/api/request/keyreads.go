@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
 // A read is long, and gets its own goroutine, if it visits manyKeys keys or needs another value after reading
@@ -70,7 +71,7 @@ func (k keyRead) eachRange(fn func(*pb.RangeRequest)) {
 func (d *Dispatcher) encodeKeys(
 	ctx context.Context, view *node.View, k keyRead, turn *longread.Read, bytesMax int, send func([]byte, int) error,
 ) (data []byte, err error) {
-	keys, values := view.KV, mvcc.Encoded(view.Values)
+	keys, values := view.KV, mvcc.Rows(view.Values)
 	if turn == nil && k.visitsMany(keys, nil) { // keys were added since the call arrived
 		return nil, errLong
 	}
@@ -115,7 +116,7 @@ func withheldBytes(err error) int64 {
 // value. It returns errLong once a short read has read manyBytes.
 type keyValues struct {
 	ctx    context.Context //nolint:containedctx // the read's context
-	values mvcc.Encoded
+	values mvcc.Rows
 	turn   *longread.Read // nil for a short read
 	bytes  int
 }
@@ -139,11 +140,13 @@ func (b *keyValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return kv, err
 }
 
-func (b *keyValues) Encoded(rev mvcc.Revision) ([]byte, error) {
+func (b *keyValues) Row(rev mvcc.Revision) ([]byte, error) {
 	if err := b.ended(); err != nil {
 		return nil, err
 	}
-	data, err := b.values.Encoded(rev)
-	b.bytes += len(data)
+	data, err := b.values.Row(rev)
+	b.bytes += compressed.Size(data)
 	return data, err
 }
+
+func (b *keyValues) Expand(dst, row []byte) ([]byte, error) { return b.values.Expand(dst, row) }

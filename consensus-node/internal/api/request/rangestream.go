@@ -131,7 +131,7 @@ func newRangePages(request *pb.RangeRequest, revision int64, targetBytes int) *r
 // pageSource is the index and the values of one read snapshot.
 type pageSource struct {
 	KV     *mvcc.View
-	Values mvcc.Encoded
+	Values mvcc.Rows
 }
 
 // next reads the next page.
@@ -231,7 +231,7 @@ func nextLimit(limit int64, size, target int) int64 {
 // pageValues ends a page when its values get too large. etcd has no such limit, so many small values
 // followed by many large ones can produce a page that does not fit in memory.
 type pageValues struct {
-	stored mvcc.Encoded
+	stored mvcc.Rows
 	left   int
 	taken  int64
 	// encoded holds the stored values as RangeResponse fields in wire format. last is the offset of the
@@ -251,7 +251,7 @@ const responseKvs protowire.Number = 2
 
 // Value appends a value to the page if it fits or is the first, and returns a placeholder.
 func (p *pageValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
-	data, err := p.stored.Encoded(rev)
+	data, err := mvcc.Encoded(p.stored, rev)
 	if err != nil {
 		return nil, err
 	}

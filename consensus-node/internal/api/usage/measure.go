@@ -30,7 +30,7 @@ type index interface {
 }
 
 type values interface {
-	Encoded(rev mvcc.Revision) ([]byte, error)
+	Row(rev mvcc.Revision) ([]byte, error)
 }
 
 // group counts the keys of one prefix.
@@ -62,7 +62,7 @@ func measure(ctx context.Context, index index, values values, prefix string, dep
 		}
 		unsized := g.revisions - g.sized
 		if unsized*exactRevisions >= g.revisions && (s.reads < readsMax || unsized >= max(lateRevisions, g.sized)) {
-			if stored, err := values.Encoded(rev); err == nil { // an old revision may be compacted already
+			if stored, err := values.Row(rev); err == nil { // an old revision may be compacted already
 				g.bytes, g.sized = g.bytes+unsized*int64(len(stored)), g.revisions
 				s.reads, s.readBytes = s.reads+1, s.readBytes+int64(len(stored))
 			}

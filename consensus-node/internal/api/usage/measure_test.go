@@ -40,7 +40,7 @@ func (s *store) EachRevision(prefix string, fn func(string, mvcc.Revision, bool)
 	}
 }
 
-func (s *store) Encoded(rev mvcc.Revision) ([]byte, error) {
+func (s *store) Row(rev mvcc.Revision) ([]byte, error) {
 	s.reads++
 	return s.zeros[:s.revisions[rev.Main].size], nil
 }

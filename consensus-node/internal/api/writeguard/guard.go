@@ -55,7 +55,7 @@ func (g *Guard) staysFull(cost int64) bool {
 
 // Usage returns the database's sizes, including the changes that are not committed yet.
 func (g *Guard) Usage() quota.Usage {
-	pending := g.Store.Pending()
+	pending := g.Store.PendingStored()
 	return quota.Usage{InUse: g.Store.SizeInUse() + pending, File: g.Store.Size() + pending, FileMax: g.Store.SizeMax()}
 }
 

@@ -66,7 +66,7 @@ func (m Local) Ask(ctx context.Context, other member.Member) (*peerv1.StorageSta
 
 // Defragment implements [Member].
 func (m Local) Defragment(ctx context.Context) error {
-	release, err := m.Disk.ClaimCopy(m.Store.SizeInUse())
+	release, err := m.Disk.ClaimCopy(m.Store.CopySize())
 	if err != nil {
 		return err
 	}

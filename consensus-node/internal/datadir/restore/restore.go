@@ -75,18 +75,28 @@ func Run(ctx context.Context, p Plan) (Result, error) {
 	if err := cmp.Or(checkDir(p.Dir), checkLogDir(p.LogDir)); err != nil {
 		return Result{}, err
 	}
-	if err := checkHash(p.Snapshot, p.SkipHash); err != nil {
-		return Result{}, err
-	}
-	source, err := store.OpenForeign(p.Snapshot)
+	source, err := open(p.Snapshot, p.SkipHash)
 	if err != nil {
-		return Result{}, unreadable(p.Snapshot, err)
+		return Result{}, err
 	}
 	defer func() { _ = source.Close() }() // read-only
-	if err := checkContent(p.Snapshot, source); err != nil {
-		return Result{}, err
-	}
 	return build(ctx, p, source)
+}
+
+// open opens a snapshot that a node could serve. The caller must close it.
+func open(snapshot string, skipHash bool) (*store.Foreign, error) {
+	if err := checkHash(snapshot, skipHash); err != nil {
+		return nil, err
+	}
+	source, err := store.OpenForeign(snapshot)
+	if err != nil {
+		return nil, unreadable(snapshot, err)
+	}
+	if err := checkContent(snapshot, source); err != nil {
+		_ = source.Close() // read-only
+		return nil, err
+	}
+	return source, nil
 }
 
 // volumeEntries are created by mkfs, or by mounting a new volume.

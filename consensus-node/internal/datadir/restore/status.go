@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 	"os"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
@@ -71,8 +73,8 @@ func (s *Status) sum(source *store.Foreign) error {
 		if err != nil {
 			return err
 		}
-		kv, err := dbformat.Decode(value)
-		if err == nil {
+		kv := &mvccpb.KeyValue{}
+		if err = dbformat.DecodeRow(kv, value); err == nil {
 			err = mvcc.CheckStored(last, rev, tombstone, kv)
 		}
 		if err != nil {

@@ -113,6 +113,8 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	case *journalv1.Command_ExtendTokens:
 		s.m.auth.Extend(cmd.ExtendTokens, &s.res.Batch)
 		return s.done(nil), nil
+	case *journalv1.Command_AllowCompression: // its entry has raised the feature level
+		return s.done(nil), nil
 	case *journalv1.Command_ImportStep:
 		return decode(cmd.ImportStep, &migrationv1.ImportRequest{}, s.importStep)
 	}

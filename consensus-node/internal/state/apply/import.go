@@ -21,7 +21,8 @@ import (
 func allowedDuringImport(c *journalv1.Command) bool {
 	switch c.GetCommand().(type) {
 	case *journalv1.Command_ImportStep, *journalv1.Command_ViewChange, *journalv1.Command_Alarm,
-		*journalv1.Command_MemberAttributes, *journalv1.Command_ClusterVersion, *journalv1.Command_ExtendTokens:
+		*journalv1.Command_MemberAttributes, *journalv1.Command_ClusterVersion, *journalv1.Command_ExtendTokens,
+		*journalv1.Command_AllowCompression:
 		return true
 	}
 	return false

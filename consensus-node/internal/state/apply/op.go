@@ -60,7 +60,7 @@ func opOf(c *journalv1.Command) Op {
 		return OpAlarm
 	case *journalv1.Command_MemberAttributes:
 		return OpMemberAttributes
-	case *journalv1.Command_ClusterVersion:
+	case *journalv1.Command_ClusterVersion, *journalv1.Command_AllowCompression:
 		return OpClusterVersion
 	case *journalv1.Command_Auth:
 		return OpAuthChange

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
 // Fields of mvccpb.KeyValue.
@@ -125,4 +126,17 @@ func setInt(kv *mvccpb.KeyValue, field protowire.Number, v int64) {
 	case fieldLease:
 		kv.Lease = v
 	}
+}
+
+// DecodeRow is DecodeInto for a row that may be compressed, in which case it omits the value.
+func DecodeRow(kv *mvccpb.KeyValue, row []byte) error {
+	if !compressed.Is(row) {
+		return DecodeInto(kv, row)
+	}
+	parsed, err := compressed.Parse(row)
+	if err == nil {
+		err = DecodeInto(kv, parsed.KeyValue)
+	}
+	kv.Value = nil
+	return err
 }

@@ -33,8 +33,10 @@ const (
 	Auth Level = 2
 	// Import adds the steps and the state of an import from another cluster.
 	Import Level = 3
+	// Compression lets each member compress the values in its database and its log.
+	Compression Level = 4
 	// Supported is the highest level that this program understands.
-	Supported = Import
+	Supported = Compression
 	// unknown is above every level, so a command that Of does not list is never proposed.
 	unknown = ^Level(0)
 )
@@ -60,6 +62,8 @@ func Of(c *journalv1.Command) Level {
 		return Auth
 	case *journalv1.Command_ImportStep:
 		return Import
+	case *journalv1.Command_AllowCompression:
+		return Compression
 	}
 	return unknown
 }

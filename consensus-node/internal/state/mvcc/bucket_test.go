@@ -39,7 +39,9 @@ func (b *bucket) Value(rev Revision) (*mvccpb.KeyValue, error) {
 	return nil, errNotStored
 }
 
-func (b *bucket) Encoded(rev Revision) ([]byte, error) {
+func (*bucket) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
+
+func (b *bucket) Row(rev Revision) ([]byte, error) {
 	kv, err := b.Value(rev)
 	if err != nil {
 		return nil, err

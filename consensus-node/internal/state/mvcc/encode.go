@@ -9,15 +9,26 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
-// Encoded extends Values with access to the stored form of a key-value, which is also its protobuf
-// encoding.
-type Encoded interface {
+// Rows extends Values with access to the stored form of a key-value: its protobuf encoding, which may be compressed.
+type Rows interface {
 	Values
-	// Encoded returns the stored bytes of a revision. They are valid as long as the read snapshot
+	// Row returns the stored bytes of a revision. They are valid as long as the read snapshot
 	// that they come from.
-	Encoded(rev Revision) ([]byte, error)
+	Row(rev Revision) ([]byte, error)
+	// Expand appends the protobuf encoding of a row to dst.
+	Expand(dst, row []byte) ([]byte, error)
+}
+
+// Encoded returns the protobuf encoding of the key-value at rev. It is valid as long as the read snapshot.
+func Encoded(vals Rows, rev Revision) ([]byte, error) {
+	row, err := vals.Row(rev)
+	if err != nil || !compressed.Is(row) {
+		return row, err
+	}
+	return vals.Expand(nil, row)
 }
 
 // Allocator allocates response buffers. Take returns an empty slice with at least the given capacity.
@@ -35,10 +46,11 @@ type Encoder struct {
 	// Send, if set, receives the response in parts instead of the caller, and owns them. total is the size of all parts.
 	Send func(part []byte, total int) error
 
-	bytes  int // size of stored
+	bytes  int // size of stored, expanded
 	found  []found
 	revs   []Revision
-	stored [][]byte // encoded key-values of all ranges in the request
+	stored [][]byte // rows of all ranges in the request
+	plain  []byte   // the last expanded row
 }
 
 // found is the result of one range, without its header.
@@ -51,7 +63,7 @@ type found struct {
 
 // Range returns the encoded equivalent of View.Range's response, with the given header. It copies
 // the stored key-values, without decoding them, into a buffer taken from the allocator.
-func (e *Encoder) Range(v *View, alloc Allocator, req *pb.RangeRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, error) {
+func (e *Encoder) Range(v *View, alloc Allocator, req *pb.RangeRequest, vals Rows, header *pb.ResponseHeader) ([]byte, error) {
 	defer e.forget()
 	f, err := e.read(v, req, vals)
 	if err != nil {
@@ -60,13 +72,13 @@ func (e *Encoder) Range(v *View, alloc Allocator, req *pb.RangeRequest, vals Enc
 	head := appendHeader(make([]byte, 0, headMax), header)
 	out := e.newOutput(alloc, len(head)+f.size)
 	out.write(head)
-	e.writeFound(&out, f)
+	e.writeFound(&out, f, vals)
 	return out.finish()
 }
 
 // Txn is like Range for a read-only transaction. As in etcd, the headers of its ranges contain only
 // the revision. It returns the errors of View.Range, and ErrTxnWrites.
-func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded, header *pb.ResponseHeader) ([]byte, Ops, error) {
+func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Rows, header *pb.ResponseHeader) ([]byte, Ops, error) {
 	if !IsTxnReadOnly(req) {
 		return nil, Ops{}, ErrTxnWrites
 	}
@@ -94,7 +106,7 @@ func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded
 	for _, f := range e.found {
 		out.write(beginField(beginField(head[:0], txnResponses, fieldSize(len(rangeHead)+f.size)), opRange, len(rangeHead)+f.size))
 		out.write(rangeHead)
-		e.writeFound(&out, f)
+		e.writeFound(&out, f, vals)
 	}
 	answer, err := out.finish()
 	return answer, Ops{Ranges: b.compared + len(b.ops)}.request(), err
@@ -104,18 +116,18 @@ func (e *Encoder) Txn(v *View, alloc Allocator, req *pb.TxnRequest, vals Encoded
 const sampleValues = 32
 
 // read appends the key-values of a range to e.stored.
-func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, err error) {
+func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Rows) (f found, err error) {
 	f.from, e.revs = len(e.stored), e.revs[:0]
 	if f.count, f.more, err = e.find(v, req, vals); err != nil {
 		return found{}, err
 	}
 	for i, rev := range e.revs {
-		data, err := vals.Encoded(rev)
+		data, err := vals.Row(rev)
 		if err != nil {
 			return found{}, loadError(rev, err)
 		}
 		e.stored = append(e.stored, data)
-		e.bytes += fieldSize(len(data))
+		e.bytes += fieldSize(compressed.Size(data))
 		if e.BytesMax > 0 && (e.bytes > e.BytesMax || i == sampleValues) {
 			left := int64(len(e.revs) - 1 - i)
 			if estimate := int64(e.bytes) + left*int64(e.bytes/len(e.stored)); estimate > int64(e.BytesMax) {
@@ -125,18 +137,22 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Encoded) (f found, er
 	}
 	f.to, f.size = len(e.stored), protofield.IntSize(int64(protowire.EncodeBool(f.more)))+protofield.IntSize(f.count)
 	for _, data := range e.stored[f.from:] {
-		f.size += fieldSize(len(data))
+		f.size += fieldSize(compressed.Size(data))
 	}
 	return f, nil
 }
 
-func (e *Encoder) writeFound(out *output, f found) {
+func (e *Encoder) writeFound(out *output, f found, vals Rows) {
 	var scratch [headMax]byte
 	more := protofield.AppendInt(scratch[:0], responseMore, int64(protowire.EncodeBool(f.more)))
 	out.write(protofield.AppendInt(more, responseCount, f.count))
 	for _, data := range e.stored[f.from:f.to] {
 		if out.err == nil && e.Ended != nil {
 			out.err = e.Ended()
+		}
+		if out.err == nil && compressed.Is(data) { // only now, so that a response in parts needs no memory for the whole
+			e.plain, out.err = vals.Expand(e.plain[:0], data)
+			data = e.plain
 		}
 		if out.err != nil {
 			return
@@ -198,6 +214,9 @@ func (e *Encoder) forget() {
 	if max(cap(e.revs), cap(e.stored)) > keptMax {
 		e.revs, e.stored = nil, nil
 	}
+	if cap(e.plain) > PartBytes {
+		e.plain = nil
+	}
 }
 
 // keyOnlyBytes is the typical size of a key-value without its value.
@@ -206,7 +225,7 @@ const keyOnlyBytes = 64
 // find appends the revisions of the matching key-values to e.revs. If the index alone can answer
 // the request, it appends the encoded key-values to e.stored instead. Finishing the index scan
 // before reading any value reduces memory stalls.
-func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Encoded) (count int64, more bool, err error) {
+func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows) (count int64, more bool, err error) {
 	if IsPlain(req) {
 		if err := e.refuseEarly(v, req, vals); err != nil {
 			return 0, false, err
@@ -254,7 +273,7 @@ const sampledKeysMin = 1024
 
 // refuseEarly returns a TooLargeError if a sample of a long range predicts a response of more than twice BytesMax. The caller
 // repeats such a read, which would otherwise scan the index twice. Other errors are left to the read itself.
-func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Encoded) error {
+func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Rows) error {
 	if e.BytesMax == 0 || req.Limit > 0 && req.Limit < sampledKeysMin {
 		return nil
 	}
@@ -267,8 +286,8 @@ func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Encoded) error
 	for i := range int64(sampleValues) { // spread evenly, because deleted keys are often adjacent
 		sampled, _ := v.tree.GetAt(int(first + (2*i+1)*keys/(2*sampleValues)))
 		if r, ok := sampled.slot.Load().at(rev); ok {
-			data, _ := vals.Encoded(r.rev)
-			bytes += int64(fieldSize(len(data)))
+			data, _ := vals.Row(r.rev)
+			bytes += int64(fieldSize(compressed.Size(data)))
 		}
 	}
 	if estimate := keys * bytes / sampleValues; estimate > 2*int64(e.BytesMax) {

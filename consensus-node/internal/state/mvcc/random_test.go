@@ -220,7 +220,7 @@ func (p *pair) encoded(r *pb.RangeRequest, want *pb.RangeResponse, wantErr error
 }
 
 // readTxn decodes what an Encoder answers to a transaction.
-func readTxn(t *testing.T, e *Encoder, v *View, r *pb.TxnRequest, vals Encoded) (*pb.TxnResponse, Ops, error) {
+func readTxn(t *testing.T, e *Encoder, v *View, r *pb.TxnRequest, vals Rows) (*pb.TxnResponse, Ops, error) {
 	t.Helper()
 	data, ops, err := e.Txn(v, exactAllocator{}, r, vals, &pb.ResponseHeader{Revision: v.Revision()})
 	if err != nil {

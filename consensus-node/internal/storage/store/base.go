@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
 // base is the committed state, read through one bbolt transaction that all Readers opened between two commits
@@ -22,6 +23,7 @@ type base struct {
 	file       *file
 	tx         *bbolt.Tx
 	keys       *bbolt.Bucket
+	bases      *bbolt.Bucket // may be nil
 	meta       Meta
 	seal       seal                     // describes the content as it should be
 	sealed     bool                     // the transaction has stored seal
@@ -29,6 +31,9 @@ type base struct {
 	generation uint64
 	refs       atomic.Int64
 	lookups    sync.Pool // of *lookup
+
+	compressible bool  // the feature level allows compressed rows
+	saved        int64 // see Store.Saved
 }
 
 // openBase begins a read transaction on the file's current content.
@@ -44,6 +49,8 @@ func openBase(f *file, generation uint64) (*base, error) {
 	}
 	f.acquire()
 	b := &base{file: f, tx: tx, keys: tx.Bucket([]byte(BucketKey)), meta: meta, sealed: lastWriterOf(tx) == writerStore, generation: generation}
+	b.bases, b.compressible = tx.Bucket([]byte(bucketBases)), allowsCompression(tx)
+	b.saved = readNumber(tx.Bucket([]byte(bucketBaseUses)), []byte(savedKey))
 	b.refs.Store(1)
 	return b, nil
 }
@@ -71,8 +78,18 @@ func (b *base) release() {
 // lookup holds reusable state for finding a revision. It is pooled because a cursor allocates a
 // stack as deep as the tree, and keys passed to it escape to the heap.
 type lookup struct {
-	cursor *bbolt.Cursor
-	key    [bucketKeyLen + 1]byte
+	finder
+	decoder compressed.Decoder
+}
+
+// lookup returns a lookup, which the caller puts back into b.lookups.
+func (b *base) lookup() *lookup {
+	l, ok := b.lookups.Get().(*lookup)
+	if !ok {
+		l = &lookup{finder: finder{keys: b.keys.Cursor(), bases: b.bases}}
+		l.decoder = compressed.Decoder{Find: l.find, Dictionaries: readDictionaries}
+	}
+	return l
 }
 
 // bucketKeyLen is the length of a key in the revision bucket. A tombstone's key is one byte longer
@@ -85,14 +102,11 @@ func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	if err := b.file.knownDamage(); err != nil {
 		return nil, err
 	}
-	l, ok := b.lookups.Get().(*lookup)
-	if !ok {
-		l = &lookup{cursor: b.keys.Cursor()}
-	}
+	l := b.lookup()
 	defer b.lookups.Put(l)
 	key := mvcc.AppendBucketKey(l.key[:0], rev, false)
 	var found, data []byte
-	if err := b.file.guard(func() { found, data = l.cursor.Seek(key) }); err != nil {
+	if err := b.file.guard(func() { found, data = l.keys.Seek(key) }); err != nil {
 		return nil, err
 	}
 	if !bytes.HasPrefix(found, key) {
@@ -108,11 +122,26 @@ func (b *base) value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	if err != nil {
 		return nil, err
 	}
-	return decodeCopy(data)
+	if data, err = b.expand(make([]byte, 0, compressed.Size(data)), data); err != nil {
+		return nil, err
+	}
+	return dbformat.Decode(data)
 }
 
-func decodeCopy(data []byte) (*mvccpb.KeyValue, error) {
-	return dbformat.Decode(append(make([]byte, 0, len(data)), data...))
+// expand appends the plain form of one of b's rows to dst. It returns ErrCorrupt on failure.
+func (b *base) expand(dst, row []byte) (plain []byte, err error) {
+	if !compressed.Is(row) {
+		return append(dst, row...), nil
+	}
+	l := b.lookup()
+	defer b.lookups.Put(l)
+	if damage := b.file.guard(func() { plain, err = l.decoder.Expand(dst, row) }); damage != nil {
+		return nil, damage
+	}
+	if err != nil {
+		return nil, b.file.markDamaged(fmt.Errorf("%w: %w", errChanged, err))
+	}
+	return plain, nil
 }
 
 // last returns the highest stored revision, or a revision below all valid ones if there is none.

@@ -218,7 +218,7 @@ func TestTheDamageMarkerOfAnEarlierReleaseCounts(t *testing.T) {
 	s := open(t, path, testOptions())
 	require.ErrorIs(t, s.verifyCurrent(t.Context()), errChangedBefore)
 	r := reader(t, s)
-	_, err = r.Encoded(rev(3, 0))
+	_, err = r.Row(rev(3, 0))
 	require.ErrorIs(t, err, ErrCorrupt)
 	require.ErrorIs(t, r.Scan(rev(2, 0), rev(3, 0), nil), ErrCorrupt)
 	r.Close()

@@ -141,8 +141,9 @@ func (s *Store) commit() error {
 			slog.Int("operations", g.count), slog.Int("bytes", g.bytes))
 	}
 	if s.notes != nil {
-		s.notes.add(g)
+		s.notes.add(g, sums.dropped)
 	}
+	s.observeShrinkage(g, sums.saved)
 	b, err := openBase(last.file, s.generation.Load()+1)
 	if err != nil {
 		return fmt.Errorf("after commit to %s: %w", s.path, err)
@@ -195,20 +196,26 @@ type CommitTimes struct{ Whole, Rebalance, Spill, Write time.Duration }
 type checksums struct {
 	seal  seal
 	scrub scrub
+	// dropped lists the deleted revisions if it is not nil, and saved is what compression saved on the new ones.
+	dropped []dropped
+	saved   int64
 }
 
 // write commits the pending changes g in one fsynced transaction and returns the new checksums. b must be the latest
 // committed state. The caller sets times.Whole.
-func (b *base) write(g *generation) (times CommitTimes, sums checksums, err error) {
+func (s *Store) write(b *base, g *generation) (times CommitTimes, sums checksums, err error) {
 	sums = checksums{seal: b.seal, scrub: b.file.scrub}
-	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sums) }); damage != nil {
+	if s.notes != nil {
+		sums.dropped = []dropped{}
+	}
+	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sums, s.opts.Compress) }); damage != nil {
 		return times, sums, damage
 	}
 	return times, sums, err
 }
 
 // write commits the pending changes g in the bbolt transaction that follows lastTx, and updates sums.
-func (f *file) write(g *generation, lastTx int, sums *checksums) (times CommitTimes, err error) {
+func (f *file) write(g *generation, lastTx int, sums *checksums, compress bool) (times CommitTimes, err error) {
 	tx, err := f.db.Begin(true)
 	if err != nil {
 		return times, err
@@ -218,11 +225,15 @@ func (f *file) write(g *generation, lastTx int, sums *checksums) (times CommitTi
 		return times, err
 	}
 	f.drops(!g.drops.empty())
-	if err := writeRevisions(tx.Bucket([]byte(BucketKey)), &g.segment, sums); err != nil {
-		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
-	}
-	if err := writeRows(tx, g.rows, &sums.seal.Sum); err != nil {
+	if err := writeRows(tx, g.rows, &sums.seal.Sum); err != nil { // first, because they may raise the feature level
 		return times, err
+	}
+	revisions := newRevisionWriter(tx, &sums.seal.Sum, nil)
+	if compress && allowsCompression(tx) {
+		revisions.encoder = &f.encoder
+	}
+	if err := writeRevisions(revisions, &g.segment, sums); err != nil {
+		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
 	}
 	if err := writeProgress(tx, g, &sums.seal); err != nil {
 		return times, err
@@ -251,8 +262,7 @@ const yieldEvery = 128
 
 // writeRevisions writes the new revisions in s and deletes those that compaction has dropped. A revision that
 // was dropped before being committed is never written.
-func writeRevisions(keys *bbolt.Bucket, s *segment, sums *checksums) error {
-	keys.FillPercent = fillPercent
+func writeRevisions(w *revisionWriter, s *segment, sums *checksums) error {
 	var buf [bucketKeyLen + 1]byte
 	drops := !s.drops.empty()
 	for i := range s.recs {
@@ -260,14 +270,12 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sums *checksums) error {
 		if drops && s.drops.has(r.rev) {
 			continue
 		}
-		key := mvcc.AppendBucketKey(buf[:0], r.rev, r.tombstone)
-		if err := keys.Put(key, r.data); err != nil {
+		if err := w.put(mvcc.AppendBucketKey(buf[:0], r.rev, r.tombstone), r.data); err != nil {
 			return err
 		}
-		sums.seal.Sum.Revisions.add(key, r.data)
 		sums.seal.Revision = max(sums.seal.Revision, r.rev.Main)
 	}
-	cursor := keys.Cursor()
+	sums.saved = w.saved
 	for i, d := range s.drops.sorted() {
 		if len(s.recs) > 0 && !d.Rev.Less(s.recs[0].rev) {
 			break
@@ -276,17 +284,19 @@ func writeRevisions(keys *bbolt.Bucket, s *segment, sums *checksums) error {
 			runtime.Gosched()
 		}
 		key := mvcc.AppendBucketKey(buf[:0], d.Rev, d.Tombstone)
-		found, value := cursor.Seek(key)
-		if !bytes.Equal(found, key) {
-			continue
-		}
-		sums.seal.Sum.Revisions.remove(key, value)
-		sums.scrub.drop(key, value)
-		if err := cursor.Delete(); err != nil {
+		row, err := w.drop(key)
+		if err != nil {
 			return err
 		}
+		if row == nil {
+			continue
+		}
+		sums.scrub.drop(key, row)
+		if sums.dropped != nil {
+			sums.dropped = append(sums.dropped, dropped{d, uint32(revisionChecksum(key, row).Rows)})
+		}
 	}
-	return nil
+	return w.finish()
 }
 
 // writeRows writes rows and updates sum, looking up the bucket once for each run of rows in the same bucket. A run

@@ -17,12 +17,16 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 	defer recoverDamage(d.src.db.Path(), &err)()
 	w := &chunkWriter{d: d, throttled: throttled}
 	defer w.abandon()
-	c := src.Bucket([]byte(BucketKey)).Cursor()
+	c, decoder := src.Bucket([]byte(BucketKey)).Cursor(), newDecoder(src)
 	next := mvcc.Revision{Main: d.last.Main, Sub: d.last.Sub + 1}
 	for k, v := c.Seek(mvcc.AppendBucketKey(nil, next, false)); k != nil; k, v = c.Next() {
 		rev, _, err := mvcc.ParseBucketKey(k)
 		if err != nil {
 			return 0, fmt.Errorf("%w (%w: %x)", ErrCorrupt, err, k)
+		}
+		d.read.Revisions.add(k, v)
+		if v, err = plainRow(decoder, v); err != nil {
+			return 0, d.src.markDamaged(fmt.Errorf("%w: revision %d_%d: %w", errChanged, rev.Main, rev.Sub, err))
 		}
 		if err := w.put(BucketKey, k, v); err != nil {
 			return 0, err
@@ -33,12 +37,19 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 	return bytes, w.flush()
 }
 
-// copyRows copies all buckets except the revision bucket, which it only creates if missing.
+// copyRows copies all buckets except the revision bucket, which it only creates if missing, and those
+// of compression, of which the copy has its own.
 func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 	defer recoverDamage(d.src.db.Path(), &err)()
 	w := &chunkWriter{d: d, throttled: true}
 	defer w.abandon()
 	err = src.ForEach(func(name []byte, b *bbolt.Bucket) error {
+		if isCompressionBucket(string(name)) {
+			return b.ForEach(func(k, v []byte) error {
+				d.read.add(string(name), k, v)
+				return nil
+			})
+		}
 		if err := w.open(string(name)); err != nil { // create empty buckets too
 			return err
 		}
@@ -49,6 +60,7 @@ func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 			if v == nil {
 				return fmt.Errorf("%w (bucket %q contains a nested bucket)", ErrCorrupt, name)
 			}
+			d.read.add(string(name), k, v)
 			return w.put(string(name), k, v)
 		})
 	})
@@ -64,6 +76,7 @@ type chunkWriter struct {
 	tx          *bbolt.Tx // nil between transactions
 	name        string
 	bucket      *bbolt.Bucket
+	revisions   *revisionWriter // set if tx has written a revision
 	keys, bytes int
 	since       time.Time
 
@@ -93,7 +106,7 @@ func (w *chunkWriter) put(name string, key, value []byte) error {
 	if err := w.open(name); err != nil {
 		return err
 	}
-	if err := w.bucket.Put(key, value); err != nil {
+	if err := w.write(key, value); err != nil {
 		return fmt.Errorf("bucket %s: %w", name, err)
 	}
 	w.keys++
@@ -104,15 +117,32 @@ func (w *chunkWriter) put(name string, key, value []byte) error {
 	return w.flush()
 }
 
+// write adds a row to the selected bucket.
+func (w *chunkWriter) write(key, value []byte) error {
+	if w.name != BucketKey {
+		w.d.written.add(w.name, key, value)
+		return w.bucket.Put(key, value)
+	}
+	if w.revisions == nil {
+		w.revisions = newRevisionWriter(w.tx, &w.d.written, w.d.encoder)
+	}
+	return w.revisions.put(key, value)
+}
+
 // flush commits the transaction and, if throttled, pauses. It returns an error if the copy must
 // stop.
 func (w *chunkWriter) flush() error {
 	if w.tx == nil {
 		return nil
 	}
+	if w.revisions != nil {
+		if err := w.revisions.finish(); err != nil {
+			return err
+		}
+	}
 	tx := w.tx
 	w.unsynced += w.bytes
-	w.tx, w.bucket, w.keys, w.bytes = nil, nil, 0, 0
+	w.tx, w.bucket, w.revisions, w.keys, w.bytes = nil, nil, nil, 0, 0
 	if err := tx.Commit(); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 )
 
 // copySuffix is the suffix of the copy that Defragment writes. Open removes a copy left by a crash.
@@ -45,9 +46,12 @@ var errReplaced = errors.New("the database was replaced while it was being copie
 // swapped. Existing Readers and DBSnapshots keep the old file until the last one is closed. Concurrent
 // calls run one at a time, and an Install restarts the copy.
 //
+// Every value is encoded again: compressed if the Store is Compressing, and otherwise plain. Nothing of a dropped revision
+// remains. It returns ErrExpands if the plain values would be too large.
+//
 // It needs disk space for a second copy. A crash leaves either the old or the new file intact, and
 // possibly a partial copy that the next Open removes. Revisions dropped meanwhile (Batch.Drop) use
-// 24 bytes of memory each until the end, so the caller should pause compaction while Defragmenting.
+// 32 bytes of memory each until the end, so the caller should pause compaction while Defragmenting.
 //
 // After an error, such as ctx's error, ErrClosed, ErrCorrupt or a full disk, the Store continues
 // with the old file. The exception is a failure to make the rename durable, which is fatal like a
@@ -64,6 +68,9 @@ func (s *Store) Defragment(ctx context.Context) error {
 	// pending compaction deletes, which would otherwise leave free pages in the new file.
 	if err := s.verifyCurrent(ctx); err != nil {
 		return fmt.Errorf("defragment: %w", err)
+	}
+	if size, limit := s.CopySize(), s.opts.ExpandedBytesMax; size > s.SizeInUse() && limit > 0 && size > limit {
+		return fmt.Errorf("defragment: %w above %d", ErrExpands, size)
 	}
 	for {
 		err := s.defragment(ctx)
@@ -89,14 +96,20 @@ func (s *Store) Defragmenting() bool { return len(s.copying) > 0 }
 
 // notes records committed changes to data that has already been copied.
 type notes struct {
-	drops []mvcc.Drop
+	drops []dropped
 	// rows are recorded only once withRows is set, when copying of the row buckets starts.
 	rows     []Row
 	withRows bool
 }
 
-func (n *notes) add(g *generation) {
-	n.drops = append(n.drops, g.drops.sorted()...)
+// dropped is a deleted revision, with the CRC of its row.
+type dropped struct {
+	mvcc.Drop
+	crc uint32
+}
+
+func (n *notes) add(g *generation, drops []dropped) {
+	n.drops = append(n.drops, drops...)
 	if n.withRows {
 		n.rows = append(n.rows, g.rows...)
 	}
@@ -110,6 +123,12 @@ type defragmentation struct {
 	src   *file // holds its own reference
 	dst   *file
 	last  mvcc.Revision // last revision copied
+
+	encoder *delta.Encoder // nil to store plain rows
+	// read is the checksum of the copied rows as the source has them, and written as the copy has them.
+	read, written checksum
+	// others is what the source's checksum says of the other buckets at the time of their copy.
+	others uint64
 }
 
 func (s *Store) defragment(ctx context.Context) (err error) {
@@ -144,10 +163,13 @@ func (d *defragmentation) begin() error {
 	}
 	opts := s.opts
 	opts.NoSync = true // the copy is synced explicitly
-	if d.dst, err = openChecked(d.temp, s.size.Load(), opts); err != nil {
+	if d.dst, err = openChecked(d.temp, max(s.Size(), s.CopySize()), opts); err != nil {
 		return err
 	}
 	d.dst.path = s.path
+	if s.Compressing() {
+		d.encoder = &d.dst.encoder
+	}
 	return nil
 }
 
@@ -220,7 +242,7 @@ func (d *defragmentation) snapshot(rows bool) (*bbolt.Tx, error) {
 	if err := d.mayGoOn(); err != nil {
 		return nil, err
 	}
-	s.notes.withRows = rows
+	s.notes.withRows, d.others = rows, s.base.seal.Sum.Others
 	return d.src.db.Begin(false)
 }
 
@@ -244,7 +266,8 @@ func (d *defragmentation) finish() error {
 		return err
 	}
 	start := time.Now()
-	if err := d.copyPause(); err != nil {
+	sealed, err := d.copyPause()
+	if err != nil {
 		return err
 	}
 	d.step("copied")
@@ -257,7 +280,7 @@ func (d *defragmentation) finish() error {
 	if err != nil {
 		return err
 	}
-	b.seal = s.base.seal
+	b.seal = sealed
 	d.dst.verified.Store(d.src.verified.Load())
 	if b.meta.Index != s.base.meta.Index {
 		b.release()
@@ -280,48 +303,53 @@ func (d *defragmentation) finish() error {
 	return nil
 }
 
-// copyPause brings the copy up to the last commit. The caller holds commitMu. The recorded rows are
-// all newer than the last round, so replaying them reproduces the source.
-func (d *defragmentation) copyPause() error {
+// copyPause brings the copy up to the last commit, and returns its seal. The caller holds commitMu. The recorded rows
+// are all newer than the last round, so replaying them reproduces the source.
+func (d *defragmentation) copyPause() (seal, error) {
 	src, err := d.src.db.Begin(false)
 	if err != nil {
-		return err
+		return seal{}, err
 	}
 	defer src.Rollback() //nolint:errcheck // read-only
 	if _, err := d.copyRevisions(src, false); err != nil {
-		return err
+		return seal{}, err
 	}
-	n := d.store.notes
 	tx, err := d.dst.db.Begin(true)
 	if err != nil {
-		return err
+		return seal{}, err
 	}
 	defer tx.Rollback() //nolint:errcheck // does nothing after Commit
-	if err := dropRevisions(tx.Bucket([]byte(BucketKey)), n.drops); err != nil {
-		return err
-	}
-	if err := writeRows(tx, n.rows, &checksum{}); err != nil {
-		return err
+	if err := errors.Join(d.dropRevisions(tx), writeRows(tx, d.store.notes.rows, &d.written)); err != nil {
+		return seal{}, err
 	}
 	// The consistent index, term and ConfState are not recorded as rows.
 	if err := src.Bucket([]byte(BucketMeta)).ForEach(tx.Bucket([]byte(BucketMeta)).Put); err != nil {
-		return err
+		return seal{}, err
 	}
-	// The copy gets the source's checksum, so rows that were damaged after the verification still differ from it.
-	if err := d.store.base.seal.write(tx); err != nil {
-		return err
+	// The copy differs from its checksum by as much as the source did, so damage after the verification still shows.
+	s := d.store.base.seal
+	s.Sum.Revisions.Rows += d.written.Revisions.Rows - d.read.Revisions.Rows
+	s.Sum.Others = d.others + d.written.Others - d.read.Others
+	if err := s.write(tx); err != nil {
+		return seal{}, err
 	}
-	return tx.Commit()
+	return s, tx.Commit()
 }
 
-func dropRevisions(keys *bbolt.Bucket, drops []mvcc.Drop) error {
+// dropRevisions deletes the revisions that were dropped from the source after they were copied.
+func (d *defragmentation) dropRevisions(tx *bbolt.Tx) error {
 	var buf [bucketKeyLen + 1]byte
-	for _, drop := range drops {
-		if err := keys.Delete(mvcc.AppendBucketKey(buf[:0], drop.Rev, drop.Tombstone)); err != nil {
+	w := newRevisionWriter(tx, &d.written, nil)
+	for _, drop := range d.store.notes.drops {
+		row, err := w.drop(mvcc.AppendBucketKey(buf[:0], drop.Rev, drop.Tombstone))
+		if err != nil {
 			return err
 		}
+		if row != nil {
+			d.read.Revisions.Rows -= uint64(drop.crc)
+		}
 	}
-	return nil
+	return w.finish()
 }
 
 // swapFile switches the Store to the defragmented file f and its read transaction b, which have the same

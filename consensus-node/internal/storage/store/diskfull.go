@@ -31,7 +31,7 @@ func (s *Store) DiskFull() bool {
 func (s *Store) writeRetrying(b *base, g *generation) (CommitTimes, checksums, error) {
 	for {
 		began := time.Now()
-		times, sums, err := b.write(g)
+		times, sums, err := s.write(b, g)
 		failed, ok := errors.AsType[*fs.PathError](err)
 		if !ok || failed.Op != "write" || !errors.Is(err, syscall.ENOSPC) {
 			s.setDiskFull(nil)

@@ -43,13 +43,19 @@
 // # Checksum
 //
 // Each commit updates a checksum of all rows from its own changes, and stores it in the same transaction (type seal).
-// A defragmentation carries it over. Only Open and Foreign.Import compute one from existing rows, after comparing
+// A defragmentation carries any difference from it over. Only Open and Foreign.Import compute one from existing rows, after comparing
 // those with the stored one.
 //
 // Earlier releases, etcd and etcdutl keep the seal as it is while they change the database. The sequence number of the
 // seal's bucket distinguishes them from damage. It is the ID of the last transaction if this package wrote that, an
 // older ID after another program's commit, and 0 in a defragmented copy. In the last two cases, only what the other
 // program cannot have changed is compared (audit.check), and Open writes a new seal.
+//
+// # Compression
+//
+// With Options.Compress, the committer compresses each value against a base, an earlier row (package delta).
+// Uncommitted changes stay plain. Type revisionWriter counts the rows that need each base, and keeps a base
+// that compaction drops for as long as they exist. A defragmentation and an import encode every value again.
 //
 // # Memory map size
 //

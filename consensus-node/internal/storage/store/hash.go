@@ -13,7 +13,7 @@ import (
 
 // Hash commits everything applied before the call and returns the CRC-32C of all bucket names, keys
 // and values, in order. It excludes the consistent index, the term and the checksum, which can differ between nodes
-// with the same state. As in etcd, the hash depends on the progress of physical compaction. It
+// with the same state, and it covers values in their plain form. As in etcd, the hash depends on the progress of physical compaction. It
 // covers Holdfast's own buckets, so it differs from etcd's hash. Hash returns ctx's error, an error
 // from Flush, or ErrCorrupt.
 func (s *Store) Hash(ctx context.Context) (uint32, error) {
@@ -26,10 +26,15 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 	}
 	defer r.Close() // keeps the file open
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	f := r.v.base.file
 	hash := func(tx *bbolt.Tx) error {
+		decoder := newDecoder(tx)
 		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
+			if isCompressionBucket(string(name)) {
+				return nil
+			}
 			_, _ = sum.Write(name) // cannot fail
-			return b.ForEach(func(k, v []byte) error {
+			return b.ForEach(func(k, v []byte) (err error) {
 				switch {
 				case r.v.base.file.ending.Load():
 					return ErrClosed
@@ -37,6 +42,10 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 					return ctx.Err()
 				case isSealRow(string(name), k), string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.HistoryPrefix)):
 					return nil
+				case string(name) == BucketKey:
+					if v, err = plainRow(decoder, v); err != nil {
+						return f.markDamaged(err)
+					}
 				}
 				_, _ = sum.Write(k)
 				_, _ = sum.Write(v)
@@ -44,7 +53,6 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 			})
 		})
 	}
-	f := r.v.base.file
 	if damage := f.guard(func() { err = f.db.View(hash) }); damage != nil {
 		return 0, damage
 	}

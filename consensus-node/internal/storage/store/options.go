@@ -47,6 +47,11 @@ type Options struct {
 	LockTimeout time.Duration
 	// LargeBytes is the size from which a database is opened as the package comment describes under Startup.
 	LargeBytes int64
+	// Compress compresses new values, and all values in a defragmentation, once the feature level allows it.
+	// Without it, a defragmentation expands all values.
+	Compress bool
+	// ExpandedBytesMax, if positive, is the size that a defragmentation must not expand the values beyond.
+	ExpandedBytesMax int64
 	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool
 	// Mlock locks the file's pages in memory.

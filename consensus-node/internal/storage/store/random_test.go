@@ -25,6 +25,8 @@ type model struct {
 	main    int64
 	stored  map[mvcc.Revision]mvcc.Write
 	dropped []mvcc.Revision
+	// value returns the next value, or is nil for short ones.
+	value func() string
 }
 
 // next makes up an entry and carries it out on the model.
@@ -35,6 +37,9 @@ func (m *model) next() Batch {
 		m.main++
 		for sub := range 1 + m.rng.Int64N(3) {
 			w := putAt(rev(m.main, sub), fmt.Sprint("key", m.rng.IntN(50)), fmt.Sprint("value", m.main, sub))
+			if m.value != nil {
+				w.KV.Value = []byte(m.value())
+			}
 			if m.rng.IntN(5) == 0 {
 				w = deleteAt(w.Rev, string(w.KV.Key))
 			}
@@ -93,7 +98,7 @@ func (p picture) check(rng *rand.Rand) error {
 	}
 	revs := slices.SortedFunc(maps.Keys(p.stored), mvcc.Revision.Compare)
 	for _, r := range revs {
-		if data, err := p.reader.Encoded(r); err != nil || !bytes.Equal(data, dbformat.Encode(p.stored[r].KV)) {
+		if data, err := mvcc.Encoded(p.reader, r); err != nil || !bytes.Equal(data, dbformat.Encode(p.stored[r].KV)) {
 			return fmt.Errorf("encoded %v: %x, %w", r, data, err)
 		}
 		if kv, err := p.reader.Value(r); err != nil || !sameKV(kv, p.stored[r].KV) {
@@ -101,7 +106,7 @@ func (p picture) check(rng *rand.Rand) error {
 		}
 	}
 	for _, r := range p.dropped {
-		if _, err := p.reader.Encoded(r); err == nil {
+		if _, err := mvcc.Encoded(p.reader, r); err == nil {
 			return fmt.Errorf("%v was dropped and is there encoded", r)
 		}
 		if _, err := p.reader.Value(r); err == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
 // view is the immutable state that a Reader sees: the committed data (base), the changes being
@@ -44,7 +45,7 @@ type Reader struct {
 }
 
 var (
-	_ mvcc.Encoded = (*Reader)(nil)
+	_ mvcc.Rows    = (*Reader)(nil)
 	_ mvcc.Changes = (*Reader)(nil)
 )
 
@@ -95,9 +96,9 @@ func (r *Reader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return r.v.base.value(rev)
 }
 
-// Encoded implements mvcc.Encoded, with the errors of Value. The bytes are valid until the Reader
+// Row implements mvcc.Rows, with the errors of Value. The bytes are valid until the Reader
 // is closed.
-func (r *Reader) Encoded(rev mvcc.Revision) ([]byte, error) {
+func (r *Reader) Row(rev mvcc.Revision) ([]byte, error) {
 	if r.closed.Load() {
 		return nil, ErrClosed
 	}
@@ -110,11 +111,14 @@ func (r *Reader) Encoded(rev mvcc.Revision) ([]byte, error) {
 	return r.v.base.get(rev)
 }
 
+// Expand implements mvcc.Rows. It returns ErrCorrupt on failure.
+func (r *Reader) Expand(dst, row []byte) ([]byte, error) { return r.v.base.expand(dst, row) }
+
 // Scan implements mvcc.Changes. It calls fn for the stored changes in [from, to] in revision order.
 // fn must not retain any part of kv.
 func (r *Reader) Scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error {
 	scratch := &mvccpb.KeyValue{}
-	return r.scan(from, to, func(rec *record, _ []byte) error {
+	return r.scanPlain(from, to, func(rec *record, _ []byte) error {
 		kv, err := rec.decoded(scratch)
 		if err != nil {
 			return fmt.Errorf("%w (%d_%d: %w)", ErrCorrupt, rec.rev.Main, rec.rev.Sub, err)
@@ -123,14 +127,14 @@ func (r *Reader) Scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombsto
 	})
 }
 
-// decoded returns the record's key-value, decoding it into scratch if necessary.
+// decoded returns the record's key-value, decoding it into scratch if necessary. It omits a compressed value.
 func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	if rec.kv != nil {
 		return rec.kv, nil
 	}
 	scratch.Key, scratch.Value = nil, nil
 	scratch.CreateRevision, scratch.ModRevision, scratch.Version, scratch.Lease = 0, 0, 0, 0
-	return scratch, dbformat.DecodeInto(scratch, rec.data)
+	return scratch, dbformat.DecodeRow(scratch, rec.data)
 }
 
 // forgetBytes is how much Visit reads before releasing the mapped pages up to the highest address
@@ -138,7 +142,7 @@ func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 // again would cost a tenth of the startup time.
 const forgetBytes = 32 << 20
 
-// Visit scans all changes for a restore, without allocating per change. fn must not retain any part
+// Visit scans all changes for a restore, without allocating per change. It omits compressed values. fn must not retain any part
 // of kv. An error from fn means that the change is corrupt: Visit stops and returns it as
 // ErrCorrupt, with the file and page.
 func (r *Reader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error {
@@ -162,12 +166,11 @@ func (r *Reader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.Key
 }
 
 // Stored yields the keys and values of the revision bucket in key order, as if everything were
-// committed. HashKV is computed over them. A key is valid only for its iteration, and a value until
-// the Reader is closed; neither may be modified. On corruption, the iteration stops early and sets
-// *err.
+// committed and uncompressed. HashKV is computed over them. Both are valid only for their iteration, and must
+// not be modified. On corruption, the iteration stops early and sets *err.
 func (r *Reader) Stored(err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
-		*err = r.scan(mvcc.Revision{}, lastRevision(), func(rec *record, key []byte) error {
+		*err = r.scanPlain(mvcc.Revision{}, lastRevision(), func(rec *record, key []byte) error {
 			if !yield(key, rec.data) {
 				return errStop
 			}
@@ -187,6 +190,20 @@ type stopError string
 func (e stopError) Error() string { return string(e) }
 
 func lastRevision() mvcc.Revision { return mvcc.Revision{Main: math.MaxInt64, Sub: math.MaxInt64} }
+
+// scanPlain is scan with each record's data in plain form.
+func (r *Reader) scanPlain(from, to mvcc.Revision, fn func(rec *record, key []byte) error) error {
+	var plain []byte
+	return r.scan(from, to, func(rec *record, key []byte) (err error) {
+		if compressed.Is(rec.data) {
+			if plain, err = r.Expand(plain[:0], rec.data); err != nil {
+				return err
+			}
+			rec.data = plain
+		}
+		return fn(rec, key)
+	})
+}
 
 // scan calls fn for committed and then uncommitted changes, which is revision order. The record is
 // valid only during the call, and its kv is nil for committed changes.

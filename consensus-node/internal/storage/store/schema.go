@@ -29,6 +29,14 @@ const (
 	BucketAuthRoles      = schema.AuthRoles
 )
 
+// Buckets of compression; see revisionWriter. The keys are those of BucketKey.
+const (
+	// bucketBases holds the compacted rows that are still the base of a compressed row.
+	bucketBases = schema.OwnBases
+	// bucketBaseUses holds the number of rows that need each base.
+	bucketBaseUses = schema.OwnBaseUses
+)
+
 // OwnPrefix is the name prefix of Holdfast's own buckets.
 const OwnPrefix = "holdfast_"
 
@@ -76,7 +84,7 @@ func writable(bucket string, key []byte) bool {
 	case markerBucket:
 		return string(key) == markerFormat || strings.HasPrefix(string(key), dbformat.HistoryPrefix)
 	default:
-		return strings.HasPrefix(bucket, OwnPrefix)
+		return strings.HasPrefix(bucket, OwnPrefix) && !isCompressionBucket(bucket)
 	}
 }
 

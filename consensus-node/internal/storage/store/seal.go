@@ -43,6 +43,11 @@ func (s seal) write(tx *bbolt.Tx) error {
 // add records a new row in s.
 func (s *seal) add(bucket string, key, value []byte) {
 	s.Sum.add(bucket, key, value)
+	s.advance(bucket, key, value)
+}
+
+// advance updates the position of s for a new row.
+func (s *seal) advance(bucket string, key, value []byte) {
 	if bucket == BucketKey {
 		rev, _, _ := mvcc.ParseBucketKey(key) // loading the database reports a malformed key
 		s.Revision = max(s.Revision, rev.Main)

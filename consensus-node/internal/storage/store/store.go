@@ -28,6 +28,10 @@ type Store struct {
 	sizeInUse  atomic.Int64
 	sizeMax    atomic.Int64
 
+	compressing atomic.Bool
+	saved       atomic.Int64
+	shrinkage   atomic.Uint64 // a float64; see observeShrinkage
+
 	// Owned by the goroutine that calls Apply and Install.
 	lastRev mvcc.Revision
 
@@ -153,6 +157,8 @@ func (s *Store) measure(b *base) {
 	size := b.tx.Size()
 	stats := b.file.db.Stats()
 	s.size.Store(size)
+	s.saved.Store(b.saved)
+	s.compressing.Store(s.opts.Compress && b.compressible)
 	s.sizeInUse.Store(size - int64(stats.FreePageN+stats.PendingPageN)*int64(b.file.db.Info().PageSize))
 }
 

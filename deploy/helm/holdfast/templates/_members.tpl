@@ -24,6 +24,7 @@
 {{- $_ := set $env "ETCD_ADVERTISE_CLIENT_URLS" (printf "%s://$(ETCD_NAME).%s.%s.svc:2379" $scheme $name $.Release.Namespace) }}
 {{- $_ := set $env "ETCD_LISTEN_CLIENT_URLS" (print $scheme "://0.0.0.0:2379") }}
 {{- end }}
+{{- if $.Values.members.compressValues }}{{ $_ := set $env "HOLDFAST_COMPRESS_VALUES" "true" }}{{ end }}
 {{- if eq .app "replica" }}{{ $_ := set $env "HOLDFAST_REPLICA" "true" }}
 {{- else }}
 {{- $priorities := list }}

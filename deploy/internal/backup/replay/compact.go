@@ -2,17 +2,21 @@ package replay
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
 // keyID stands for a key in maps, so that their size does not depend on the length of keys.
@@ -25,9 +29,10 @@ func idOf(key []byte) keyID {
 
 // liveRows returns the row of each key that exists at a revision. The rows are valid during the transaction.
 func liveRows(tx *bbolt.Tx, revision int64) (map[keyID][]byte, error) {
-	rows, cursor := map[keyID][]byte{}, tx.Bucket([]byte(schema.Key)).Cursor()
+	revisions := follow.RevisionsOf(tx)
+	rows, cursor := map[keyID][]byte{}, revisions.Cursor()
 	for row, value := cursor.First(); row != nil; row, value = cursor.Next() {
-		event, err := follow.ParseEvent(row, value)
+		event, err := revisions.Event(row, value)
 		switch kv := event.GetKv(); {
 		case err != nil || kv.GetModRevision() > revision:
 			return rows, err
@@ -70,26 +75,19 @@ func compact(file *os.File, revision int64) error {
 	return err
 }
 
-// copyCompacted copies a database without the rows that a compaction removes. Like etcd, it keeps all rows of the
-// compact revision itself.
+// copyCompacted copies a database without the rows that a compaction removes.
 func copyCompacted(to *database, from *bbolt.Tx, revision int64) error {
-	live, err := liveRows(from, revision)
-	if err != nil {
-		return err
-	}
-	err = from.ForEach(func(name []byte, bucket *bbolt.Bucket) error {
+	err := from.ForEach(func(name []byte, bucket *bbolt.Bucket) error {
+		switch string(name) {
+		case schema.Key:
+			return copyRevisions(to, from, revision)
+		case schema.OwnBases:
+			return nil // written with the revisions
+		}
 		if err := to.use(string(name)); err != nil {
 			return err
 		}
-		return bucket.ForEach(func(row, value []byte) error {
-			if string(name) == schema.Key {
-				event, err := follow.ParseEvent(row, value)
-				if kv := event.GetKv(); err != nil || kv.GetModRevision() < revision && !bytes.Equal(live[idOf(kv.GetKey())], row) {
-					return err
-				}
-			}
-			return to.put(row, value)
-		})
+		return bucket.ForEach(to.put)
 	})
 	if err != nil {
 		return err
@@ -99,4 +97,44 @@ func copyCompacted(to *database, from *bbolt.Tx, revision int64) error {
 	}
 	at := schema.AppendRevision(nil, revision, 0, false)
 	return errors.Join(to.use(schema.Meta), to.put([]byte(schema.MetaScheduledCompact), at), to.put([]byte(schema.MetaFinishedCompact), at), to.commit())
+}
+
+// copyRevisions copies the rows that remain after a compaction, and the bases that the compressed ones among them need.
+// Like etcd, it keeps all rows of the compact revision itself.
+func copyRevisions(to *database, from *bbolt.Tx, revision int64) error {
+	live, err := liveRows(from, revision)
+	if err := cmp.Or(err, to.use(schema.Key)); err != nil {
+		return err
+	}
+	revisions, needed := follow.RevisionsOf(from), map[string]compressed.Revision{}
+	remains := func(row, value []byte) (bool, error) {
+		event, err := revisions.Event(row, value)
+		kv := event.GetKv()
+		return err == nil && value != nil && (kv.GetModRevision() >= revision || bytes.Equal(live[idOf(kv.GetKey())], row)), err
+	}
+	err = revisions.ForEach(func(row, value []byte) error {
+		if keep, err := remains(row, value); !keep {
+			return err
+		}
+		if parsed, _ := compressed.Parse(value); parsed.Base != (compressed.Revision{}) { // remains has expanded it
+			needed[string(schema.AppendRevision(nil, parsed.Base.Main, parsed.Base.Sub, false))] = parsed.Base
+		}
+		return to.put(row, value)
+	})
+	if err != nil || len(needed) == 0 {
+		return err
+	}
+	if err := to.use(schema.OwnBases); err != nil {
+		return err
+	}
+	for _, row := range slices.Sorted(maps.Keys(needed)) {
+		copied, err := remains([]byte(row), revisions.Get([]byte(row)))
+		if err == nil && !copied {
+			err = to.put([]byte(row), revisions.Base(needed[row]))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -143,6 +143,8 @@ func treatments() map[string]treatment {
 	keep, drop := treatment{}, treatment{drop: true}
 	return map[string]treatment{
 		schema.Key: keep, schema.Meta: keep, schema.OwnMeta: keep,
+		// "snapshot restore" compresses the values again, and counts the uses of their bases.
+		schema.OwnBases: keep, schema.OwnBaseUses: keep,
 		schema.Lease:     {rows: func(s follow.State) []follow.Row { return leaseRows(s.Leases) }},
 		schema.Auth:      {rows: func(s follow.State) []follow.Row { return s.Auth.Settings }},
 		schema.AuthUsers: {rows: func(s follow.State) []follow.Row { return s.Auth.Users }},

@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
-	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // keyspace is a summary of the keys at one revision. Its hash covers each key's value, version, lease,
@@ -31,8 +30,9 @@ func newKeyspace() *keyspace { return &keyspace{keys: map[keyID]keySummary{}} }
 func readKeyspace(path string, revision int64) (*keyspace, error) {
 	k := newKeyspace()
 	return k, follow.ViewDatabase(path, func(tx *bbolt.Tx) error {
-		return tx.Bucket([]byte(schema.Key)).ForEach(func(key, value []byte) error {
-			event, err := follow.ParseEvent(key, value)
+		revisions := follow.RevisionsOf(tx)
+		return revisions.ForEach(func(key, value []byte) error {
+			event, err := revisions.Event(key, value)
 			if kv := event.GetKv(); len(kv.GetKey()) > 0 && kv.GetModRevision() <= revision { // skip the keyless row that a restore with --bump-revision writes
 				k.set(event)
 			}

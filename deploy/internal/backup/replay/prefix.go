@@ -22,7 +22,6 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
-	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // PutBack describes how to put a prefix back into a running cluster.
@@ -63,7 +62,7 @@ func (r *Replayer) PutBack(ctx context.Context, t Target, plan PutBack) (result 
 	}
 	w := &prefixWriter{plan: plan, logger: r.Logger, kv: pb.NewKVClient(plan.Client), source: result.ClusterID, leases: result.Leases, opsMax: txnOpsMax}
 	err = follow.ViewDatabase(file.Name(), func(tx *bbolt.Tx) error {
-		w.rows = tx.Bucket([]byte(schema.Key))
+		w.rows = follow.RevisionsOf(tx)
 		if err := w.index(); err != nil {
 			return err
 		}
@@ -84,7 +83,7 @@ type prefixWriter struct {
 	plan   PutBack
 	logger *slog.Logger
 	kv     pb.KVClient
-	rows   *bbolt.Bucket
+	rows   *follow.Revisions
 	// wanted maps the keys that are left to write to their rows.
 	wanted map[string][]byte
 	// leases holds the TTL of each lease at the restored revision.
@@ -102,7 +101,7 @@ type prefixWriter struct {
 func (w *prefixWriter) index() error {
 	w.wanted = map[string][]byte{}
 	return w.rows.ForEach(func(row, value []byte) error {
-		event, err := follow.ParseEvent(row, value)
+		event, err := w.rows.Event(row, value)
 		switch rest, ok := bytes.CutPrefix(event.GetKv().GetKey(), w.plan.Prefix); {
 		case !ok:
 		case event.GetType() == mvccpb.Event_DELETE:
@@ -116,7 +115,7 @@ func (w *prefixWriter) index() error {
 
 func (w *prefixWriter) stored(key string) (*mvccpb.KeyValue, error) {
 	row := w.wanted[key]
-	event, err := follow.ParseEvent(row, w.rows.Get(row))
+	event, err := w.rows.Event(row, w.rows.Get(row))
 	if err == nil && !bytes.Equal(w.plan.To, w.plan.Prefix) {
 		event.Kv.Key, event.Kv.Lease = []byte(key), 0
 	}

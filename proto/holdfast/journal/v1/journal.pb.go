@@ -109,6 +109,7 @@ type Command struct {
 	//	*Command_Login
 	//	*Command_ExtendTokens
 	//	*Command_ImportStep
+	//	*Command_AllowCompression
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -323,6 +324,15 @@ func (x *Command) GetImportStep() []byte {
 	return nil
 }
 
+func (x *Command) GetAllowCompression() bool {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AllowCompression); ok {
+			return x.AllowCompression
+		}
+	}
+	return false
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -399,6 +409,11 @@ type Command_ImportStep struct {
 	ImportStep []byte `protobuf:"bytes,20,opt,name=import_step,json=importStep,proto3,oneof"`
 }
 
+type Command_AllowCompression struct {
+	// Changes nothing but the feature level, which then lets members compress stored values.
+	AllowCompression bool `protobuf:"varint,21,opt,name=allow_compression,json=allowCompression,proto3,oneof"`
+}
+
 func (*Command_Put) isCommand_Command() {}
 
 func (*Command_DeleteRange) isCommand_Command() {}
@@ -430,6 +445,8 @@ func (*Command_Login) isCommand_Command() {}
 func (*Command_ExtendTokens) isCommand_Command() {}
 
 func (*Command_ImportStep) isCommand_Command() {}
+
+func (*Command_AllowCompression) isCommand_Command() {}
 
 // Login records a simple token for the command's user, and drops that user's expired tokens.
 type Login struct {
@@ -954,7 +971,7 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"!holdfast/journal/v1/journal.proto\x12\x13holdfast.journal.v1\x1a\x1bholdfast/feed/v1/feed.proto\"[\n" +
 	"\x05Entry\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x128\n" +
-	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\xe0\x06\n" +
+	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\x8f\a\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04user\x18\x10 \x01(\tR\x04user\x12#\n" +
@@ -979,7 +996,8 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\x05login\x18\x12 \x01(\v2\x1a.holdfast.journal.v1.LoginH\x00R\x05login\x12H\n" +
 	"\rextend_tokens\x18\x13 \x01(\v2!.holdfast.journal.v1.ExtendTokensH\x00R\fextendTokens\x12!\n" +
 	"\vimport_step\x18\x14 \x01(\fH\x00R\n" +
-	"importStepB\t\n" +
+	"importStep\x12-\n" +
+	"\x11allow_compression\x18\x15 \x01(\bH\x00R\x10allowCompressionB\t\n" +
 	"\acommand\"\\\n" +
 	"\x05Login\x12\x1d\n" +
 	"\n" +
@@ -1094,6 +1112,7 @@ func file_holdfast_journal_v1_journal_proto_init() {
 		(*Command_Login)(nil),
 		(*Command_ExtendTokens)(nil),
 		(*Command_ImportStep)(nil),
+		(*Command_AllowCompression)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -958,8 +958,10 @@ type DescribeResponse struct {
 	// What the node has seen since its start, oldest first, if it was requested.
 	Events []*Event `protobuf:"bytes,20,rep,name=events,proto3" json:"events,omitempty"`
 	// Time since the node's start. Older releases omit it and the disk.
-	UptimeMs      *uint64 `protobuf:"varint,25,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
-	Disk          *Disk   `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
+	UptimeMs *uint64 `protobuf:"varint,25,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
+	Disk     *Disk   `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
+	// Older releases omit it.
+	Compression   *Compression `protobuf:"bytes,30,opt,name=compression,proto3" json:"compression,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1134,6 +1136,13 @@ func (x *DescribeResponse) GetDisk() *Disk {
 	return nil
 }
 
+func (x *DescribeResponse) GetCompression() *Compression {
+	if x != nil {
+		return x.Compression
+	}
+	return nil
+}
+
 // Disk is the state of a member's storage.
 type Disk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1198,6 +1207,80 @@ func (x *Disk) GetSyncUs() []uint64 {
 	return nil
 }
 
+// Compression describes how a member stores values.
+type Compression struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// --compress-values is set.
+	Wanted bool `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	// The feature level allows it too, so new values are compressed.
+	Active bool `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"`
+	// How much more the stored values would take uncompressed.
+	SavedBytes int64 `protobuf:"varint,3,opt,name=saved_bytes,json=savedBytes,proto3" json:"saved_bytes,omitempty"`
+	// The share of their uncompressed size that a sample of the values keeps when compressed. It is measured only while
+	// half of the quota is in use, and is otherwise 0.
+	EstimatedShare float64 `protobuf:"fixed64,4,opt,name=estimated_share,json=estimatedShare,proto3" json:"estimated_share,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Compression) Reset() {
+	*x = Compression{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Compression) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Compression) ProtoMessage() {}
+
+func (x *Compression) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Compression.ProtoReflect.Descriptor instead.
+func (*Compression) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Compression) GetWanted() bool {
+	if x != nil {
+		return x.Wanted
+	}
+	return false
+}
+
+func (x *Compression) GetActive() bool {
+	if x != nil {
+		return x.Active
+	}
+	return false
+}
+
+func (x *Compression) GetSavedBytes() int64 {
+	if x != nil {
+		return x.SavedBytes
+	}
+	return 0
+}
+
+func (x *Compression) GetEstimatedShare() float64 {
+	if x != nil {
+		return x.EstimatedShare
+	}
+	return 0
+}
+
 // Growth is the change of a member's database in a recent period without a compaction.
 type Growth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1217,7 +1300,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1312,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1325,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Growth) GetPeriodMs() uint64 {
@@ -1299,7 +1382,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1394,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1407,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReportRequest) GetName() string {
@@ -1377,7 +1460,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1472,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1485,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
 }
 
 type BackupRecord struct {
@@ -1416,7 +1499,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1511,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1524,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupRecord) GetReport() *ReportRequest {
@@ -1473,7 +1556,7 @@ type Registration struct {
 
 func (x *Registration) Reset() {
 	*x = Registration{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1568,7 @@ func (x *Registration) String() string {
 func (*Registration) ProtoMessage() {}
 
 func (x *Registration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1498,7 +1581,7 @@ func (x *Registration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registration.ProtoReflect.Descriptor instead.
 func (*Registration) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Registration) GetAnnouncement() *v1.Announcement {
@@ -1598,7 +1681,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
 	"raftStatus\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\bR\x06events\"\x9e\a\n" +
+	"\x06events\x18\x02 \x01(\bR\x06events\"\xe1\a\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1622,7 +1705,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\rround_trip_us\x18\x13 \x03(\v25.holdfast.status.v1.DescribeResponse.RoundTripUsEntryR\vroundTripUs\x121\n" +
 	"\x06events\x18\x14 \x03(\v2\x19.holdfast.status.v1.EventR\x06events\x12 \n" +
 	"\tuptime_ms\x18\x19 \x01(\x04H\x02R\buptimeMs\x88\x01\x01\x12,\n" +
-	"\x04disk\x18\x1a \x01(\v2\x18.holdfast.status.v1.DiskR\x04disk\x1a>\n" +
+	"\x04disk\x18\x1a \x01(\v2\x18.holdfast.status.v1.DiskR\x04disk\x12A\n" +
+	"\vcompression\x18\x1e \x01(\v2\x1f.holdfast.status.v1.CompressionR\vcompression\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
@@ -1635,7 +1719,13 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"free_bytes\x18\x01 \x01(\x03H\x00R\tfreeBytes\x88\x01\x01\x12#\n" +
 	"\rreserve_bytes\x18\x02 \x01(\x03R\freserveBytes\x12\x17\n" +
 	"\async_us\x18\x03 \x03(\x04R\x06syncUsB\r\n" +
-	"\v_free_bytes\"\xa2\x01\n" +
+	"\v_free_bytes\"\x87\x01\n" +
+	"\vCompression\x12\x16\n" +
+	"\x06wanted\x18\x01 \x01(\bR\x06wanted\x12\x16\n" +
+	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1f\n" +
+	"\vsaved_bytes\x18\x03 \x01(\x03R\n" +
+	"savedBytes\x12'\n" +
+	"\x0festimated_share\x18\x04 \x01(\x01R\x0eestimatedShare\"\xa2\x01\n" +
 	"\x06Growth\x12\x1b\n" +
 	"\tperiod_ms\x18\x01 \x01(\x04R\bperiodMs\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1e\n" +
@@ -1705,7 +1795,7 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
@@ -1721,15 +1811,16 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(*DescribeRequest)(nil),  // 11: holdfast.status.v1.DescribeRequest
 	(*DescribeResponse)(nil), // 12: holdfast.status.v1.DescribeResponse
 	(*Disk)(nil),             // 13: holdfast.status.v1.Disk
-	(*Growth)(nil),           // 14: holdfast.status.v1.Growth
-	(*ReportRequest)(nil),    // 15: holdfast.status.v1.ReportRequest
-	(*ReportResponse)(nil),   // 16: holdfast.status.v1.ReportResponse
-	(*BackupRecord)(nil),     // 17: holdfast.status.v1.BackupRecord
-	(*Registration)(nil),     // 18: holdfast.status.v1.Registration
-	nil,                      // 19: holdfast.status.v1.MemberDetails.RoundTripUsEntry
-	nil,                      // 20: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	(*v1.BusLink)(nil),       // 21: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 22: holdfast.consensus.v1.Announcement
+	(*Compression)(nil),      // 14: holdfast.status.v1.Compression
+	(*Growth)(nil),           // 15: holdfast.status.v1.Growth
+	(*ReportRequest)(nil),    // 16: holdfast.status.v1.ReportRequest
+	(*ReportResponse)(nil),   // 17: holdfast.status.v1.ReportResponse
+	(*BackupRecord)(nil),     // 18: holdfast.status.v1.BackupRecord
+	(*Registration)(nil),     // 19: holdfast.status.v1.Registration
+	nil,                      // 20: holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	nil,                      // 21: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	(*v1.BusLink)(nil),       // 22: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 23: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -1742,28 +1833,29 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	1,  // 7: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
 	2,  // 8: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
 	10, // 9: holdfast.status.v1.Instance.details:type_name -> holdfast.status.v1.MemberDetails
-	19, // 10: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	20, // 10: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
 	13, // 11: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
-	18, // 12: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	21, // 13: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	14, // 14: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	17, // 15: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	20, // 16: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	19, // 12: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	22, // 13: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	15, // 14: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	18, // 15: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	21, // 16: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
 	4,  // 17: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
 	13, // 18: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
-	15, // 19: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	22, // 20: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 21: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	11, // 22: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	15, // 23: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	5,  // 24: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	12, // 25: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	16, // 26: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	24, // [24:27] is the sub-list for method output_type
-	21, // [21:24] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	14, // 19: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
+	16, // 20: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	23, // 21: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 22: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	11, // 23: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	16, // 24: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 25: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	12, // 26: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	17, // 27: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	25, // [25:28] is the sub-list for method output_type
+	22, // [22:25] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -1782,7 +1874,7 @@ func file_holdfast_status_v1_status_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

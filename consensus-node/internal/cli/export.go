@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// exportFlags are the flags of snapshot export.
+type exportFlags struct {
+	output   string
+	skipHash bool
+}
+
+func (e *exportFlags) declare(f *pflag.FlagSet) {
+	f.StringVar(&e.output, "output", "", "Snapshot file to create. It needs room for the uncompressed values.")
+	declareSkipHash(f, &e.skipHash)
+}
+
+func exportSnapshot(ctx context.Context, program string, args []string, stdout io.Writer) error {
+	flags, e := pflag.NewFlagSet("snapshot export", pflag.ContinueOnError), exportFlags{}
+	e.declare(flags)
+	file, err := parseFile(flags, program+" snapshot export FILE --output FILE", args, stdout)
+	if err != nil || file == "" {
+		return err
+	}
+	if e.output == "" {
+		return failure.New(failure.Config, "snapshot export requires --output, the file to create (see --help)")
+	}
+	if err := restore.Export(ctx, file, e.output, e.skipHash); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(stdout, "Snapshot exported to %s\n", e.output)
+	return err
+}

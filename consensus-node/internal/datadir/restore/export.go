@@ -1,0 +1,88 @@
+package restore
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// Export writes the content of a snapshot to a new snapshot file with plain values, at the lowest feature level that
+// the content allows, so that etcd and earlier releases can restore it. Errors are as for Run.
+func Export(ctx context.Context, snapshot, output string, skipHash bool) error {
+	if _, err := os.Lstat(output); err == nil {
+		return refuse("%s exists: choose another --output", output)
+	}
+	source, err := open(snapshot, skipHash)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = source.Close() }() // read-only
+	dir, err := os.MkdirTemp(filepath.Dir(output), "."+filepath.Base(output)+".*.part")
+	if err != nil {
+		return failure.Wrap(failure.Config, output+" cannot be created: choose another --output", err)
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // the output is complete or missing
+	temp := filepath.Join(dir, "db")
+	if err = expand(ctx, source, temp); errors.Is(err, store.ErrUnreadable) {
+		return damaged(Plan{Snapshot: snapshot}, err)
+	}
+	if err == nil {
+		err = appendHash(temp)
+	}
+	if err == nil {
+		err = os.Rename(temp, output)
+	}
+	if err == nil {
+		err = (vfs.OS{}).SyncDir(filepath.Dir(output))
+	}
+	if err != nil {
+		return failure.Wrap(failure.Storage, output+" could not be written", err)
+	}
+	return nil
+}
+
+// expand copies etcd's buckets to a new database, and of Holdfast's own rows those that a restore reads.
+func expand(ctx context.Context, source *store.Foreign, path string) error {
+	view, err := source.Get(lease.ClusterBucket, lease.ViewKey) // has the generation
+	if err != nil {
+		return err
+	}
+	var users auth.Import
+	return source.Import(path, store.Import{
+		Expand: true,
+		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
+			if bucket == auth.Bucket {
+				return value, true, users.Row(key, value)
+			}
+			return value, true, ctx.Err()
+		},
+		End: func() []store.Row {
+			if view == nil {
+				return users.Rows()
+			}
+			return append(users.Rows(), store.Row{Bucket: lease.ClusterBucket, Key: []byte(lease.ViewKey), Value: view})
+		},
+	})
+}
+
+// appendHash turns a database into a snapshot file and syncs it.
+func appendHash(path string) error {
+	file, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	sum := sha256.New()
+	if _, err = io.Copy(sum, file); err == nil {
+		_, err = file.Write(sum.Sum(nil))
+	}
+	return errors.Join(err, file.Sync(), file.Close())
+}

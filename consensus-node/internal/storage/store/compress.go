@@ -1,0 +1,145 @@
+package store
+
+import (
+	"bytes"
+	"math"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
+	"github.com/holdfastdb/holdfast/services/schema/compressed"
+)
+
+// finder looks up the bases of compressed rows. It is not safe for concurrent use.
+type finder struct {
+	keys  *bbolt.Cursor
+	bases *bbolt.Bucket // may be nil
+	key   [bucketKeyLen + 1]byte
+}
+
+func newFinder(tx *bbolt.Tx) finder {
+	return finder{keys: tx.Bucket([]byte(BucketKey)).Cursor(), bases: tx.Bucket([]byte(bucketBases))}
+}
+
+// keyOf returns the key of a put, which is valid until the next call of a method.
+func (f *finder) keyOf(rev compressed.Revision) []byte {
+	return mvcc.AppendBucketKey(f.key[:0], mvcc.Revision(rev), false)
+}
+
+// find implements compressed.Decoder.Find.
+func (f *finder) find(rev compressed.Revision) []byte {
+	key := f.keyOf(rev)
+	if found, row := f.keys.Seek(key); bytes.Equal(found, key) {
+		return row
+	}
+	if f.bases == nil {
+		return nil
+	}
+	return f.bases.Get(key)
+}
+
+// Numbers of dictionaries that a decoder caches. A read in key order needs few at a time, and a scan in revision
+// order about as many as the encoder had.
+const (
+	readDictionaries = 8
+	scanDictionaries = 64
+)
+
+// newDecoder returns a decoder for a scan of tx, which must have the revision bucket.
+func newDecoder(tx *bbolt.Tx) *compressed.Decoder {
+	return &compressed.Decoder{Find: new(newFinder(tx)).find, Dictionaries: scanDictionaries}
+}
+
+// plainRow returns the plain form of a row: the row itself, or a new slice.
+func plainRow(decoder *compressed.Decoder, row []byte) ([]byte, error) {
+	if !compressed.Is(row) {
+		return row, nil
+	}
+	return decoder.Expand(nil, row)
+}
+
+// isCompressionBucket reports whether a bucket describes how the revisions are stored, which differs between members.
+func isCompressionBucket(name string) bool { return name == bucketBases || name == bucketBaseUses }
+
+// allowsCompression reports whether the feature level of a database keeps out the releases that cannot read compressed rows.
+func allowsCompression(tx *bbolt.Tx) bool {
+	level, _ := feature.Parse(tx.Bucket([]byte(markerBucket)).Get([]byte(markerFormat)), math.MaxUint32)
+	return level >= feature.Compression
+}
+
+// Compressing reports whether new values are compressed: Options.Compress is set and the committed feature level allows it.
+func (s *Store) Compressing() bool { return s.compressing.Load() }
+
+// Saved returns by how many bytes compression has shrunk the committed rows. It can be negative.
+func (s *Store) Saved() int64 { return s.saved.Load() }
+
+// CopySize returns the expected size of the database after Defragment, which expands the values unless the Store is
+// Compressing. It does not anticipate a gain.
+func (s *Store) CopySize() int64 {
+	if s.Compressing() {
+		return s.SizeInUse()
+	}
+	return s.SizeInUse() + s.Saved()
+}
+
+// pendingShareMin is the least share of their size that uncommitted changes are expected to take in the database.
+const pendingShareMin = 0.1
+
+// PendingStored is Pending, assuming that the changes shrink as much as those of the last commit.
+func (s *Store) PendingStored() int64 {
+	return int64(float64(s.Pending()) * max(pendingShareMin, 1-math.Float64frombits(s.shrinkage.Load())))
+}
+
+// observeShrinkage records the share of the changes g that compression saved.
+func (s *Store) observeShrinkage(g *generation, saved int64) {
+	if len(g.recs) > 0 {
+		s.shrinkage.Store(math.Float64bits(float64(saved) / float64(g.grows)))
+	}
+}
+
+// An estimate reads sampleRuns runs of consecutive rows, each of up to sampleRunBytes.
+const (
+	sampleRuns     = 16
+	sampleRunBytes = 1 << 20
+)
+
+// EstimateCompression returns the share of their plain size that the committed rows would keep if they were compressed.
+// It compresses a sample, which takes up to about 100 ms. It returns ErrClosed or ErrCorrupt on failure.
+func (s *Store) EstimateCompression() (share float64, err error) {
+	r, err := s.Reader()
+	if err != nil {
+		return 0, err
+	}
+	defer r.Close()
+	var encoder delta.Encoder
+	var plainBytes, storedBytes int
+	var scratch []byte
+	b, sample := r.v.base, map[compressed.Revision][]byte{}
+	find := func(rev compressed.Revision) []byte { return sample[rev] }
+	from, left := mvcc.Revision{}, 0
+	add := func(rev mvcc.Revision, _ bool, key, row []byte) (err error) {
+		if from = rev; left <= 0 {
+			return errStop
+		}
+		if scratch, err = b.expand(scratch[:0], row); err != nil {
+			return err
+		}
+		stored, base := encoder.Encode(compressed.Revision(rev), scratch, find)
+		if base == (compressed.Revision{}) {
+			sample[compressed.Revision(rev)] = row
+		}
+		overhead := len(key) + elementOverhead
+		plainBytes, storedBytes, left = plainBytes+len(scratch)+overhead, storedBytes+len(stored)+overhead, left-len(scratch)-recordOverhead
+		return nil
+	}
+	for run := int64(sampleRuns); run > 0; run-- {
+		left = sampleRunBytes
+		if err = b.scan(from, lastRevision(), add); err != errStop { //nolint:errorlint // errStop is never wrapped
+			break
+		}
+		err, from = nil, mvcc.Revision{Main: from.Main + 1 + (b.seal.Revision-from.Main)/run}
+	}
+	return float64(storedBytes+1) / float64(plainBytes+1), err
+}

@@ -1,0 +1,174 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
+)
+
+// Import describes how to convert a Foreign database.
+type Import struct {
+	// Row returns the value to store for a row and whether to keep the row. An error aborts the
+	// import and is returned.
+	Row func(bucket string, key, value []byte) (stored []byte, keep bool, err error)
+	// End returns additional rows to write after all source rows.
+	End func() []Row
+	// Index, Term and ConfState describe the snapshot record that the new log starts with. If ConfState is
+	// nil, the source's rows for them and for the storage version are kept.
+	Index, Term uint64
+	ConfState   *raftpb.ConfState
+	// Expand stores all values plain. Otherwise they are compressed if the source has compressed ones, which
+	// raises the feature level. Row always gets them plain.
+	Expand bool
+	// MapBytes is the minimum mmap size while writing; 0 maps only what the file needs.
+	MapBytes int
+}
+
+// importBatchBytes limits the size of one import transaction.
+const importBatchBytes = 8 << 20
+
+// Import durably writes the rows to a new Holdfast database at path, omitting the source's Holdfast
+// buckets and free pages. It returns ErrUnreadable for a corrupt source, an error from im.Row, or
+// an os error for the new file. The new file is not removed on error.
+func (f *Foreign) Import(path string, im Import) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := file.Close(); err != nil {
+		return err
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+		Timeout: DefaultLockTimeout, NoSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
+		InitialMmapSize: im.MapBytes,
+	})
+	if err != nil {
+		return err
+	}
+	w := &importer{db: db, seal: initialSeal()}
+	err = f.view(func(tx *bbolt.Tx) error { return w.run(tx, im) })
+	if w.tx != nil {
+		err = errors.Join(err, w.tx.Rollback())
+	}
+	if err == nil {
+		err = db.Sync()
+	}
+	if err = errors.Join(err, db.Close()); err != nil {
+		return err
+	}
+	return syncDir(path)
+}
+
+// importer writes rows in transactions of bounded size.
+type importer struct {
+	db    *bbolt.DB
+	tx    *bbolt.Tx // nil between transactions
+	bytes int
+	seal  seal
+
+	encoder   *delta.Encoder  // nil to store plain rows
+	revisions *revisionWriter // of tx
+}
+
+func (w *importer) run(source *bbolt.Tx, im Import) error {
+	if err := w.db.Update(initialize); err != nil {
+		return err
+	}
+	if !im.Expand && source.Bucket([]byte(bucketBaseUses)) != nil {
+		w.encoder = &delta.Encoder{}
+	}
+	decoder := newDecoder(source)
+	err := forEachRow(source, func(string) error { return nil }, func(bucket string, key, value []byte) (err error) {
+		if strings.HasPrefix(bucket, OwnPrefix) {
+			return nil
+		}
+		if bucket == BucketKey {
+			if value, err = plainRow(decoder, value); err != nil {
+				return fmt.Errorf("%w (revision %x: %w)", ErrUnreadable, key, err)
+			}
+		}
+		stored, keep, err := im.Row(bucket, key, value)
+		if err != nil || !keep {
+			return err
+		}
+		return w.put(bucket, key, stored)
+	})
+	if err != nil {
+		return err
+	}
+	return w.end(im)
+}
+
+// end writes the rows that follow the source's, and the seal.
+func (w *importer) end(im Import) error {
+	rows := im.End()
+	if im.ConfState != nil {
+		conf, err := encodeConfState(im.ConfState)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, numberRow(keyConsistentIndex, im.Index), numberRow(keyTerm, im.Term),
+			Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: conf},
+			Row{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)})
+	}
+	if w.encoder != nil {
+		rows = append(rows, Row{Bucket: markerBucket, Key: []byte(markerFormat), Value: feature.Compression.Row()})
+	}
+	for _, row := range rows {
+		if err := w.put(row.Bucket, row.Key, row.Value); err != nil {
+			return err
+		}
+	}
+	if err := w.commit(); err != nil {
+		return err
+	}
+	return w.db.Update(w.seal.write)
+}
+
+func (w *importer) put(bucket string, key, value []byte) error {
+	if w.tx == nil {
+		tx, err := w.db.Begin(true)
+		if err != nil {
+			return err
+		}
+		w.tx, w.revisions = tx, newRevisionWriter(tx, &w.seal.Sum, w.encoder)
+	}
+	b, err := w.tx.CreateBucketIfNotExists([]byte(bucket))
+	if err != nil {
+		return err
+	}
+	b.FillPercent = fillPercent // rows come in order
+	if w.seal.advance(bucket, key, value); bucket == BucketKey {
+		err = w.revisions.put(key, value)
+	} else {
+		err = w.seal.Sum.write(b.Cursor(), &Row{Bucket: bucket, Key: key, Value: value})
+	}
+	if err != nil {
+		return fmt.Errorf("%w (%w)", ErrUnreadable, err) // invalid key
+	}
+	if w.bytes += len(key) + len(value); w.bytes >= importBatchBytes {
+		return w.commit()
+	}
+	return nil
+}
+
+// commit commits the open transaction. If Commit panics, as it does on rows of a corrupt source,
+// w.tx stays set so that it can be rolled back; otherwise the database could not be closed.
+func (w *importer) commit() error {
+	if w.tx == nil {
+		return nil
+	}
+	if err := w.revisions.finish(); err != nil {
+		return err
+	}
+	err := w.tx.Commit()
+	w.tx, w.bytes = nil, 0
+	return err
+}

@@ -1,0 +1,59 @@
+package verdict
+
+import (
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+)
+
+// gainShareMax is the share of its size that a database may keep for compression to be worth recommending.
+const gainShareMax = 0.75
+
+// compression reports whether --compress-values works on all members, what it saves, and what it could save.
+func (c cluster) compression() []*statusv1.Finding {
+	members := c.where(func(m Instance) bool { return m.Description != nil })
+	wanted := members.where(func(m Instance) bool { return m.Description.GetCompression().GetWanted() })
+	waiting := wanted.where(func(m Instance) bool { return !m.Description.GetCompression().GetActive() })
+	var setting *statusv1.Finding
+	switch {
+	case len(wanted) > 0 && len(wanted) < len(members):
+		setting = members.without(wanted).list(warning, "Set the flag on all members or on none. It needs release 0.4.", "--compress-values is not set on some members")
+	case len(waiting) > 0:
+		setting = waiting.list(warning, "It starts once every listed member has connected to the leader with release 0.4 or later.", "--compress-values is not in effect yet")
+	}
+	m := c.fullest()
+	if m.Status == nil && len(members) > 0 { // no quota
+		m = members[0]
+	}
+	return []*statusv1.Finding{setting, m.compressionRatio(), m.compressionGain()}
+}
+
+// plainBytes returns what the member's database would use without compression.
+func (i Instance) plainBytes() int64 {
+	return i.Status.GetDbSizeInUse() + i.Description.GetCompression().GetSavedBytes()
+}
+
+func (i Instance) compressionRatio() *statusv1.Finding {
+	state, stored, step := i.Description.GetCompression(), i.Status.GetDbSizeInUse(), ""
+	if stored <= 0 || !state.GetActive() && state.GetSavedBytes() == 0 {
+		return nil
+	}
+	if !state.GetWanted() {
+		step = "The flag is off. `holdfast ctl defrag --cluster` expands the remaining values."
+	}
+	return finding(ok, step, "Compression stores %s in %s (ratio %.1f)", size(i.plainBytes()), size(stored), float64(i.plainBytes())/float64(stored))
+}
+
+func (i Instance) compressionGain() *statusv1.Finding {
+	state, stored := i.Description.GetCompression(), i.Status.GetDbSizeInUse()
+	expected := int64(state.GetEstimatedShare() * float64(i.plainBytes()))
+	gains := float64(expected) <= gainShareMax*float64(stored)
+	switch {
+	case expected <= 0 || state.GetWanted() && !gains:
+		return nil
+	case !gains:
+		return finding(ok, "", "--compress-values would save little of the %s in use", size(stored))
+	case state.GetWanted():
+		return finding(ok, "Run `holdfast ctl defrag --cluster`.", "A defragmentation would compress the %s in use to about %s", size(stored), size(expected))
+	}
+	return finding(ok, "Set it on every member, then run `holdfast ctl defrag --cluster`.",
+		"--compress-values would shrink the %s in use to about %s", size(stored), size(expected))
+}

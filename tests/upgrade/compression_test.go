@@ -1,0 +1,198 @@
+package upgrade
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
+)
+
+const compressFlag = "--compress-values"
+
+func restartWithFlag(t *testing.T, c *framework.Cluster, name, flag string) {
+	t.Helper()
+	c.Kill(t, name, syscall.SIGKILL)
+	c.Wait(t, name)
+	c.UseBuild(t, name, framework.Program)
+	c.Redefine(name, func(p *runner.Process) { p.Args = append(p.Args, flag) })
+	c.Start(t, name)
+}
+
+// awaitStatus waits until `holdfast status` matches want.
+func awaitStatus(t *testing.T, c *framework.Cluster, want string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		output, _ := run(t, framework.Program(t, "holdfast"), "status", "--endpoints", c.Endpoints()[0])
+		require.Regexp(collect, want, strings.Join(strings.Fields(output), " "))
+	}, time.Minute, 5*poll)
+}
+
+// defragment defragments every member and returns the largest database size.
+func defragment(t *testing.T, c *framework.Cluster) (size int64) {
+	t.Helper()
+	client := c.Client(t)
+	for _, endpoint := range c.Endpoints() {
+		_, err := client.Defragment(bounded(t), endpoint)
+		require.NoError(t, err)
+		status, err := client.Status(bounded(t), endpoint)
+		require.NoError(t, err)
+		size = max(size, status.DbSizeInUse)
+	}
+	return size
+}
+
+// compressed returns a member whose history is compressed, and the compact revision.
+func compressed(t *testing.T) (c *framework.Cluster, compacted int64) {
+	t.Helper()
+	c = framework.Standalone(t, framework.Options{Args: []string{compressFlag, "--bcrypt-cost=4"}})
+	awaitStatus(t, c, "Compression stores")
+	return c, fill(t, c.Client(t))
+}
+
+// A cluster of each release is upgraded with the flag, converted, and converted back.
+func TestCompressionInARunningCluster(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, func(t *testing.T, release framework.Release) {
+		c := framework.StandaloneCluster(t, framework.Options{Build: release.Program})
+		compacted := fill(t, c.Client(t))
+		want, plainSize := read(t, c, compacted), defragment(t, c)
+
+		restartWithFlag(t, c, "s1", compressFlag)
+		restartWithFlag(t, c, "s2", compressFlag)
+		require.Greater(t, defragment(t, c), plainSize/2, "one member cannot read compressed values")
+		restartWithFlag(t, c, "s3", compressFlag)
+		require.Eventually(t, func() bool { return strings.Count(c.Output(t), "values are compressed") >= 3 }, time.Minute, poll)
+		require.Less(t, defragment(t, c), plainSize/5)
+		require.Equal(t, want, read(t, c, compacted))
+		awaitStatus(t, c, `Compression stores \S+ kB in \S+ kB \(ratio [1-9]`)
+
+		for _, name := range c.Processes() {
+			restartWithFlag(t, c, name, compressFlag+"=false")
+		}
+		require.Equal(t, want, read(t, c, compacted))
+		require.Greater(t, defragment(t, c), plainSize/2)
+		require.Equal(t, want, read(t, c, compacted))
+	})
+}
+
+func TestStatusEstimatesTheGainOfCompression(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{Args: []string{"--quota-backend-bytes=1000000"}})
+	fill(t, c.Client(t))
+	awaitStatus(t, c, `--compress-values would shrink the \d+ kB in use to about \d\d?(\.\d+)? kB`)
+}
+
+func TestCompressedDataIsRefusedByOthers(t *testing.T) {
+	t.Parallel()
+	c, compacted := compressed(t)
+	want, snapshot := read(t, c, compacted), save(t, c)
+	c.Kill(t, "s1", syscall.SIGKILL)
+	c.Wait(t, "s1")
+	for _, release := range framework.Releases() {
+		output, err := run(t, release.Program(t, "holdfast"), "snapshot", "restore", snapshot, "--data-dir", t.TempDir())
+		require.Error(t, err, output)
+		c.UseBuild(t, "s1", release.Program)
+		code, stderr := c.Exits(t, "s1")
+		require.NotZero(t, code)
+		require.Contains(t, stderr, "unsupported raft log format version")
+	}
+	c.UseBuild(t, "s1", framework.Program)
+	c.Start(t, "s1")
+	require.Equal(t, want, read(t, c, compacted))
+
+	// etcdutl copies the rows without reading them.
+	etcd := framework.Etcd(t, framework.Options{})
+	name := etcd.Processes()[0]
+	etcd.Kill(t, name, syscall.SIGKILL)
+	etcd.Wait(t, name)
+	dir := filepath.Join(t.TempDir(), "etcd")
+	must(t, framework.Program(t, "etcdutl"), "snapshot", "restore", snapshot, "--data-dir", dir)
+	code, stderr := etcd.Exits(t, name, "--data-dir", dir)
+	require.NotZero(t, code)
+	require.Contains(t, stderr, "failed to unmarshal mvccpb.KeyValue")
+}
+
+func TestCompressedSnapshotRestoresAndExports(t *testing.T) {
+	t.Parallel()
+	c, compacted := compressed(t)
+	current, exported := framework.Program(t, "holdfast"), filepath.Join(t.TempDir(), "exported.db")
+	want, snapshot := read(t, c, compacted), save(t, c)
+
+	restored := framework.Standalone(t, framework.Options{Before: restoreWith(current, snapshot)})
+	require.Equal(t, want, read(t, restored, compacted))
+	awaitStatus(t, restored, "Compression stores .* The flag is off")
+
+	must(t, current, "snapshot", "export", snapshot, "--output", exported)
+	output, err := run(t, current, "snapshot", "export", snapshot, "--output", exported)
+	require.Error(t, err)
+	require.Contains(t, output, "exists")
+	etcd := framework.Etcd(t, framework.Options{Before: restoreWith(framework.Program(t, "etcdutl"), exported)})
+	require.Equal(t, want, read(t, etcd, compacted), "with etcd's HashKV")
+	for _, release := range framework.Releases() {
+		old := framework.Standalone(t, framework.Options{Build: release.Program, Before: restoreWith(release.Program(t, "holdfast"), exported)})
+		require.Equal(t, want, read(t, old, compacted), release.Commit)
+	}
+}
+
+// The values do not shrink alone, so each depends on the first, which is compacted.
+func TestBackupAndMigrationOfCompressedValues(t *testing.T) {
+	t.Parallel()
+	c, _ := compressed(t)
+	current, client, bucket := framework.Program(t, "holdfast"), c.Client(t), t.TempDir()
+	var shared strings.Builder
+	for i := range 200 {
+		fmt.Fprintf(&shared, "%x", uint32(i)*2654435761)
+	}
+	var last *clientv3.PutResponse
+	for i := range 20 {
+		var err error
+		last, err = client.Put(bounded(t), fmt.Sprint("sibling", i%10), fmt.Sprint(shared.String(), "secret", i, "!"))
+		require.NoError(t, err)
+	}
+	siblings := func(c *framework.Cluster) string {
+		stdout, stderr, err := c.Etcdctl(t, "get", "sibling", "--prefix")
+		require.NoError(t, err, stderr)
+		return stdout
+	}
+	want := siblings(c)
+	runUntil(t, current, []string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
+		[]string{"backup", "list", "--from", bucket, "--write-out", "json"}, fmt.Sprintf(`"last_revision": ?%d,`, last.Header.Revision))
+	must(t, current, "backup", "verify", "--from", bucket)
+	file := filepath.Join(t.TempDir(), "restored.db")
+	must(t, current, "backup", "restore", "--from", bucket, "--compact", "--output", file)
+	require.Equal(t, want, siblings(framework.Standalone(t, framework.Options{Before: restoreWith(current, file)})))
+
+	_, err := client.Compact(bounded(t), last.Header.Revision, clientv3.WithCompactPhysical())
+	require.NoError(t, err)
+	target := framework.Standalone(t, framework.Options{Args: []string{compressFlag}})
+	migrate := func(command string) []string {
+		return []string{"migrate", command, "--from", c.Endpoints()[0], "--to", target.Endpoints()[0]}
+	}
+	runUntil(t, current, migrate("run"), migrate("status"), `Phase: +following`)
+	require.Equal(t, want, siblings(target))
+
+	database := func() string {
+		data, err := os.ReadFile(filepath.Join(c.Data, "s1", "member", "snap", "db"))
+		require.NoError(t, err)
+		return string(data)
+	}
+	require.True(t, strings.Contains(database(), "secret0!"), "the base") //nolint:testifylint // too long to print
+	defragment(t, c)
+	require.False(t, strings.Contains(database(), "secret0!")) //nolint:testifylint // too long to print
+
+	_, err = pb.NewKVClient(c.Conn(t, c.Endpoints()[0])).DeleteRange(bounded(t), &pb.DeleteRangeRequest{Key: []byte("sibling"), RangeEnd: []byte("siblinh")})
+	require.NoError(t, err)
+	must(t, current, "backup", "restore", "--from", bucket, "--prefix", "sibling", "--endpoints", c.Endpoints()[0])
+	require.Equal(t, want, siblings(c))
+}
