@@ -94,6 +94,7 @@ $(eval $(call tool,protoc-gen-go-vtproto,protoc-gen,github.com/planetscale/vtpro
 KUBERNETES_VERSION := -ldflags=-X=k8s.io/component-base/version.gitVersion=$(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools/kubernetes/go.mod 2>/dev/null)
 $(eval $(call tool,kube-apiserver,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-apiserver))
 $(eval $(call tool,kube-controller-manager,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-controller-manager))
+$(eval $(call tool,kube-scheduler,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-scheduler))
 $(eval $(call tool,helm,kubernetes,helm.sh/helm/v4/cmd/helm))
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 

@@ -40,7 +40,7 @@ func startCluster(t *testing.T) *cluster {
 	var err error
 	c.programs, err = filepath.Abs(repository + "/bin")
 	must(t, err)
-	c.ControlPlane, err = controlplane.Start(c.ctx, c.programs, c.dir)
+	c.ControlPlane, err = controlplane.Start(c.ctx, c.programs, c.dir, controlplane.Options{})
 	must(t, err)
 	t.Cleanup(c.Close)
 

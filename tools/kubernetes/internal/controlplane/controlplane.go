@@ -1,5 +1,5 @@
-// Package controlplane runs kube-apiserver and kube-controller-manager as local processes, with a
-// standalone Holdfast as their storage. All three listen only on loopback.
+// Package controlplane runs Kubernetes' control plane as local processes, by default with a standalone
+// Holdfast as its storage. All of them listen only on loopback.
 package controlplane
 
 import (
@@ -26,8 +26,18 @@ var controllers = []string{
 	"persistentvolume-binder", "pvc-protection", "pv-protection", "serviceaccount", "garbagecollector",
 }
 
+// Options select the parts of a control plane.
+type Options struct {
+	// Complete runs all default controllers and the scheduler, instead of only the chart's controllers.
+	Complete bool
+	// Storage has the comma-separated client URLs of an empty store. The default is to start one.
+	Storage string
+}
+
 // ControlPlane is a running control plane.
 type ControlPlane struct {
+	// Storage has the client URLs of the store, whose history is never compacted.
+	Storage string
 	// Kubeconfig is the path of an administrator's configuration file.
 	Kubeconfig string
 	Client     kubernetes.Interface
@@ -39,10 +49,10 @@ type ControlPlane struct {
 
 // Start runs the programs in the directory programs and returns once the API server is ready. Their
 // data and logs go to dir. The processes end with ctx, with Close, or when one of them exits.
-func Start(ctx context.Context, programs, dir string) (*ControlPlane, error) {
+func Start(ctx context.Context, programs, dir string, options Options) (*ControlPlane, error) {
 	c := &ControlPlane{Kubeconfig: filepath.Join(dir, "kubeconfig"), programs: programs, dir: dir}
 	ctx, c.kill = context.WithCancelCause(ctx)
-	if err := c.start(ctx); err != nil {
+	if err := c.start(ctx, options); err != nil {
 		err = errors.Join(err, context.Cause(ctx))
 		c.Close()
 		return nil, err
@@ -56,7 +66,7 @@ func (c *ControlPlane) Close() {
 	c.processes.Wait()
 }
 
-func (c *ControlPlane) start(ctx context.Context) error {
+func (c *ControlPlane) start(ctx context.Context, options Options) error {
 	ports, err := freePorts(ctx, 3)
 	if err != nil {
 		return err
@@ -65,30 +75,44 @@ func (c *ControlPlane) start(ctx context.Context) error {
 	if err := c.writeCredentials("https://127.0.0.1:" + api); err != nil {
 		return err
 	}
-	c.run(ctx, "holdfast", "--data-dir=storage", "--listen-client-urls="+storage, "--advertise-client-urls="+storage,
-		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer)
-	c.run(ctx, "kube-apiserver", "--etcd-servers="+storage,
+	if c.Storage = options.Storage; c.Storage == "" {
+		c.Storage = storage
+		c.run(ctx, "holdfast", "--data-dir=storage", "--listen-client-urls="+storage, "--advertise-client-urls="+storage,
+			"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer)
+	}
+	c.run(ctx, "kube-apiserver", "--etcd-servers="+c.Storage, "--etcd-compaction-interval=0",
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+api, "--endpoint-reconciler-type=none",
 		"--tls-cert-file="+certFile, "--tls-private-key-file="+keyFile, "--token-auth-file="+tokenFile,
 		"--service-account-key-file="+keyFile, "--service-account-signing-key-file="+keyFile,
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/24")
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-cluster-ip-range=10.96.0.0/16")
 	if err := c.connect(ctx); err != nil {
 		return err
 	}
-	c.run(ctx, "kube-controller-manager", "--kubeconfig="+c.Kubeconfig, "--secure-port=0", "--leader-elect=false",
-		"--controllers="+strings.Join(controllers, ","), "--pvclaimbinder-sync-period=1s",
-		"--flex-volume-plugin-dir=plugins")
+	common := []string{"--kubeconfig=" + c.Kubeconfig, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=100", "--kube-api-burst=200"}
+	manager := append([]string{"--pvclaimbinder-sync-period=1s", "--flex-volume-plugin-dir=plugins"}, common...)
+	if options.Complete {
+		manager = append(manager, "--root-ca-file="+certFile, "--node-monitor-grace-period=10m") // a busy machine delays heartbeats
+		c.run(ctx, "kube-scheduler", common...)
+	} else {
+		manager = append(manager, "--controllers="+strings.Join(controllers, ","))
+	}
+	c.run(ctx, "kube-controller-manager", manager...)
 	return nil
 }
 
-// connect sets c.Client and waits until the API server is ready.
-func (c *ControlPlane) connect(ctx context.Context) error {
+// ClientFor returns a client whose changes the API server attributes to the named field manager.
+func (c *ControlPlane) ClientFor(manager string) (kubernetes.Interface, error) {
 	config, err := clientcmd.BuildConfigFromFlags("", c.Kubeconfig)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	config.QPS = -1 // no client-side rate limit
-	if c.Client, err = kubernetes.NewForConfig(config); err != nil {
+	config.UserAgent, config.QPS = manager, -1 // no client-side rate limit
+	return kubernetes.NewForConfig(config)
+}
+
+// connect sets c.Client and waits until the API server is ready.
+func (c *ControlPlane) connect(ctx context.Context) (err error) {
+	if c.Client, err = c.ClientFor("test"); err != nil {
 		return err
 	}
 	var last error
