@@ -387,10 +387,18 @@ compose-check:
 bench: build bin/cluster bin/nats-server bin/etcd $(RELEASES)
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
-## bench-large: Benchmark a 10 GB database against etcd, once; needs 50 GB of disk
+## recording: Record a real Kubernetes control plane's writes for the replay rows of bench; RECORD_FLAGS='-seed=2' adds flags
+.PHONY: recording
+recording: bin/holdfast bin/kube-apiserver bin/kube-controller-manager bin/kube-scheduler
+	GOWORK=off go build -C tools/kubernetes -mod=readonly -o '$(CURDIR)/bin/record' ./record
+	bin/record $(RECORD_FLAGS)
+bin/recording.jsonl:
+	@$(MAKE) --no-print-directory recording
+
+## bench-large: Hold 30 GB of recorded objects in a quota of 8 GiB, once; needs 40 GB of disk
 .PHONY: bench-large
-bench-large: build bin/nats-server bin/etcd
-	cd tests && go run ./bench -row=large -runs=1 $(BENCH_FLAGS)
+bench-large: build bin/nats-server $(if $(findstring -recording,$(BENCH_FLAGS)),,bin/recording.jsonl)
+	cd tests && go run ./bench -row=large-compressed -systems=standalone -runs=1 $(BENCH_FLAGS)
 
 ## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose

@@ -21,7 +21,7 @@ const (
 	largeTimeout = 15 * time.Minute
 )
 
-// largeRow returns the row of `make bench-large`.
+// largeRow returns the row with a database of -large-gb.
 func largeRow() row {
 	return row{
 		name: "large", about: "a database of -large-gb: replacing a member, restarting it after a kill and after a stop, a snapshot " +
@@ -31,7 +31,7 @@ func largeRow() row {
 	}
 }
 
-// largeFigures holds the results of the large row, besides those of restarted.
+// largeFigures holds the results of the large rows, besides those of restarted.
 type largeFigures struct {
 	DatabaseGB   float64 `json:"database_gb,omitempty"`
 	ReplaceS     float64 `json:"replace_s,omitempty"`
@@ -39,11 +39,20 @@ type largeFigures struct {
 	CleanStartMs float64 `json:"clean_start_ms,omitempty"`
 	SnapshotS    float64 `json:"snapshot_s,omitempty"`
 	DefragmentS  float64 `json:"defragment_s,omitempty"`
+	HeldGB       float64 `json:"held_gb,omitempty"`
+	FillS        float64 `json:"fill_s,omitempty"`
+	ListS        float64 `json:"list_s,omitempty"`
+	CompactS     float64 `json:"compact_s,omitempty"`
+	CompactedGB  float64 `json:"compacted_gb,omitempty"`
 }
 
 func (f largeFigures) describe() string {
 	if f.DatabaseGB == 0 {
 		return ""
+	}
+	if f.HeldGB > 0 {
+		return fmt.Sprintf("  %.2f GB in %.2f GB: filled in %.0f s, replaced in %.1f s, listed in %.1f s, compacted to %.2f GB in %.1f s",
+			f.HeldGB, f.DatabaseGB, f.FillS, f.ReplaceS, f.ListS, f.CompactedGB, f.CompactS)
 	}
 	if f.SnapshotS == 0 {
 		return fmt.Sprintf("  %.2f GB: replaced in %.1f s", f.DatabaseGB, f.ReplaceS)
@@ -59,32 +68,36 @@ type largeRun struct {
 	keys int
 }
 
-// large fills two members while the third is down, replaces that one, and then measures operations on it.
 func large(ctx context.Context, st *stage) error {
 	l := largeRun{stage: st, keys: int(st.largeGB * 1e9 / largeStoredBytes)}
-	status, err := st.nodes.ask(ctx, st.away)
+	return l.run(ctx, l.fill, l.maintain)
+}
+
+// run fills two members while the third is down, replaces and restarts that one, and then calls use.
+func (l largeRun) run(ctx context.Context, fill, use call) error {
+	status, err := l.nodes.ask(ctx, l.away)
 	if err != nil {
 		return err
 	}
-	if err := st.nodes.kill(ctx, st.away); err != nil {
+	if err := l.nodes.kill(ctx, l.away); err != nil {
 		return err
 	}
-	if err := l.fill(ctx); err != nil {
+	if err := fill(ctx); err != nil {
 		return fmt.Errorf("fill: %w", err)
 	}
-	if err := st.open(); err != nil {
+	if err := l.open(); err != nil {
 		return err
 	}
 	if err := l.replace(ctx, status.GetHeader().GetMemberId()); err != nil {
-		return fmt.Errorf("replace %s: %w", st.away, err)
+		return fmt.Errorf("replace %s: %w", l.away, err)
 	}
 	if err := l.restart(ctx); err != nil {
-		return fmt.Errorf("restart %s: %w", st.away, err)
+		return fmt.Errorf("restart %s: %w", l.away, err)
 	}
-	if err := l.maintain(ctx); err != nil {
+	if err := use(ctx); err != nil {
 		return err
 	}
-	return st.shut()
+	return l.shut()
 }
 
 func (l largeRun) fill(ctx context.Context) error {

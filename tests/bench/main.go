@@ -56,6 +56,8 @@ type settings struct {
 	connections int // 0: use the row's value
 	largeGB     float64
 	replaceGB   float64
+	heldGB      float64
+	recording   string
 	bin         string
 	data        string
 	tmpfs       string
@@ -93,6 +95,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.IntVar(&s.connections, "connections", 0, "number of client connections (default set by the row)")
 	set.Float64Var(&s.largeGB, "large-gb", 10, "size of the database in the row large")
 	set.Float64Var(&s.replaceGB, "replace-gb", 1, "size of the database in the rows replace-idle and replace-put")
+	set.Float64Var(&s.heldGB, "held-gb", 30, "size of the values in the row large-compressed")
+	set.StringVar(&s.recording, "recording", filepath.Join(root, "bin", "recording.jsonl"), "history of a Kubernetes control plane, from make recording")
 	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "directory that contains the programs")
 	set.StringVar(&s.data, "data", "", "directory for the servers' data (default the temporary directory)")
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
@@ -127,8 +131,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 }
 
 func (s settings) check() error {
-	if s.runs < 1 || s.measured <= 0 || min(s.largeGB, s.replaceGB) < 0.001 || s.warmup < 0 || s.connections < 0 {
-		return errors.New("-runs, -seconds, -replace-gb and -large-gb must be positive, and -warmup and -connections must not be negative")
+	if s.runs < 1 || s.measured <= 0 || min(s.largeGB, s.replaceGB, s.heldGB) < 0.001 || s.warmup < 0 || s.connections < 0 {
+		return errors.New("-runs, -seconds, -replace-gb, -held-gb and -large-gb must be positive, and -warmup and -connections must not be negative")
 	}
 	for _, name := range s.systems {
 		if _, err := systemNamed(name); err != nil {
@@ -184,6 +188,10 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 	for _, r := range chosen {
 		if r.tmpfs && !isTmpfs(s.tmpfs) {
 			_, _ = fmt.Fprintf(stdout, "%-24s skipped: %s is not a tmpfs (set -tmpfs=DIR)\n", r.name, s.tmpfs)
+			continue
+		}
+		if _, err := os.Stat(s.recording); r.recorded && err != nil {
+			_, _ = fmt.Fprintf(stdout, "%-24s skipped: %v (run make recording, or set -recording=FILE)\n", r.name, err)
 			continue
 		}
 		possible = append(possible, r)

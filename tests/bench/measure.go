@@ -46,6 +46,7 @@ type stage struct {
 	restarted restarted
 	backup    backupFigures
 	large     largeFigures
+	stored    storedFigures
 	highest   int64  // calls per second; see rising
 	owner     string // a lease-service process; empty if the nodes own the leases
 
@@ -246,10 +247,11 @@ type sample struct {
 	servers, load usage
 	nodes         map[string]float64 // CPU seconds of each consensus node
 	busySeconds   float64            // total use of the servers' CPU by any program; 0 if not pinned
+	relayedBytes  int64
 }
 
 func takeSample(s settings, sys *running) (now sample, err error) {
-	now.at = time.Now()
+	now.at, now.relayedBytes = time.Now(), sys.rig.network.Carried()
 	if now.servers, err = sys.usage(); err != nil {
 		return now, err
 	}
@@ -281,12 +283,14 @@ func pause(ctx context.Context, d time.Duration) error {
 func figures(m *meter, spans []span) (result, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var seconds, servers, load, busy, peak float64
+	var seconds, servers, load, busy, peak, written, relayed float64
 	for _, s := range spans {
 		seconds += s.after.at.Sub(s.before.at).Seconds()
 		servers += s.after.servers.cpuSeconds - s.before.servers.cpuSeconds
 		load += s.after.load.cpuSeconds - s.before.load.cpuSeconds
 		busy += s.after.busySeconds - s.before.busySeconds
+		written += float64(s.after.servers.writtenBytes - s.before.servers.writtenBytes)
+		relayed += float64(s.after.relayedBytes - s.before.relayedBytes)
 		peak = max(peak, float64(s.after.servers.peakBytes))
 	}
 	ops := float64(m.latencies.total + m.reads)
@@ -299,6 +303,7 @@ func figures(m *meter, spans []span) (result, error) {
 		OthersCPU: max(0, busy-servers) / seconds, Seconds: seconds,
 		CommitP99Ms: milliseconds(m.inCommits.quantile(0.99)), LoginsPerS: float64(m.logins) / seconds,
 	}
+	r.DiskBytesPerOp, r.PeerBytesPerOp = written/ops, relayed/ops
 	r.AnonymousMB = float64(spans[len(spans)-1].after.servers.anonymousBytes) / 1e6
 	r.WatchP99Ms, r.ListsPerS = milliseconds(m.deliveries.quantile(0.99)), float64(m.lists)/seconds
 	for _, h := range m.atEndpoint {

@@ -96,12 +96,13 @@ type usage struct {
 	peakBytes      int64 // peak resident memory
 	residentBytes  int64 // current resident memory
 	anonymousBytes int64 // the part of it that maps no file, which the kernel cannot reclaim
+	writtenBytes   int64 // to disk
 }
 
 // clockTicks is the number of /proc ticks per second, which is 100 on every Linux that Go supports.
 const clockTicks = 100
 
-// usageOf returns a process's user plus kernel time and its resident memory.
+// usageOf returns a process's user plus kernel time, its resident memory and its writes to disk.
 func usageOf(pid int) (usage, error) {
 	var u usage
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -123,8 +124,20 @@ func usageOf(pid int) (usage, error) {
 		}
 		u.cpuSeconds += float64(ticks) / clockTicks
 	}
-	err = u.readMemory(pid)
+	err = errors.Join(u.readMemory(pid), u.readWritten(pid))
 	return u, err
+}
+
+func (u *usage) readWritten(pid int) error {
+	counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	if err != nil {
+		return err
+	}
+	_, rest, _ := strings.Cut(string(counters), "\nwrite_bytes:")
+	if _, err := fmt.Sscan(rest, &u.writtenBytes); err != nil {
+		return fmt.Errorf("/proc/%d/io has no write_bytes: %w", pid, err)
+	}
+	return nil
 }
 
 func (u *usage) readMemory(pid int) error {
@@ -152,6 +165,13 @@ func forgetPeak(pid int) error {
 func isTmpfs(dir string) bool {
 	var fs unix.Statfs_t
 	return unix.Statfs(dir, &fs) == nil && fs.Type == unix.TMPFS_MAGIC
+}
+
+// freeBytes returns the free space of the file system that contains path.
+func freeBytes(path string) (float64, error) {
+	var fs unix.Statfs_t
+	err := unix.Statfs(path, &fs)
+	return float64(fs.Bavail) * float64(fs.Bsize), err
 }
 
 // busySeconds returns a CPU's total busy time since boot.

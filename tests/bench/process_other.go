@@ -14,6 +14,7 @@ type usage struct {
 	peakBytes      int64
 	residentBytes  int64
 	anonymousBytes int64
+	writtenBytes   int64
 }
 
 func execOn([]string) error                                  { return errLinux }
@@ -23,5 +24,6 @@ func serverEnvironment() []string                            { return nil }
 func usageOf(int) (usage, error)                             { return usage{}, errLinux }
 func forgetPeak(int) error                                   { return errLinux }
 func isTmpfs(string) bool                                    { return false }
+func freeBytes(string) (float64, error)                      { return 0, errLinux }
 func busySeconds(int) (float64, error)                       { return 0, errLinux }
 func lowestPriority() error                                  { return errLinux }

@@ -25,6 +25,9 @@ type result struct {
 	CPUUsPerOp    float64   `json:"cpu_us_per_op"`          // all processes of the system
 	RSSMB         float64   `json:"rss_mb"`                 // the sum of their peaks
 	AnonymousMB   float64   `json:"anonymous_mb,omitempty"` // at the end of the measurement
+	// DiskBytesPerOp is what all processes wrote to disk, and PeerBytesPerOp what they sent each other in a relayed row.
+	DiskBytesPerOp float64 `json:"disk_bytes_per_op,omitempty"`
+	PeerBytesPerOp float64 `json:"peer_bytes_per_op,omitempty"`
 	// ServerCPU and LoadCPU are the shares of one CPU used by the system and the load generator.
 	ServerCPU float64 `json:"server_cpu"`
 	LoadCPU   float64 `json:"load_cpu"`
@@ -51,6 +54,7 @@ type result struct {
 	StartedMB float64 `json:"started_mb,omitempty"`
 	backupFigures
 	largeFigures
+	storedFigures
 	trafficFigures
 	faultFigures
 	lightFigures
@@ -89,7 +93,7 @@ func (r *result) maintenanceFigures(st *stage) {
 		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
 	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
-	r.faultFigures, r.linkFigures, r.lightFigures = st.fault, st.links, st.light
+	r.faultFigures, r.linkFigures, r.lightFigures, r.storedFigures = st.fault, st.links, st.light, st.stored
 	if st.restarted.start > 0 {
 		r.LoadedMB, r.StartedMB = float64(st.restarted.loadedBytes)/1e6, float64(st.restarted.peakBytes)/1e6
 		r.StartMs = milliseconds(st.restarted.start)
@@ -126,7 +130,7 @@ func (r result) String() string {
 		line += fmt.Sprintf("  loaded %.0f MB, started in %.0f ms with %.0f MB", r.LoadedMB, r.StartMs, r.StartedMB)
 	}
 	line += r.backupFigures.describe() + r.largeFigures.describe() + r.trafficFigures.describe() + r.linkFigures.describe() + r.faultFigures.describe()
-	line += r.lightFigures.describe()
+	line += r.lightFigures.describe() + r.storedFigures.describe()
 	if r.loadLimited() {
 		line += "  THE LOAD WAS THE LIMIT"
 	}

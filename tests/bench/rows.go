@@ -34,6 +34,7 @@ type row struct {
 	starts      bool                      // the load signals when its setup is done
 	floor       bool                      // also run on the bare gRPC server
 	onRequest   bool                      // takes too long to run with all rows
+	recorded    bool                      // needs -recording
 	replica     bool                      // the split system has a read replica
 	oursOnly    bool                      // exceeds etcd's capacity
 }
@@ -72,7 +73,7 @@ func rows() []row {
 	}
 	three = append(three, watchRows()...)
 	three = append(append(three, hugePutRow()), replicaRows()...)
-	three = append(three, trafficRows()...)
+	three = append(append(three, trafficRows()...), replayRows()...)
 	for _, r := range []struct {
 		name, about string
 		load        load
@@ -97,7 +98,7 @@ func rows() []row {
 			about: "one client that writes and retries continuously while the leader is killed repeatedly; " +
 				"gap_ms is the longest time between two acknowledged writes",
 		})
-	three = append(three, cutoverRow(), largeRow())
+	three = append(three, cutoverRow(), largeRow(), heldRow())
 	three = append(three, faultRows()...)
 	three = append(append(three, farRows()...), thinRows()...)
 	three = append(three, lightRows()...)

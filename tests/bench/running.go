@@ -199,14 +199,18 @@ func (r *running) end(ctx context.Context, name string, signal os.Signal) error 
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		past := r.past[name]
-		r.past[name] = usage{cpuSeconds: past.cpuSeconds + last.cpuSeconds, peakBytes: max(past.peakBytes, last.peakBytes)}
+		r.past[name] = r.past[name].followedBy(last)
 	}
 	r.down[name] = true
 	if err := r.cluster.Kill(ctx, name, signal); err != nil {
 		return err
 	}
 	return r.cluster.Wait(ctx, name)
+}
+
+// followedBy returns the totals of two runs of one process.
+func (u usage) followedBy(next usage) usage {
+	return usage{cpuSeconds: u.cpuSeconds + next.cpuSeconds, peakBytes: max(u.peakBytes, next.peakBytes), writtenBytes: u.writtenBytes + next.writtenBytes}
 }
 
 // reset deletes the data of a node that is down, and makes it join the existing cluster at its next start.
@@ -247,11 +251,12 @@ func (r *running) usage() (usage, error) {
 			if err != nil {
 				return sum, fmt.Errorf("%s: %w", p.Name, err)
 			}
-			all = usage{cpuSeconds: all.cpuSeconds + u.cpuSeconds, peakBytes: max(all.peakBytes, u.peakBytes)}
+			all = all.followedBy(u)
 			sum.anonymousBytes += u.anonymousBytes
 		}
 		sum.cpuSeconds += all.cpuSeconds
 		sum.peakBytes += all.peakBytes
+		sum.writtenBytes += all.writtenBytes
 	}
 	return sum, nil
 }

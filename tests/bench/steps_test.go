@@ -334,7 +334,7 @@ func TestLoadEndsTheSteps(t *testing.T) {
 
 func TestFiguresOfSeveralSpans(t *testing.T) {
 	at := func(seconds, cpu, load, busy float64, peak int64) sample {
-		return sample{time.Unix(0, int64(seconds*1e9)), usage{cpuSeconds: cpu, peakBytes: peak}, usage{cpuSeconds: load}, nil, busy}
+		return sample{time.Unix(0, int64(seconds*1e9)), usage{cpuSeconds: cpu, peakBytes: peak}, usage{cpuSeconds: load}, nil, busy, 0}
 	}
 	m := &meter{open: true}
 	for range 600 {

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	replayPerSecond = 1000
+	// compressFlag makes Holdfast's members compress values.
+	compressFlag = "--compress-values"
+)
+
+// replayRows returns the rows that replay -recording, each with and without compression.
+func replayRows() (rows []row) {
+	plain := row{
+		name: "replay", about: "the history of a real Kubernetes control plane from -recording, at 1,000 writes a second to three watchers",
+		clients: apiServers, connections: apiServers, load: idle, steps: replaying(false), threeOnly: true, recorded: true,
+	}
+	relayed, random := plain, plain
+	relayed.name, relayed.about, relayed.relayed = "replay-relayed", "the same through relays that count the bytes between the servers", true
+	random.name, random.about = "replay-random", "the same without relays, with random bytes in place of each value"
+	random.steps, random.oursOnly = replaying(true), true
+	for _, r := range []row{plain, relayed, random, kubernetesRow()} {
+		compressed := r
+		compressed.name, compressed.about = r.name+"-compressed", "the same with "+compressFlag
+		compressed.base, compressed.ownArgs = r.name, []string{compressFlag}
+		rows = append(rows, r, compressed)
+	}
+	return rows
+}
+
+// replaying returns the steps that replay the whole recording, and then check and list the result.
+func replaying(randomValues bool) steps {
+	return func(ctx context.Context, st *stage) error {
+		changes, err := readRecording(st.recording)
+		if err != nil {
+			return err
+		}
+		changes = withoutUnknownDeletes(changes)
+		if random := rand.New(rand.NewPCG(8, 0)); randomValues {
+			for i := range changes {
+				changes[i].value = value(random, len(changes[i].value))
+			}
+		}
+		if err := st.awaitFeatures(ctx); err != nil {
+			return err
+		}
+		if err := (replay{st, changes}).measure(ctx); err != nil {
+			return err
+		}
+		if err := st.measureDatabases(ctx); err != nil {
+			return err
+		}
+		return st.measureLists(ctx, finalValues(changes))
+	}
+}
+
+// replay writes changes as API servers do, while each of them watches all keys.
+type replay struct {
+	*stage
+
+	changes []change
+}
+
+// measure returns when every watcher has received every change.
+func (r replay) measure(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout+r.due(len(r.changes))*10)
+	defer cancel()
+	granted, err := pb.NewLeaseClient(r.target.conn(0)).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: eventsTTL})
+	if err != nil {
+		return err
+	}
+	group, running := errgroup.WithContext(ctx)
+	for server := range apiServers {
+		stream, err := pb.NewWatchClient(r.target.conn(server)).Watch(running)
+		if err == nil {
+			err = createWatch(stream, &pb.WatchCreateRequest{Key: allKeys().Key, RangeEnd: allKeys().RangeEnd, PrevKv: true})
+		}
+		if err != nil {
+			return err
+		}
+		group.Go(func() error { return r.receive(stream) })
+	}
+	if err := r.open(); err != nil {
+		return err
+	}
+	group.Go(func() error { return r.profile(running) })
+	group.Go(func() error { return r.write(running, granted.GetID()) })
+	return errors.Join(group.Wait(), r.shut())
+}
+
+// due returns the time from the first change to change n.
+func (replay) due(n int) time.Duration { return time.Duration(n) * time.Second / replayPerSecond }
+
+// write sends each change when it is due, and not before the previous change of its key has returned.
+func (r replay) write(ctx context.Context, lease int64) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(pendingMax)
+	revisions, began := map[string]chan int64{}, time.Now() // each key's next mod revision
+	for n, c := range r.changes {
+		due, previous, next := began.Add(r.due(n)), revisions[string(c.key)], make(chan int64, 1)
+		revisions[string(c.key)] = next
+		if err := pause(ctx, time.Until(due)); err != nil {
+			return errors.Join(group.Wait(), err)
+		}
+		group.Go(func() error {
+			defer close(next)
+			var known int64
+			if previous != nil {
+				known = <-previous
+			}
+			response, err := pb.NewKVClient(r.target.conn(n)).Txn(ctx, c.guarded(known, lease))
+			if err == nil && !response.GetSucceeded() {
+				err = fmt.Errorf("%q does not have the mod revision %d", c.key, known)
+			}
+			if !c.deleted {
+				next <- response.GetHeader().GetRevision()
+			}
+			r.meter.record(time.Since(due))
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// guarded returns the transaction that makes the change if its key has the given mod revision.
+func (c change) guarded(revision, lease int64) *pb.TxnRequest {
+	if !c.leased {
+		lease = 0
+	}
+	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: c.key, Value: c.value, Lease: lease}}}
+	if c.deleted {
+		op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.key}}
+	}
+	txn := &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: c.key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: revision}}},
+		Success: []*pb.RequestOp{op},
+	}
+	if revision != 0 {
+		txn.Failure = []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: c.key}}}}
+	}
+	return txn
+}
+
+// receive reads as many events as there are changes.
+func (r replay) receive(stream pb.Watch_WatchClient) error {
+	for received := 0; received < len(r.changes); {
+		response, err := stream.Recv()
+		if err != nil || response.GetCanceled() {
+			return errors.Join(fmt.Errorf("a watch has ended after %d events of %d", received, len(r.changes)), err)
+		}
+		for _, event := range response.GetEvents() {
+			if received++; event.GetKv().GetVersion() != 1 && event.GetPrevKv() == nil {
+				return fmt.Errorf("an event of %q has no previous value", event.GetKv().GetKey())
+			}
+		}
+	}
+	return nil
+}
