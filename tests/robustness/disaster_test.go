@@ -106,18 +106,22 @@ func (d *disaster) write(t *testing.T, key string, members []string) {
 		}
 		return err
 	})
+	maps.DeleteFunc(d.wanted, func(key, _ string) bool { return strings.HasPrefix(key, witnessPrefix) })
 	for _, name := range members {
 		n := &node{name: name, conn: d.dialNode(t, name)}
 		d.caughtUpNode(t, n, revision)
 	}
 }
 
+// witnessPrefix begins the keys that sides overwrites.
+const witnessPrefix = "witness/"
+
 // sides writes through each healthy member, and groups those members by what they read afterwards.
 func (d *disaster) sides(t *testing.T) [][]string {
 	t.Helper()
 	healthy := except(d.members(), slices.Collect(maps.Keys(d.complaints(t)))...)
 	for _, name := range healthy {
-		_, _ = d.put(t, name, "witness/"+name, timestamp()) // one that fails hides a difference for one round
+		_, _ = d.put(t, name, witnessPrefix+name, timestamp()) // one that fails hides a difference for one round
 	}
 	groups := map[string][]string{}
 	for _, name := range healthy {
