@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -148,6 +149,15 @@ func (x *trial) advisedCommands(t *testing.T) (commands [][]string) {
 	return commands
 }
 
+// incompressible returns text without repetitions.
+func incompressible(seed uint64, size int) string {
+	rng, text := rand.New(rand.NewPCG(seed, 0)), make([]byte, size)
+	for i := range text {
+		text[i] = 'a' + byte(rng.IntN(26))
+	}
+	return string(text)
+}
+
 // fillQuota overwrites one key until the quota is full, and then runs the commands that `holdfast status` prints.
 func fillQuota(t *testing.T, x *trial, _ []string) {
 	x.monitor.locked(func() { x.monitor.full = true })
@@ -156,7 +166,7 @@ func fillQuota(t *testing.T, x *trial, _ []string) {
 		return x.Do(t.Context(), client, history.Request{Then: []history.Action{action}})
 	}
 	put := func(size int) history.Op {
-		return write(history.Action{Kind: history.Put, Key: "filler", Value: fmt.Sprint(x.Now(), strings.Repeat("x", size))})
+		return write(history.Action{Kind: history.Put, Key: "filler", Value: fmt.Sprint(x.Now(), incompressible(uint64(x.Now()), size))})
 	}
 	x.eventually(t, 2*impairedBound, func() error {
 		if op := put(96 << 10); op.Code != codes.ResourceExhausted {

@@ -203,8 +203,8 @@ func (c config) allows(kind, scenario string) bool {
 		return c.voters() != 2
 	case "enable-auth": // it ends all tokens
 		return c.on("auth") && c.on("tls") && (c.voters() != 2 || words[1] == "healthy")
-	case "rolling-upgrade": // the latest release loses far leases, and promotes an operator's learner by itself
-		return *releaseFlag != "" || c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
+	case "rolling-upgrade": // the latest release refuses compressed data, loses far leases, and promotes an operator's learner by itself
+		return *releaseFlag != "" || !c.on("compression") && c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
 	case "rotate":
 		return c.on("tls")
 	case "fill-quota":

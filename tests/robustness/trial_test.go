@@ -76,6 +76,9 @@ func (x *trial) startClients(t *testing.T) {
 		x.admit(t, name)
 	}
 	x.slowdown, x.uncompacted, x.CompactsPrevious = lightLoad, !x.config.on("compaction"), x.config.on("mixed")
+	if x.config.on("compression") { // values then shrink only against each other
+		x.Padding = incompressible(0, 200)
+	}
 	x.troubles = []trouble{{until: never}} // there is no quiet period, so only goneTimeout bounds late expiries
 	x.stopWriters, x.stopReaders = x.begin(t, func(ctx context.Context, t *testing.T) { x.monitor = startMonitor(ctx, t, x) })
 	for _, name := range x.Processes() {

@@ -99,15 +99,17 @@ func TestCompressedDataIsRefusedByOthers(t *testing.T) {
 	want, snapshot := read(t, c, compacted), save(t, c)
 	c.Kill(t, "s1", syscall.SIGKILL)
 	c.Wait(t, "s1")
+	require.NoError(t, os.RemoveAll(filepath.Join(c.Data, "s1", "member", "wal"))) // as for any rollback to 0.1
 	for _, release := range framework.Releases() {
 		output, err := run(t, release.Program(t, "holdfast"), "snapshot", "restore", snapshot, "--data-dir", t.TempDir())
 		require.Error(t, err, output)
-		c.UseBuild(t, "s1", release.Program)
-		code, stderr := c.Exits(t, "s1")
+		old := framework.Standalone(t, framework.Options{Build: release.Program})
+		old.Kill(t, "s1", syscall.SIGKILL)
+		old.Wait(t, "s1")
+		code, stderr := old.Exits(t, "s1", "--data-dir", filepath.Join(c.Data, "s1"))
 		require.NotZero(t, code)
 		require.Contains(t, stderr, "unsupported raft log format version")
 	}
-	c.UseBuild(t, "s1", framework.Program)
 	c.Start(t, "s1")
 	require.Equal(t, want, read(t, c, compacted))
 

@@ -23,9 +23,11 @@ const OpTimeout = 4 * time.Second
 // Workload is the set of clients that share one record.
 type Workload struct {
 	*history.Record
-	begun  time.Time
-	seed   uint64
-	values atomic.Int64
+	// Padding ends every value, so that a cluster has something to compress. Set it before the clients start.
+	Padding string
+	begun   time.Time
+	seed    uint64
+	values  atomic.Int64
 }
 
 // New starts a record. Each client's random source is derived from the seed and its name.
@@ -38,7 +40,7 @@ func (w *Workload) Now() time.Duration { return time.Since(w.begun) }
 
 // value returns a unique value.
 func (w *Workload) value(client string) string {
-	return fmt.Sprintf("%s-%d", client, w.values.Add(1))
+	return fmt.Sprintf("%s-%d%s", client, w.values.Add(1), w.Padding)
 }
 
 func (w *Workload) rand(client string) *rand.Rand {
