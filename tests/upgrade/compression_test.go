@@ -108,7 +108,7 @@ func TestCompressedDataIsRefusedByOthers(t *testing.T) {
 		old.Wait(t, "s1")
 		code, stderr := old.Exits(t, "s1", "--data-dir", filepath.Join(c.Data, "s1"))
 		require.NotZero(t, code)
-		require.Contains(t, stderr, "unsupported raft log format version")
+		require.Regexp(t, "unsupported raft log format version|unknown version of the raft log", stderr)
 	}
 	c.Start(t, "s1")
 	require.Equal(t, want, read(t, c, compacted))
