@@ -53,9 +53,6 @@ func hold(ctx context.Context, st *stage) error {
 	if h.batches, err = batchesOf(changes); err != nil {
 		return err
 	}
-	if err := st.awaitFeatures(ctx); err != nil {
-		return err
-	}
 	return h.run(ctx, h.fill, h.use)
 }
 

@@ -24,7 +24,7 @@ func kubernetesRow() row {
 
 // rollOut runs the recorder on the system. Each revision counts as an operation, and the whole run is the latency.
 func rollOut(ctx context.Context, st *stage) error {
-	if err := errors.Join(st.awaitFeatures(ctx), st.open()); err != nil {
+	if err := st.open(); err != nil {
 		return err
 	}
 	storage := "http://" + strings.Join(st.target.endpoints, ",http://")

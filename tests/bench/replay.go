@@ -49,7 +49,7 @@ func replaying(randomValues bool) steps {
 				changes[i].value = value(random, len(changes[i].value))
 			}
 		}
-		if err := st.awaitFeatures(ctx); err != nil {
+		if err := st.warmUp(ctx); err != nil {
 			return err
 		}
 		if err := (replay{st, changes}).measure(ctx); err != nil {

@@ -30,15 +30,16 @@ const (
 type running struct {
 	system
 
-	cluster   *runner.Runner
-	endpoints []string // host:port of each
-	data      string
-	tls       *runner.Credentials         // nil without TLS
-	names     []string                    // node names
-	admins    map[string]*grpc.ClientConn // direct connection to each node
-	installs  *counter
-	rig       *rig
-	profiles  map[string]string // address of each process that serves profiles
+	cluster    *runner.Runner
+	endpoints  []string // host:port of each
+	data       string
+	tls        *runner.Credentials         // nil without TLS
+	names      []string                    // node names
+	admins     map[string]*grpc.ClientConn // direct connection to each node
+	installs   *counter
+	compresses *counter
+	rig        *rig
+	profiles   map[string]string // address of each process that serves profiles
 
 	mu   sync.Mutex
 	down map[string]bool // processes killed by the benchmark
@@ -85,9 +86,11 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 		return nil, undo(err)
 	}
 	faults.wrap(layout)
+	compresses := newCounter(output, "values are compressed")
 	up := &running{
 		system: sys, rig: faults, data: data, tls: s.tls, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
-		installs: newCounter(output, sys.installed), profiles: profiles, down: map[string]bool{}, past: map[string]usage{},
+		installs: newCounter(compresses, sys.installed), compresses: compresses,
+		profiles: profiles, down: map[string]bool{}, past: map[string]usage{},
 	}
 	up.cluster = runner.New(layout, runner.Options{Output: up.installs, Grace: stopGrace})
 	for _, client := range layout.Clients {
@@ -99,7 +102,11 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	if err := up.cluster.Start(ctx); err != nil {
 		return nil, undo(err)
 	}
-	if err := up.dialNodes(ports); err != nil {
+	err = up.dialNodes(ports)
+	if err == nil && name != etcd && slices.Contains(r.ownArgs, compressFlag) {
+		err = up.awaitCompression(ctx)
+	}
+	if err != nil {
 		return nil, errors.Join(err, up.stop(ctx))
 	}
 	return up, nil

@@ -56,8 +56,17 @@ func (st *stage) measureDatabases(ctx context.Context) error {
 	return nil
 }
 
-// awaitFeatures gives the members time to agree on their features, before which they do not compress.
-func (*stage) awaitFeatures(ctx context.Context) error { return pause(ctx, settled) }
+// awaitCompression waits until each node has logged that it compresses, for which all must have agreed on the feature.
+func (r *running) awaitCompression(ctx context.Context) error {
+	return await(ctx, func() error {
+		for _, name := range r.names {
+			if r.compresses.of(name) == 0 {
+				return fmt.Errorf("%s does not compress", name)
+			}
+		}
+		return nil
+	})
+}
 
 func allKeys() *pb.RangeRequest { return &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}} }
 
